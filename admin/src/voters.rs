@@ -84,7 +84,7 @@ pub fn check_changeable(
         return Ok(());
     }
     Err(OperationError::Invalid(format!(
-        "the voters are set in the configuration (controller.quorum.voters). To change them, first \
+        "the voters are configured statically (controller.quorum.voters). To change them, first \
          run `milena cluster features upgrade {KRAFT_VERSION}=1`, which cannot be undone"
     )))
 }

@@ -40,7 +40,8 @@ impl BasicLogin {
     /// # Errors
     /// When it is malformed, or the user or the password is empty.
     pub fn read(credentials: &str) -> Result<Self, SaslError> {
-        let malformed = || SaslError::Malformed("Basic needs the base64 of user:password");
+        let malformed =
+            || SaslError::Malformed("Basic authentication requires user:password in base64");
         let text = BASE64.decode(credentials.trim()).map_err(|_| malformed())?;
         let text = String::from_utf8(text).map_err(|_| malformed())?;
         let (user, password) = text.split_once(':').ok_or_else(malformed)?;

@@ -33,12 +33,12 @@ pub enum HttpError {
 impl fmt::Display for HttpError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Url => f.write_str("legal: https://HOST[:PORT]/PATH, without user and fragment"),
-            Self::Malformed(what) => write!(f, "the answer is malformed: {what}"),
+            Self::Url => f.write_str("expected https://HOST[:PORT]/PATH, without user or fragment"),
+            Self::Malformed(what) => write!(f, "the response is malformed: {what}"),
             Self::Status(status @ 300..400) => {
-                write!(f, "the server answered {status}; redirects are not followed")
+                write!(f, "the server returned {status}; redirects are not followed")
             }
-            Self::Status(status) => write!(f, "the server answered {status}"),
+            Self::Status(status) => write!(f, "the server returned {status}"),
         }
     }
 }
@@ -106,7 +106,7 @@ impl HttpAnswer {
     /// When the response is malformed or truncated.
     pub fn read(received: &[u8], is_complete: bool) -> Result<Option<Self>, HttpError> {
         let malformed = HttpError::Malformed;
-        let missing = if is_complete { Err(malformed("it ends too soon")) } else { Ok(None) };
+        let missing = if is_complete { Err(malformed("it is truncated")) } else { Ok(None) };
         let mut received = received;
         loop {
             let mut fields = [httparse::EMPTY_HEADER; MAX_FIELDS];

@@ -56,7 +56,7 @@ impl JaasConfig {
         let Some((_, module)) = known else {
             let names = MODULES.map(|(name, _)| name).join(", ");
             return Err(JaasError(format!(
-                "the text does not begin with a login module that is served ({names})"
+                "the text does not start with a supported login module ({names})"
             )));
         };
         let flag = match tokens.next()? {
@@ -130,7 +130,7 @@ pub fn format<'a>(
 
 fn malformed_option(before: usize) -> JaasError {
     JaasError(format!(
-        "option {} is not KEY=\"VALUE\"; values with spaces or signs need quotation marks",
+        "option {} is not KEY=\"VALUE\"; quote values that contain spaces or special characters",
         before + 1
     ))
 }
@@ -165,8 +165,8 @@ impl Tokens<'_> {
             }
             Some(_) => {
                 return Err(JaasError(
-                    "values with other signs than letters, digits, \"_\", \"-\", \"$\" and \".\" \
-                     need quotation marks"
+                    "values with characters other than letters, digits, \"_\", \"-\", \"$\" and \
+                     \".\" must be quoted"
                         .into(),
                 ));
             }
@@ -188,11 +188,11 @@ impl Tokens<'_> {
                         match self.text.next() {
                             Some('/') if last == '*' => break,
                             Some(next) => last = next,
-                            None => return Err(JaasError("a comment does not end".into())),
+                            None => return Err(JaasError("a comment is not closed".into())),
                         }
                     }
                 }
-                _ => return Err(JaasError("a value with \"/\" needs quotation marks".into())),
+                _ => return Err(JaasError("a value with \"/\" must be quoted".into())),
             }
         }
     }

@@ -161,7 +161,9 @@ impl fmt::Display for JoinToken {
 
 /// The text is not a complete token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the token is cut off or mistyped; copy all that `milena cluster token` has printed")]
+#[error(
+    "the token is truncated or mistyped; copy the whole token that `milena cluster token` printed"
+)]
 pub struct MalformedToken;
 
 impl JoinToken {

@@ -130,7 +130,7 @@ impl Drop for EmbeddedNode {
 }
 
 fn ended_early() -> EmbeddedError {
-    EmbeddedError::System(io::Error::other("the thread of the node ended early"))
+    EmbeddedError::System(io::Error::other("the node's thread exited unexpectedly"))
 }
 
 /// Runs a node until `stop` is notified. `ready` receives the address for clients.
@@ -197,11 +197,11 @@ pub enum EmbeddedError {
     /// The node stopped immediately because its metadata log failed. See its log output for the
     /// cause.
     #[error(
-        "the node stopped because its metadata log failed; its log lines say why, and a new start \
-         recovers from what is on the disk"
+        "the node stopped because its metadata log failed; see its log for the cause. A restart \
+         recovers from the data on disk"
     )]
     Metadata,
     /// The operating system could not create a thread.
-    #[error("the system refused: {0}")]
+    #[error("operating system error: {0}")]
     System(io::Error),
 }

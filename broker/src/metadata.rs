@@ -170,8 +170,8 @@ impl UncleanElection {
                 partitions = partitions.len(),
                 which = %TruncatedList(&partitions),
                 leader = node.0,
-                "unclean election: this leader was not in sync, and acknowledged records that it \
-                 did not have are lost"
+                "unclean leader election: this leader was not in sync, so acknowledged records \
+                 that it did not have are lost"
             );
         }
     }

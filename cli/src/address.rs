@@ -11,7 +11,9 @@ const PORT: u16 = 9092;
 /// When it is not an address.
 pub fn with_port(text: &str) -> Result<String, String> {
     if text.contains('@') || milena_auth::redact::may_contain_secret(text) {
-        return Err("an address is HOST:PORT; credentials belong in --command-config".to_owned());
+        return Err(
+            "an address must be HOST:PORT; credentials belong in --command-config".to_owned()
+        );
     }
     // Users may copy the address from the start screen or from `listeners`, which include the
     // protocol.
@@ -28,7 +30,7 @@ pub fn with_port(text: &str) -> Result<String, String> {
         }
         _ => is_host(given).then(|| format!("{given}:{PORT}")),
     }
-    .ok_or_else(|| format!("{text:?} is not an address; write HOST:PORT, as in 127.0.0.1:{PORT}"))
+    .ok_or_else(|| format!("{text:?} is not an address; use HOST:PORT, such as 127.0.0.1:{PORT}"))
 }
 
 /// Parses addresses separated by commas, and adds the default port where there is none.

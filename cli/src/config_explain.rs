@@ -101,14 +101,15 @@ pub fn run(arguments: ConfigExplain, out: &mut impl Write) -> Result<(), CliErro
     if connect.is_named() {
         if config.is_some() || !set.is_empty() {
             return Err(CliError::Usage(
-                "--config and --set are for a broker that would start here, not for a cluster"
+                "--config and --set apply to a broker that would start on this machine, not to a \
+                 cluster"
                     .to_owned(),
             ));
         }
         let key = key.ok_or_else(|| {
             CliError::Usage(
-                "name the key whose values in the cluster are to be shown; `milena cluster config \
-                 list` shows all settings"
+                "specify the key to look up in the cluster; `milena cluster config list` shows all \
+                 settings"
                     .to_owned(),
             )
         })?;
@@ -234,7 +235,7 @@ fn all_keys(config: &Config, json: bool, out: &mut impl Write) -> Result<(), Exp
             writeln!(out, "{key:<width$}  {value}  [{source}]  {meaning}")?;
         }
     }
-    for (title, is_refused) in [("refused", true), ("without effect", false)] {
+    for (title, is_refused) in [("unsupported", true), ("ignored", false)] {
         writeln!(out, "# {title}")?;
         let mut by_reason: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for explanation in idle.iter().filter(|it| it.is_refused == is_refused) {
@@ -258,7 +259,7 @@ fn display_value<'a>(value: Option<&'a str>, unset: &'static str) -> &'a str {
 }
 
 /// The scope of keys for a single listener.
-const FOR_ONE_LISTENER: &str = "without a listener's name, a key applies to all listeners";
+const FOR_ONE_LISTENER: &str = "a key without a listener prefix applies to all listeners";
 
 /// The explanation of one key.
 #[derive(Serialize)]
@@ -351,8 +352,8 @@ impl<'a> KeyExplanation<'a> {
             writeln!(out, "  inherits  {inherits}")?;
         }
         writeln!(out, "  type      {}", self.kind)?;
-        writeln!(out, "  legal     {}", self.legal_values)?;
-        writeln!(out, "  run time  {}", self.scope)?;
+        writeln!(out, "  valid     {}", self.legal_values)?;
+        writeln!(out, "  dynamic   {}", self.scope)?;
         match self.why_not {
             None => writeln!(out, "  effect    yes"),
             Some(reason) => writeln!(out, "  effect    none: {reason}"),

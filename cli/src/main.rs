@@ -88,7 +88,7 @@ Examples:
   milena cluster health --bootstrap kafka1,kafka2
   milena --profile prod topic list
 
-Exit codes: 0 done, 1 failed, 2 wrong arguments."
+Exit codes: 0 success, 1 failure, 2 invalid arguments."
 )]
 struct Line {
     #[command(subcommand)]
@@ -276,7 +276,7 @@ fn main() -> ExitCode {
         && !line.command.as_ref().is_some_and(Command::takes_profile)
     {
         print_failure(format_args!(
-            "this command asks no cluster, so leave out --profile {profile}"
+            "this command does not connect to a cluster, so omit --profile {profile}"
         ));
         return ExitCode::from(2);
     }
@@ -291,7 +291,7 @@ fn main() -> ExitCode {
             return exit_code_of(config_explain::run(explain, &mut out()));
         }
         Some(Command::Watch(_)) if has_broker_option_before("watch") => {
-            print_failure("the broker's options belong to its command: milena watch -- milena …");
+            print_failure("pass the broker's options to its own command: milena watch -- milena …");
             return ExitCode::from(2);
         }
         Some(Command::Watch(watch)) => return exit_code_of(watch::run(&watch)),
@@ -338,7 +338,7 @@ fn exit_code_of(result: Result<(), CliError>) -> ExitCode {
                 print_failure(&error);
             }
             if let Some(file) = connect::used_file() {
-                print_stderr(format_args!("        asked with {file}"));
+                print_stderr(format_args!("        connected with {file}"));
             }
             ExitCode::from(error.exit_code())
         }

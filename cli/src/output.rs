@@ -116,7 +116,8 @@ impl fmt::Display for CliError {
         match self {
             Self::NoBroker(error) => write!(
                 f,
-                "{error}\n        `milena` starts one here; --bootstrap HOST:PORT names another"
+                "{error}\n        run `milena` to start one here, or specify another with \
+                 --bootstrap HOST:PORT"
             ),
             Self::Client(error) => {
                 f.write_str(&format_broker_error(error))?;
@@ -149,14 +150,14 @@ pub fn print_failure(what: impl fmt::Display) {
 /// the output lacks.
 pub fn ensure_complete(failures: &[(NodeId, String)], missing: &str) -> Result<(), CliError> {
     for (node_id, why) in failures {
-        print_failure(format_args!("broker {node_id} does not answer, so {missing}: {why}"));
+        print_failure(format_args!("broker {node_id} does not respond, so {missing}: {why}"));
     }
     if failures.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
 }
 
 /// What to do if the cluster does not work as expected.
 const LOOK_AT_HEALTH: &str =
-    "`milena cluster health` shows what is wrong; --bootstrap HOST:PORT asks another broker";
+    "`milena cluster health` shows what is wrong; --bootstrap HOST:PORT connects to another broker";
 
 /// Returns the suggested next step for an error.
 fn next_step(error: &ClientError) -> Option<&'static str> {
@@ -179,7 +180,7 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
             Some("use --if-not-exists to ignore existing topics; `milena topic describe` shows it")
         }
         ErrorCode::INVALID_CONFIG => {
-            Some("`milena config explain KEY` shows the meaning and the legal values of a key")
+            Some("`milena config explain KEY` shows the description and the valid values of a key")
         }
         ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => Some("`milena txn list` shows the existing ones"),
         ErrorCode::GROUP_ID_NOT_FOUND => Some("`milena group list` shows the existing ones"),
@@ -189,9 +190,10 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::OFFSET_OUT_OF_RANGE => {
             Some("`milena topic describe` shows the first and the end offset of each partition")
         }
-        ErrorCode::INVALID_REPLICATION_FACTOR => {
-            Some("`milena cluster info` shows the live brokers: start more, or use fewer replicas")
-        }
+        ErrorCode::INVALID_REPLICATION_FACTOR => Some(
+            "`milena cluster info` shows the live brokers: start more, or use a lower replication \
+             factor",
+        ),
         ErrorCode::INVALID_UPDATE_VERSION => {
             Some("`milena cluster features` shows the levels and what the brokers support")
         }
@@ -199,15 +201,15 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
             Some("set delegation.token.secret.key, to the same value on all nodes")
         }
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => Some(
-            "log in as a user, not as a node, anonymously or with another token; --owner names \
-                 another user",
+            "authenticate as a user, not as a node, anonymously or with another token; --owner \
+             specifies another user",
         ),
         ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
             Some("only its owner and renewers can do that, and administrators can expire it")
         }
         ErrorCode::SECURITY_DISABLED => Some(
-            "set authorizer.class.name and super.users on all nodes; `milena config explain \
-             authorizer.class.name` says more",
+            "set authorizer.class.name and super.users on all nodes; see `milena config explain \
+             authorizer.class.name`",
         ),
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
         | ErrorCode::GROUP_AUTHORIZATION_FAILED

@@ -147,7 +147,7 @@ fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(),
         (None, Some(servers)) => bootstrap(servers).map_err(CliError::Usage)?,
         (None, None) => {
             return Err(CliError::Usage(
-                "the file has no bootstrap.servers; name brokers with -b HOST:PORT".to_owned(),
+                "the file has no bootstrap.servers; specify brokers with -b HOST:PORT".to_owned(),
             ));
         }
     };
@@ -168,7 +168,7 @@ fn add(profiles: &Profiles, arguments: &Add, out: &mut impl Write) -> Result<(),
         None => profiles.place_of(name)?,
     };
     replace_file(&path, &text)?;
-    writeln!(out, "{name} added: `milena --profile {name} …` asks this cluster")?;
+    writeln!(out, "{name} added: `milena --profile {name} …` connects to this cluster")?;
     Ok(writeln!(out, "`milena profile use {name}` makes it the default")?)
 }
 
@@ -240,7 +240,7 @@ fn show(
     }
     let mut text = format!("# {}\n", path.display());
     if let Some(user) = user(&settings) {
-        let _ = writeln!(text, "# logs in as {user}");
+        let _ = writeln!(text, "# authenticates as {user}");
     }
     for (key, value) in shown {
         let _ = writeln!(text, "{key}={value}");
@@ -259,7 +259,7 @@ fn select(
     };
     profiles.find(name)?;
     replace_file(&profiles.current_file()?, &format!("{name}\n"))?;
-    Ok(writeln!(out, "{name} is in use: commands that name no cluster ask this one")?)
+    Ok(writeln!(out, "{name} is in use: commands connect to this cluster by default")?)
 }
 
 fn remove(

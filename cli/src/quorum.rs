@@ -67,7 +67,9 @@ pub fn run(command: QuorumCommand, out: &mut impl Write) -> Result<(), CliError>
     if !arguments.i_accept_that_metadata_may_be_lost {
         let argument = "--i-accept-that-metadata-may-be-lost";
         if arguments.json {
-            return Err(CliError::Usage(format!("--json does not ask: add {argument}")));
+            return Err(CliError::Usage(format!(
+                "--json cannot prompt for confirmation: add {argument}"
+            )));
         }
         confirmation::confirm(&format!("recover {}", place.cluster_id), argument, out)?;
     }
@@ -122,7 +124,7 @@ impl StoppedNode {
             Ok(directory) => directory,
             Err(OpenDirectoryError::InUse { .. }) => {
                 return Err(CliError::Cannot(format!(
-                    "{shown} is in use: stop the node first; as long as it runs, a majority may \
+                    "{shown} is in use: stop the node first; while it is running, a majority may \
                      come back"
                 )));
             }

@@ -24,7 +24,7 @@ pub enum QuotaCommand {
 Limits:
   producer_byte_rate        bytes per second
   consumer_byte_rate        bytes per second
-  request_percentage        time on processors, where 100 is one core
+  request_percentage        CPU time, where 100 is one core
   controller_mutation_rate  partitions created and deleted per second
   connection_creation_rate  new connections per second, only with --ip and --default-ip
 
@@ -124,7 +124,7 @@ impl LimitedClients {
 fn limit(text: &str) -> Result<(String, f64), String> {
     let (name, value) = setting(text)?;
     let value = value.parse().map_err(|_| {
-        format!("{value:?} is not a number; write LIMIT=VALUE, as in producer_byte_rate=1048576")
+        format!("{value:?} is not a number; use LIMIT=VALUE, such as producer_byte_rate=1048576")
     })?;
     Ok((name, value))
 }

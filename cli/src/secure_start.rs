@@ -87,12 +87,12 @@ impl fmt::Display for FirstLogin {
         // A service's output goes to a log, which must not contain the password.
         if stdout().is_terminal() {
             let password = self.administrator.password.reveal();
-            writeln!(f, "  log in   user {ADMINISTRATOR}, password {password}")?;
-            writeln!(f, "           (shown once; clients log in with {file})")?;
+            writeln!(f, "  admin    user {ADMINISTRATOR}, password {password}")?;
+            writeln!(f, "           (shown once; clients authenticate with {file})")?;
         } else {
-            writeln!(f, "  log in   user {ADMINISTRATOR}, password in {file}")?;
+            writeln!(f, "  admin    user {ADMINISTRATOR}, password in {file}")?;
         }
-        writeln!(f, "  grow     `milena cluster token` here prints a token; on another machine:")?;
+        writeln!(f, "  expand   run `milena cluster token` here, then on another machine:")?;
         writeln!(f, "           milena serve --join TOKEN")
     }
 }

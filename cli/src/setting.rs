@@ -6,7 +6,7 @@ use milena_client::admin::{ConfigEntry, ConfigSource};
 pub fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is not a setting; write KEY=VALUE, as in retention.ms=60000")),
+        _ => Err(format!("{text:?} is not a setting; use KEY=VALUE, such as retention.ms=60000")),
     }
 }
 

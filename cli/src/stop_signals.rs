@@ -38,7 +38,7 @@ impl StopSignals {
                 }
                 if !shared.is_serving.load(Ordering::SeqCst) {
                     // Nothing on disk depends on an orderly stop.
-                    tracing::info!("stopped by a signal during the start");
+                    tracing::info!("stopped by a signal during startup");
                     std::process::exit(0);
                 }
                 shared.received.notify_one();

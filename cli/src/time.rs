@@ -51,7 +51,9 @@ pub fn span(text: &str) -> Result<Duration, String> {
         let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
         Some(Duration::from_secs(count.checked_mul(seconds)?))
     };
-    found().ok_or_else(|| format!("{text:?} is not a duration; write 90s, 15m, 2h or 7d"))
+    found().ok_or_else(|| {
+        format!("{text:?} is not a duration; use a value such as 90s, 15m, 2h or 7d")
+    })
 }
 
 #[cfg(test)]

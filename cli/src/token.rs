@@ -23,8 +23,8 @@ use crate::time::{now, shown, span};
 pub enum TokenCommand {
     /// Create a delegation token for yourself or for another user.
     #[command(after_help = "\
-A client logs in by SCRAM with the token as user name, its secret as password, and the extension
-tokenauth=true.
+A client authenticates with SCRAM, using the token id as the user name, its secret as the
+password, and the extension tokenauth=true.
 
 Example:
   milena token create --renewer scheduler --max-lifetime 2d")]
@@ -158,7 +158,10 @@ async fn list(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         return Ok(write_json(&tokens.iter().map(token_json).collect::<Vec<_>>(), out)?);
     }
     if tokens.is_empty() {
-        writeln!(out, "there are no tokens that you may see; `milena token create` creates one")?;
+        writeln!(
+            out,
+            "there are no tokens that you are authorized to see; `milena token create` creates one"
+        )?;
         return Ok(());
     }
     let now = now();
@@ -177,7 +180,8 @@ async fn find(admin: &Admin, id: &str) -> Result<DelegationToken, CliError> {
     let found = admin.tokens(&[]).await?.into_iter().find(|token| token.id == id);
     found.ok_or_else(|| {
         CliError::Cannot(format!(
-            "there is no token {id} that you may see; `milena token list` shows the tokens"
+            "there is no token {id} that you are authorized to see; `milena token list` shows the \
+             tokens"
         ))
     })
 }

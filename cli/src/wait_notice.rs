@@ -44,7 +44,7 @@ pub async fn await_first_response<T>(
     let notice = || {
         format!(
             "still waiting for {address}: a node serves clients once it has joined its cluster, \
-             for which a majority of the voters must run"
+             which requires a majority of the voters to be running"
         )
     };
     await_with_notice(admin, notice, awaited).await

@@ -130,7 +130,7 @@ impl Connection {
         let stream = match timeout(options.connect_timeout, connect).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(unreachable(error.to_string())),
-            Err(_) => return Err(unreachable("no connection in time".to_owned())),
+            Err(_) => return Err(unreachable("the connection timed out".to_owned())),
         };
         stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         size_receive_buffer(&stream, transport.receive_buffer_bytes);
@@ -138,7 +138,7 @@ impl Connection {
         let secured = transport.security.encrypt(address, stream);
         let (read, write, certificate) = match timeout(options.connect_timeout, secured).await {
             Ok(secured) => secured.map_err(unreachable)?,
-            Err(_) => return Err(unreachable("no TLS handshake in time".to_owned())),
+            Err(_) => return Err(unreachable("the TLS handshake timed out".to_owned())),
         };
         let wire = FramedTransport::new(address.to_owned(), read, write, options.max_answer_bytes);
         let mut connection = Self { retirement, certificate, ..Self::new(wire, options) };
@@ -186,7 +186,7 @@ impl Connection {
         let Some(login) = security.login() else { return Ok(None) };
         let refused = |code, message: Option<&str>| {
             let checked = Refused::check(code, message);
-            checked.map_err(|refused| refused.of(format!("logging in to {}", self.address())))
+            checked.map_err(|refused| refused.of(format!("authenticating to {}", self.address())))
         };
         let failed = |why: String| {
             refused(ErrorCode::SASL_AUTHENTICATION_FAILED, Some(&why))
@@ -196,7 +196,10 @@ impl Connection {
         let mechanism = login.mechanism();
         let answer = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
         let served: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-        let served = format!("{mechanism} is not served there; served: {}", served.join(", "));
+        let served = format!(
+            "{mechanism} is not enabled on the broker; enabled mechanisms: {}",
+            served.join(", ")
+        );
         refused(answer.error_code, Some(&served))?;
         let (mut exchange, first) = login.begin().await.map_err(failed)?;
         let mut message = Some(first);
@@ -473,7 +476,7 @@ impl<R: Request> Answer<R> {
 
 fn garbled(wire: &FramedTransport, api: ApiKey, why: impl std::fmt::Display) -> ClientError {
     let address = wire.address().to_owned();
-    ClientError::Garbled { address, why: format!("answer to {api:?}: {why}") }
+    ClientError::Garbled { address, why: format!("response to {api:?}: {why}") }
 }
 
 /// Returns the highest version in both ranges.

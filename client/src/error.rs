@@ -190,7 +190,7 @@ impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BadAddress { given } => {
-                write!(f, "{given:?} is not an address; write HOST:PORT, as in 127.0.0.1:9092")
+                write!(f, "{given:?} is not an address; use HOST:PORT, such as 127.0.0.1:9092")
             }
             Self::Unreachable { tried } => {
                 write!(f, "no broker can be reached")?;
@@ -200,22 +200,22 @@ impl fmt::Display for ClientError {
                 write!(f, "; is a broker running there?")
             }
             Self::Disconnected { address, why } => {
-                write!(f, "the connection to {address} is lost: {why}")
+                write!(f, "the connection to {address} was lost: {why}")
             }
             Self::TimedOut { address, api, after } => {
-                write!(f, "{address} did not answer {api:?} within {after:?}")
+                write!(f, "{address} did not respond to {api:?} within {after:?}")
             }
             Self::Unsupported { address, api, theirs: None, .. } => {
-                write!(f, "the broker at {address} does not serve {api:?}")
+                write!(f, "the broker at {address} does not support {api:?}")
             }
             Self::Unsupported { address, api, ours, theirs: Some(theirs) } => write!(
                 f,
-                "the broker at {address} serves {api:?} in versions {} to {}, this client knows \
-                 {} to {}",
+                "the broker at {address} supports {api:?} versions {} to {}, but this client \
+                 supports {} to {}",
                 theirs.min, theirs.max, ours.min, ours.max
             ),
             Self::Garbled { address, why } => {
-                write!(f, "the answer of {address} is not Kafka's protocol: {why}")
+                write!(f, "the response from {address} is not valid Kafka protocol: {why}")
             }
             Self::Unreadable { topic, partition, why } => {
                 write!(f, "partition {partition} of topic {topic} cannot be read: {why}")
@@ -223,11 +223,14 @@ impl fmt::Display for ClientError {
             Self::Unwritable { api, why } => write!(f, "{api:?} cannot be sent: {why}"),
             Self::Refused { what, refused } => write!(f, "{what}: {refused}"),
             Self::NoSuchPartition { topic, partition, count } => {
-                write!(f, "topic {topic} has {count} partitions, there is no partition {partition}")
+                write!(
+                    f,
+                    "topic {topic} has {count} partitions, so there is no partition {partition}"
+                )
             }
             Self::GaveUp { what, after, last } => {
                 write!(f, "{what} within {after:?}")?;
-                last.as_ref().map_or(Ok(()), |last| write!(f, "; last: {last}"))
+                last.as_ref().map_or(Ok(()), |last| write!(f, "; last error: {last}"))
             }
             Self::NoOffset { group, topic, partition } => {
                 write!(f, "group {group} has no offset for partition {partition} of topic {topic}")

@@ -39,7 +39,9 @@ impl Connection {
                 node_id,
             };
             if self.ask(&request).await?.error_code == ErrorCode::REBOOTSTRAP_REQUIRED {
-                let why = format!("the node there is not broker {node_id} of cluster {cluster_id}");
+                let why = format!(
+                    "the node at this address is not broker {node_id} of cluster {cluster_id}"
+                );
                 return Err(self.wrong_peer(why));
             }
         } else {
@@ -58,7 +60,7 @@ impl Connection {
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
         match self.ask(&request).await?.cluster_id.filter(|theirs| **theirs != *cluster_id) {
             Some(theirs) => Err(self.wrong_peer(format!(
-                "the node there belongs to cluster {theirs}, not to {cluster_id}"
+                "the node at this address belongs to cluster {theirs}, not to {cluster_id}"
             ))),
             None => Ok(()),
         }

@@ -63,8 +63,8 @@ impl Login {
             "OAUTHBEARER" => Mechanism::OAuthBearer,
             name => Mechanism::Scram(ScramMechanism::of_name(name).ok_or_else(|| {
                 format!(
-                    "sasl.mechanism={name} is not served; served: PLAIN, SCRAM-SHA-256, \
-                     SCRAM-SHA-512, OAUTHBEARER"
+                    "sasl.mechanism={name} is not supported; use PLAIN, SCRAM-SHA-256, \
+                     SCRAM-SHA-512 or OAUTHBEARER"
                 )
             })?),
         };
@@ -77,7 +77,7 @@ impl Login {
             Mechanism::OAuthBearer => LoginModule::OAuthBearer,
         };
         if jaas.module != wanted {
-            return Err(wrong(&format!("its login module is not that of {name}")));
+            return Err(wrong(&format!("its login module does not match {name}")));
         }
         let secret = if mechanism == Mechanism::OAuthBearer {
             LoginSecret::Tokens(Box::new(AccessTokens::from_properties(properties, &jaas)?))

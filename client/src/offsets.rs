@@ -92,7 +92,7 @@ pub(crate) async fn ask_offset(
 }
 
 pub(crate) fn missing() -> Refused {
-    let message = Some("the broker's answer leaves it out".to_owned());
+    let message = Some("it is missing from the broker's response".to_owned());
     Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message }
 }
 

@@ -66,8 +66,8 @@ impl Security {
             "SASL_SSL" => (true, true),
             _ => {
                 return Err(SecurityError(format!(
-                    "security.protocol={protocol} is not valid; legal: PLAINTEXT, SSL, \
-                     SASL_PLAINTEXT, SASL_SSL"
+                    "security.protocol={protocol} is not valid; expected PLAINTEXT, SSL, \
+                     SASL_PLAINTEXT or SASL_SSL"
                 )));
             }
         };
@@ -129,13 +129,13 @@ impl Security {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("no certificate can name the host {host:?}"))?;
+            .map_err(|_| format!("{host:?} is not a valid host name for TLS"))?;
         let connector = TlsConnector::from(Arc::clone(config));
         let stream = connector.connect(name, tokio::io::join(read, write)).await;
         let stream = stream.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
-                "the TLS handshake failed: the server closed the connection; does it speak TLS \
-                 there?"
+                "the TLS handshake failed: the server closed the connection; check that this port \
+                 uses TLS"
                     .to_owned()
             }
             _ => format!("the TLS handshake failed: {error}"),
@@ -197,7 +197,8 @@ impl Properties<'_> {
             (None, None) => None,
             _ => {
                 return Err(SecurityError(
-                    "ssl.keystore.key and ssl.keystore.certificate.chain belong together".into(),
+                    "ssl.keystore.key and ssl.keystore.certificate.chain must be set together"
+                        .into(),
                 ));
             }
         };
@@ -205,8 +206,8 @@ impl Properties<'_> {
             Some(algorithm) if algorithm.trim().is_empty() => HostCheck::Off,
             Some(algorithm) if !algorithm.trim().eq_ignore_ascii_case("https") => {
                 return Err(SecurityError(format!(
-                    "ssl.endpoint.identification.algorithm={algorithm} is not valid; legal: https, \
-                     or empty to accept the certificate of any host"
+                    "ssl.endpoint.identification.algorithm={algorithm} is not valid; expected \
+                     https, or empty to disable host name verification"
                 )));
             }
             _ => HostCheck::Https,
@@ -214,7 +215,8 @@ impl Properties<'_> {
         let protocols = self.get("ssl.enabled.protocols").unwrap_or("TLSv1.2,TLSv1.3");
         let versions = TlsVersions::of_names(protocols.split(',')).ok_or_else(|| {
             SecurityError(format!(
-                "ssl.enabled.protocols={protocols} leaves none that is served: TLSv1.2, TLSv1.3"
+                "ssl.enabled.protocols={protocols} has no supported protocol; use TLSv1.2 or \
+                 TLSv1.3"
             ))
         })?;
         let authorities = authorities.map_err(|error| wrong("ssl.truststore", &error))?;

@@ -69,7 +69,7 @@ pub(crate) fn check(
         if is_relevant && !is_harmless {
             let key = if redact::may_display_key(key, value) { key } else { redact::HIDDEN };
             return Err(format!(
-                "{key} is unknown or not supported, and would protect nothing; correct or remove it"
+                "{key} is unknown or not supported, and would not be enforced; correct or remove it"
             ));
         }
     }

@@ -178,8 +178,8 @@ async fn read_answers(shared: Arc<TransportShared>, mut read: ReadHalf, max_byte
             // connection at the next request.
             Err(ClientError::Disconnected { why, .. }) if answers == 1 && why == CLOSED => {
                 return shared.disconnect(shared.disconnected(
-                    "the broker closed it after the first answer; if it requires a login, set \
-                     security.protocol and sasl.*",
+                    "the broker closed it after the first response; if it requires authentication, \
+                     set security.protocol and sasl.*",
                 ));
             }
             Err(why) => return shared.disconnect(why),
@@ -202,9 +202,9 @@ async fn read_answer(
         .ok_or_else(|| match announced {
             HTTP => shared.garbled("this is an HTTP port; use the Kafka port, 9092 by default"),
             _ if announced >> 16 == TLS_ALERT => shared.garbled(
-                "this port uses TLS; set security.protocol to SSL, or to SASL_SSL with a login",
+                "this port uses TLS; set security.protocol to SSL, or to SASL_SSL with credentials",
             ),
-            _ => shared.garbled(format!("an answer of {announced} bytes")),
+            _ => shared.garbled(format!("a response of {announced} bytes")),
         })?;
     fill(shared, read, buffer, length).await?;
     Ok(buffer.split_to(length).freeze())
@@ -231,13 +231,14 @@ async fn fill(
 /// Passes a response to the oldest pending request, whose correlation id it must have.
 fn deliver(shared: &TransportShared, frame: Bytes) -> Result<(), ClientError> {
     let mut peek = frame.clone();
-    let got = peek.try_get_i32().map_err(|_| shared.garbled("an answer without an id"))?;
+    let got =
+        peek.try_get_i32().map_err(|_| shared.garbled("a response without a correlation id"))?;
     let waiting = shared.state().waiting.pop_front();
     let Some((id, sender)) = waiting else {
-        return Err(shared.garbled("an answer without a request"));
+        return Err(shared.garbled("a response without a request"));
     };
     if id != got {
-        let why = shared.garbled(format!("an answer to request {got} instead of {id}"));
+        let why = shared.garbled(format!("a response to request {got} instead of {id}"));
         let _ = sender.send(Err(why.clone()));
         return Err(why);
     }

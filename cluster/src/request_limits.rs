@@ -41,8 +41,8 @@ pub fn check_partitions(
     }
     if partitions > MAX_NAMED_PARTITIONS {
         return Err(format!(
-            "The request names {partitions} partitions, and the limit is {MAX_NAMED_PARTITIONS}. \
-             Use several requests."
+            "The request contains {partitions} partitions, and the limit is \
+             {MAX_NAMED_PARTITIONS}. Use several requests."
         ));
     }
     if key_bytes > MAX_PARTITION_KEY_BYTES {

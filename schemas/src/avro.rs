@@ -99,7 +99,7 @@ impl AvroSchema {
         }
         self.write_type(self.root, &mut input, out)?;
         if !input.is_empty() {
-            return Err(format!("{} bytes are left over", input.0.len()).into());
+            return Err(format!("there are {} trailing bytes", input.0.len()).into());
         }
         Ok(())
     }
@@ -248,7 +248,7 @@ impl SchemaParser {
                 Ok(self.add(Type::Union(branches?)))
             }
             Value::Object(_) => self.object(schema, namespace),
-            _ => Err("a part of the schema is no type".into()),
+            _ => Err("a part of the schema is not a type".into()),
         }
     }
 
@@ -304,7 +304,8 @@ impl SchemaParser {
                 Type::Enum(symbols.map(|one| one.as_str().unwrap_or_default().into()).collect())
             }
             "fixed" => {
-                let size = part("size")?.as_u64().ok_or("the size of a fixed type is no number")?;
+                let size =
+                    part("size")?.as_u64().ok_or("the size of a fixed type is not a number")?;
                 let logical = text("logicalType").and_then(|name| logical(name, kind, schema));
                 logical.unwrap_or(Type::Fixed(size))
             }
@@ -459,8 +460,8 @@ mod tests {
             let array = format!(r#"{{"type":"array","items":{items}}}"#);
             assert_eq!(shown(&[&array], &long), Err("its JSON has more than 1000 bytes".into()));
         }
-        assert_eq!(shown(&["\"string\""], &long), Err("it ends too early".into()));
+        assert_eq!(shown(&["\"string\""], &long), Err("it is truncated".into()));
         assert_eq!(shown(&["\"string\""], &many), Err("a length is negative".into()));
-        assert_eq!(shown(&["\"int\""], &[2, 2]), Err("1 bytes are left over".into()));
+        assert_eq!(shown(&["\"int\""], &[2, 2]), Err("there are 1 trailing bytes".into()));
     }
 }

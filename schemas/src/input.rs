@@ -2,7 +2,7 @@
 
 use crate::misfit::Misfit;
 
-const CUT_OFF: &str = "it ends too early";
+const CUT_OFF: &str = "it is truncated";
 
 /// The unread bytes.
 #[derive(Clone, Copy, Debug)]

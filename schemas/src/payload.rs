@@ -86,7 +86,7 @@ impl<'a> Payload<'a> {
         let mut input = Input(self.header.unwrap_or(self.data));
         let count = input.zigzag()?;
         if !(0..=MAX_INDEXES).contains(&count) {
-            return Err("it does not say which message of the schema it is".into());
+            return Err("it has no message index".into());
         }
         let path = (0..count).map(|_| input.zigzag()).collect::<Result<_, _>>()?;
         Ok((path, if self.header.is_some() { self.data } else { input.0 }))

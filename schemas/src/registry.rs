@@ -113,7 +113,7 @@ impl SchemaRegistry {
             Ok(schema) => match schema.json(&payload, limit) {
                 Ok(json) => Decoded::Json(version, json),
                 Err(misfit) => Decoded::Misfit(format!(
-                    "It does not fit version {number} of {subject}: {misfit}."
+                    "It does not match version {number} of {subject}: {misfit}."
                 )),
             },
         }
@@ -159,7 +159,7 @@ impl SchemaRegistry {
             let value = records.filter(|one| one.0 == offset).find_map(|(.., value)| value);
             let added = match value {
                 Some(value) => parts.add(offset, &value, &self.state().index),
-                None => Err("its record is gone from _schemas".into()),
+                None => Err("its record is no longer in _schemas".into()),
             };
             if let Err(misfit) = added {
                 schema = Some(Err(misfit));

@@ -81,7 +81,7 @@ impl Schema {
                 schema.write(&path, message, &mut out)?;
             }
             Self::Json => {
-                const NO_JSON: &str = "it is no JSON";
+                const NO_JSON: &str = "it is not JSON";
                 let text = std::str::from_utf8(payload.data()).map_err(|_| NO_JSON)?;
                 // Check the size before parsing into a tree, which can take 100 times as much
                 // memory.

@@ -110,7 +110,7 @@ async fn records_of_real_clients_are_decoded() {
     expected.extend(
         [
             "plain",
-            "It does not fit version 1 of customers-key: it ends too early, in \"id\".",
+            "It does not match version 1 of customers-key: it is truncated, in \"id\".",
             "plain",
             "unknown 256, certain: true",
             "plain",

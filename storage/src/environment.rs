@@ -102,7 +102,7 @@ impl DirectoryEnvironment {
     /// Returns whether the disk has `bytes` free. True if the disk does not report its space, in
     /// which case the write will detect a full disk.
     pub(crate) fn has_room(&self, bytes: u64) -> Result<bool, StorageError> {
-        let space = self.check_io("ask for space", self.disk.space(&self.root))?;
+        let space = self.check_io("query the free space", self.disk.space(&self.root))?;
         Ok(space.is_none_or(|space| space.usable_bytes >= bytes))
     }
 

@@ -59,7 +59,7 @@ pub enum AppendError {
         reason: String,
     },
     /// The batch is larger than `max.message.bytes`.
-    #[error("a batch of {batch_bytes} bytes; max.message.bytes allows {limit_bytes}")]
+    #[error("the batch has {batch_bytes} bytes, but max.message.bytes allows {limit_bytes}")]
     TooLarge {
         /// Its size, header included.
         batch_bytes: usize,
@@ -67,7 +67,7 @@ pub enum AppendError {
         limit_bytes: usize,
     },
     /// The records are larger than a whole segment may be.
-    #[error("a batch of {batch_bytes} bytes; segment.bytes allows {segment_bytes}")]
+    #[error("the batch has {batch_bytes} bytes, but segment.bytes allows {segment_bytes}")]
     LargerThanSegment {
         /// Their size.
         batch_bytes: usize,
@@ -97,7 +97,7 @@ pub enum AppendError {
         found: Sequence,
     },
     /// A newer incarnation of the producer has written already.
-    #[error("producer {producer_id} has epoch {found}, but {current} is the newest")]
+    #[error("producer {producer_id} has epoch {found}, but the current epoch is {current}")]
     InvalidProducerEpoch {
         /// The producer id.
         producer_id: ProducerId,
@@ -119,7 +119,7 @@ pub enum AppendError {
         producer_id: ProducerId,
     },
     /// Offsets of a follower's batches do not continue the log.
-    #[error("a batch at {found} offered to a log that ends at {log_end_offset}")]
+    #[error("cannot append a batch at offset {found} to a log that ends at {log_end_offset}")]
     UnexpectedOffset {
         /// The current log end offset.
         log_end_offset: Offset,
@@ -127,7 +127,7 @@ pub enum AppendError {
         found: Offset,
     },
     /// A batch has an older leader epoch than the log.
-    #[error("a batch of leader epoch {found} after one of {latest}")]
+    #[error("a batch of leader epoch {found} cannot follow one of epoch {latest}")]
     StaleLeaderEpoch {
         /// The newest epoch in the log.
         latest: LeaderEpoch,
@@ -185,14 +185,14 @@ pub enum CompactError {
         position: u64,
     },
     /// The new segment would exceed the maximum segment size. Not retriable.
-    #[error("segment {segment} would become larger than a segment can be")]
+    #[error("segment {segment} would exceed the maximum segment size")]
     TooLarge {
         /// Its base offset.
         segment: Offset,
     },
     /// The log was truncated, or lost its oldest segments, during the pass. The next pass will
     /// compact it.
-    #[error("the log was cut during the pass")]
+    #[error("the log was truncated during compaction")]
     Disturbed,
     /// The caller cancelled the pass.
     #[error("stopped")]
@@ -250,7 +250,7 @@ pub enum OpenDirectoryError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenLogError {
     /// It is open already.
-    #[error("the log is open already")]
+    #[error("the log is already open")]
     AlreadyOpen,
     /// The directory of that name holds another topic id's log.
     #[error("the directory holds topic id {found}, not {expected}")]
@@ -261,13 +261,13 @@ pub enum OpenLogError {
         expected: milena_protocol::ids::Uuid,
     },
     /// The directory of that name holds records but no topic id.
-    #[error("the directory has no topic id to tell its records to be {expected}'s")]
+    #[error("the directory has no topic id, so its records cannot be attributed to {expected}")]
     TopicIdMissing {
         /// The requested id.
         expected: milena_protocol::ids::Uuid,
     },
     /// The topic name cannot be a directory name.
-    #[error("the topic name cannot be a directory name")]
+    #[error("the topic name is not a valid directory name")]
     InvalidName,
     /// A file could not be read; the directory as a whole may be fine.
     #[error("{path}: {error}")]

@@ -148,8 +148,8 @@ impl ControllerOutage {
             return format!("{majority} are enough to elect one within seconds: try again");
         }
         format!(
-            "start them: {majority} must run. If they are gone for good, `milena quorum recover \
-             --help` is the way out"
+            "start them: {majority} must be running. If they are permanently lost, see `milena \
+             quorum recover --help`"
         )
     }
 }
@@ -182,7 +182,7 @@ impl fmt::Display for ControllerOutage {
                 self.silent.iter().map(|(id, address)| format!("{id} at {address}")).collect();
             let verb = if silent.len() == 1 { "does" } else { "do" };
             let count = counted(silent.len(), noun);
-            write!(f, ": {count} {verb} not answer, {}", silent.join(", "))?;
+            write!(f, ": {count} {verb} not respond, {}", silent.join(", "))?;
         }
         write!(f, "\n        {}", self.advice())
     }
@@ -199,13 +199,13 @@ mod tests {
     fn missing_nodes_are_named_with_the_next_step() {
         let at = |id: i32| (NodeId(id), format!("host{id}:9092"));
         let one = ControllerOutage { voters: Some(3), silent: vec![at(2)] }.to_string();
-        assert!(one.contains("1 voter does not answer") && one.contains("try again"), "{one}");
+        assert!(one.contains("1 voter does not respond") && one.contains("try again"), "{one}");
         let two = ControllerOutage { voters: Some(3), silent: vec![at(2), at(3)] }.to_string();
-        assert!(two.contains("2 voters do not answer, 2 at host2:9092, 3 at host3:9092"), "{two}");
-        assert!(two.contains("2 of the 3 voters must run"), "{two}");
+        assert!(two.contains("2 voters do not respond, 2 at host2:9092, 3 at host3:9092"), "{two}");
+        assert!(two.contains("2 of the 3 voters must be running"), "{two}");
         let one = ControllerOutage { voters: None, silent: vec![at(2)] }.to_string();
-        assert!(one.contains("1 broker does not answer, 2 at host2:9092"), "{one}");
-        assert!(one.contains("a majority of the voters must run"), "{one}");
+        assert!(one.contains("1 broker does not respond, 2 at host2:9092"), "{one}");
+        assert!(one.contains("a majority of the voters must be running"), "{one}");
         let none = ControllerOutage { voters: Some(3), silent: Vec::new() }.to_string();
         assert!(none.contains("try again"), "{none}");
     }

@@ -105,7 +105,7 @@ impl fmt::Display for PlacementGoal {
         match self {
             Self::DrainBroker(node) => write!(f, "broker {node}"),
             Self::ReplicationFactor(topic, _) => write!(f, "topic {topic}"),
-            Self::Replicas(_) | Self::Among(_) => f.write_str("the chosen partitions"),
+            Self::Replicas(_) | Self::Among(_) => f.write_str("the selected partitions"),
         }
     }
 }
@@ -254,7 +254,7 @@ impl ClusterSnapshot {
         if let Some(missed) = nodes.iter().find(|id| !self.is_live(**id)) {
             let live = self.brokers.iter().filter(|broker| !broker.is_fenced);
             let live = join_ids(live.map(|broker| &broker.node_id));
-            return Err(format!("broker {missed} does not run; those that do are {live}"));
+            return Err(format!("broker {missed} is not running; the live brokers are {live}"));
         }
         let mut wanted = BTreeMap::new();
         let goal = PlacementGoal::Among(nodes.to_vec());
@@ -267,8 +267,8 @@ impl ClusterSnapshot {
             let count = found.target().len();
             if nodes.len() < count {
                 return Err(format!(
-                    "{found} has {}: name as many brokers, or change their number first with \
-                     `milena topic alter {topic} --replicas COUNT`",
+                    "{found} has {}: specify that many brokers, or change the replication factor \
+                     first with `milena topic alter {topic} --replicas COUNT`",
                     counted(count, "replica")
                 ));
             }
@@ -603,7 +603,7 @@ mod tests {
         assert_eq!(to(Some(0), &[3, 2]), Ok(vec![vec![3, 2]]));
         assert_eq!(to(None, &[1, 3]), Ok(vec![vec![1, 3], vec![1, 3]]), "the last one is there");
         assert!(to(None, &[1]).unwrap_err().contains("has 2 replicas"));
-        assert!(to(None, &[1, 4]).unwrap_err().contains("those that do are 1, 2, 3"));
+        assert!(to(None, &[1, 4]).unwrap_err().contains("the live brokers are 1, 2, 3"));
         assert!(to(Some(7), &[1, 2]).unwrap_err().contains("no topic t with partition 7"));
     }
 

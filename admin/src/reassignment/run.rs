@@ -186,7 +186,8 @@ impl ReplicaMigration {
             PlacementGoal::ReplicationFactor(topic, count) => (!plan.shrinking.is_empty()).then(|| {
                 let live = seen.brokers.iter().filter(|broker| !broker.is_fenced).count();
                 format!(
-                    "topic {topic} cannot have {}, with {}: start another one, or ask for fewer",
+                    "topic {topic} cannot have {} with {}: start another broker, or use a lower \
+                     replication factor",
                     counted(*count, "replica"),
                     counted(live, "live broker")
                 )
@@ -194,8 +195,8 @@ impl ReplicaMigration {
             PlacementGoal::Replicas(_) | PlacementGoal::Among(_) => {
                 plan.unplaceable.first().map(|first| {
                     format!(
-                        "{first} cannot move to a broker that does not run: start it, or choose \
-                         another one; `milena cluster info` shows them"
+                        "{first} cannot be reassigned to a broker that is not running: start it, \
+                         or choose another one from `milena cluster info`"
                     )
                 })
             }
@@ -211,7 +212,7 @@ impl ReplicaMigration {
     ) -> Option<String> {
         if let Some(first) = plan.unplaceable.first() {
             return Some(format!(
-                "broker {node} alone has {}, such as {first}, and there is no other live broker: \
+                "only broker {node} has {}, such as {first}, and there is no other live broker: \
                  start one first",
                 counted(plan.unplaceable.len(), "partition")
             ));
@@ -226,8 +227,8 @@ impl ReplicaMigration {
         }
         let it = if plan.missed.len() == 1 { "it" } else { "them" };
         let why = match (plan.missed.is_empty(), may_miss) {
-            (true, _) => "every other live broker has one already. Start another broker, or allow \
-                          it with --fewer-replicas"
+            (true, _) => "every other live broker already has one. Start another broker, or allow \
+                it with --fewer-replicas"
                 .to_owned(),
             (false, false) => {
                 format!("{}. Start {it}, or remove {it} first", are_fenced(&plan.missed))
@@ -269,9 +270,9 @@ impl MigrationState {
             return Ok(());
         }
         Err(MigrationError::Cannot(format!(
-            "nothing can be copied from {} without a leader, such as {first}: start a broker that \
-             has all of their records. If there is none left, delete the topic, or give up the \
-             lost records with `milena cluster leaders elect --unclean`. Then run this again",
+            "cannot reassign {} without a leader, such as {first}: start a broker that has all of \
+             their records. If there is none left, delete the topic, or accept the loss of records \
+             with `milena cluster leaders elect --unclean`. Then run this command again",
             counted(lost.count() + 1, "partition")
         )))
     }

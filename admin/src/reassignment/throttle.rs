@@ -154,9 +154,9 @@ impl ReplicationThrottle {
         let topics: Vec<&str> = self.topics.keys().map(String::as_str).collect();
         let bytes = counted(usize::try_from(self.bytes_per_second).unwrap_or(0), "byte");
         let mut said = format!(
-            "the limit of {bytes} per second stays on brokers {} and topics {}; when no replicas \
-             move any more, remove it with `milena cluster config unset {} --broker ID` and \
-             `milena topic alter TOPIC --unset {} --unset {}`",
+            "the throttle of {bytes} per second stays on brokers {} and topics {}; when all \
+             reassignments are complete, remove it with `milena cluster config unset {} --broker \
+             ID` and `milena topic alter TOPIC --unset {} --unset {}`",
             join_ids(self.brokers.keys()),
             topics.join(", "),
             RATE_KEYS.join(" "),
@@ -191,7 +191,8 @@ impl ReplicationThrottle {
     pub fn brought_back(&self) -> Option<String> {
         let limited = self.brokers.iter().filter(|(_, before)| before.iter().any(Option::is_some));
         let limited = join_ids(limited.map(|(id, _)| id));
-        (!limited.is_empty()).then(|| format!("the previous limits are back on brokers {limited}"))
+        (!limited.is_empty())
+            .then(|| format!("restored the previous throttles on brokers {limited}"))
     }
 }
 

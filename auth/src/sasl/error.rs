@@ -25,10 +25,10 @@ pub enum SaslError {
     #[error(transparent)]
     InvalidToken(TokenError),
     /// The server did not prove that it knows the password.
-    #[error("the server did not prove that it knows the password: check that the address is right")]
+    #[error("the server did not prove that it knows the password: check the address")]
     ServerNotProven,
     /// The system's random number generator failed.
-    #[error("the system gives no random bytes")]
+    #[error("the system provides no random bytes")]
     NoEntropy,
 }
 

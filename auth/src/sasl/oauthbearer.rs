@@ -38,20 +38,21 @@ impl<'a> OAuthBearerLogin<'a> {
     pub fn read(message: &'a [u8]) -> Result<Self, SaslError> {
         let malformed = SaslError::Malformed;
         let text = std::str::from_utf8(message).map_err(|_| malformed("not UTF-8"))?;
-        let rest = text.strip_prefix("n,").ok_or(malformed("channel binding is not served"))?;
+        let rest = text.strip_prefix("n,").ok_or(malformed("channel binding is not supported"))?;
         let (identity, fields) =
-            rest.split_once(",\u{1}").ok_or(malformed("the header does not end"))?;
+            rest.split_once(",\u{1}").ok_or(malformed("the header is not terminated"))?;
         let identity = match identity.strip_prefix("a=").map(unescape) {
             Some(Some(identity)) => Some(identity),
             None if identity.is_empty() => None,
             _ => return Err(malformed("bad authorization id")),
         };
-        let fields = fields.strip_suffix("\u{1}\u{1}").ok_or(malformed("the fields do not end"))?;
+        let fields =
+            fields.strip_suffix("\u{1}\u{1}").ok_or(malformed("the fields are not terminated"))?;
         let mut token = None;
         for field in fields.split(SEPARATOR) {
             let (key, value) = field.split_once('=').ok_or(malformed("a field has no value"))?;
             if !is_field_name(key) {
-                return Err(malformed("the name of a field has other signs than letters"));
+                return Err(malformed("a field name has characters other than letters"));
             }
             // Other fields are extensions, which have no meaning here.
             if key == "auth" && token.replace(value).is_some() {
@@ -93,12 +94,14 @@ pub fn login<'a>(
 ) -> Result<Vec<u8>, SaslError> {
     let is_text = |text: &str| !text.is_empty() && !text.contains(|sign: char| sign.is_control());
     if !is_text(token) || token.contains(' ') {
-        return Err(SaslError::Malformed("the token is empty or has spaces in it"));
+        return Err(SaslError::Malformed("the token is empty or contains spaces"));
     }
     let mut message = format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}");
     for (key, value) in extensions {
         if !is_field_name(key) || key == "auth" || !is_text(value) {
-            return Err(SaslError::Malformed("an extension needs a name of letters, and a value"));
+            return Err(SaslError::Malformed(
+                "an extension must have an alphabetic name and a value",
+            ));
         }
         message.extend([key, "=", value, "\u{1}"]);
     }

@@ -191,13 +191,13 @@ impl ClientFirst {
     pub fn read(message: &[u8]) -> Result<Self, SaslError> {
         let malformed = SaslError::Malformed;
         let text = std::str::from_utf8(message).map_err(|_| malformed("not UTF-8"))?;
-        let rest = text.strip_prefix("n,").ok_or(malformed("channel binding is not served"))?;
+        let rest = text.strip_prefix("n,").ok_or(malformed("channel binding is not supported"))?;
         let (identity, bare) = rest.split_once(',').ok_or(malformed("no user"))?;
         let header = text.get(..text.len() - bare.len()).unwrap_or_default().to_owned();
         let mut fields = bare.split(',');
         let mut field = fields.next().unwrap_or_default();
         if field.starts_with("m=") {
-            return Err(malformed("a mandatory extension is not known"));
+            return Err(malformed("a mandatory extension is not supported"));
         }
         let user = unescape(field.strip_prefix("n=").ok_or(malformed("no user"))?)
             .filter(|user| !user.is_empty())
@@ -259,13 +259,13 @@ impl ScramServer {
         let mut fields = without_proof.split(',');
         let binding = fields.next().and_then(|field| field.strip_prefix("c="));
         if binding != Some(&BASE64.encode(&self.header)) {
-            return Err(malformed("the channel binding does not repeat the first message"));
+            return Err(malformed("the channel binding does not match the first message"));
         }
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
         // librdkafka before 2.6.1 repeats its own part in front of the whole nonce.
         let repeated = nonce.and_then(|nonce| nonce.strip_suffix(&self.nonce));
         if !repeated.is_some_and(|part| part.is_empty() || part == self.client_nonce) {
-            return Err(malformed("the nonce is of another exchange"));
+            return Err(malformed("the nonce belongs to another exchange"));
         }
         let proof = BASE64.decode(proof).map_err(|_| malformed("the proof is not base64"))?;
         let exchanged = format!("{},{without_proof}", self.exchanged);
@@ -348,13 +348,14 @@ impl ScramClient {
         let mut fields = challenge.split(',');
         let mut field = |name: &str| fields.next().and_then(|field| field.strip_prefix(name));
         let nonce = field("r=").filter(|nonce| nonce.starts_with(&self.nonce));
-        let nonce = nonce.ok_or(malformed("the server's nonce does not continue ours"))?;
+        let nonce =
+            nonce.ok_or(malformed("the server's nonce does not start with the client's"))?;
         let salt = field("s=").and_then(|salt| BASE64.decode(salt).ok());
         let salt = salt.ok_or(malformed("no salt"))?;
         let iterations = field("i=").and_then(|count| count.parse::<u32>().ok());
         let iterations = iterations
             .filter(|count| (MIN_ITERATIONS..=MAX_CLIENT_ITERATIONS).contains(count))
-            .ok_or(malformed("the server asks for too few or too many iterations"))?;
+            .ok_or(malformed("the server requests too few or too many iterations"))?;
         let salted = self.mechanism.salted_password(&self.password, &salt, iterations);
         let without_proof = format!("c=biws,r={nonce}");
         let exchanged = format!("{},{challenge},{without_proof}", self.bare);

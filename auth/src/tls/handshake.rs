@@ -42,7 +42,7 @@ pub fn try_handshake(
             return Ok(server);
         }
     }
-    Err("the handshake does not end".to_owned())
+    Err("the handshake does not complete".to_owned())
 }
 
 /// Feeds all bytes to one end, which may read them in pieces.

@@ -46,7 +46,7 @@ pub struct RuleError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum RuleProblem {
-    #[error("the form is wrong (write \\/ for a slash)")]
+    #[error("the syntax is invalid (write \\/ for a slash)")]
     Malformed,
     #[error("the digits after a dollar sign in the replacement do not name a group")]
     LiteralReference,

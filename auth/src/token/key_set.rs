@@ -23,7 +23,7 @@ impl fmt::Debug for KeySet {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     /// The document is not a JSON object.
-    #[error("expected a JSON Web Key Set, but this is no JSON object (line {line})")]
+    #[error("expected a JSON Web Key Set, but this is not a JSON object (line {line})")]
     NotJson {
         /// The line of the error, from 1.
         line: usize,

@@ -55,7 +55,7 @@ pub enum TokenError {
     #[error("the token's signing key is not in the identity provider's key set")]
     UnknownKey(String),
     /// The key is not for the token's algorithm, which may be one that is never accepted.
-    #[error("the token is signed with an algorithm that its key is not for, or not signed")]
+    #[error("the token is unsigned, or signed with an algorithm that does not match its key")]
     Algorithm,
     /// The signature is invalid.
     #[error("the token's signature is invalid")]
@@ -104,7 +104,7 @@ impl TokenRules {
             return Err(TokenError::Claim("the token is for another audience (aud)"));
         }
         if !claims.0.contains_key("iat") {
-            return Err(TokenError::Claim("the token does not say when it was issued (iat)"));
+            return Err(TokenError::Claim("the token has no issue time (iat)"));
         }
         let owner =
             claims.owner(&self.subject_claim, &self.scope_claim, self.clock_skew, now_ms)?;
@@ -151,7 +151,7 @@ impl UnsafeUnsignedTokens {
         let owner =
             claims.owner(&self.subject_claim, &self.scope_claim, self.clock_skew, now_ms)?;
         if !self.required_scopes.iter().all(|scope| owner.scopes.contains(scope)) {
-            return Err(TokenError::Claim("the token lacks a scope that is required"));
+            return Err(TokenError::Claim("the token lacks a required scope"));
         }
         Ok(owner)
     }
@@ -186,15 +186,15 @@ impl<'a> TokenParts<'a> {
             let (header, claims) = signed.split_once('.')?;
             Some((signed, header, claims, signature))
         });
-        let (signed, header, claims, signature) =
-            parts.ok_or(TokenError::Malformed("a token has three parts with dots between"))?;
+        let (signed, header, claims, signature) = parts
+            .ok_or(TokenError::Malformed("a token must have three parts separated by dots"))?;
         // serde would also read the struct from an array.
         let header = Some(decode(header)?).filter(|json| json.trim_ascii_start().starts_with(b"{"));
         let header: TokenHeader = header
             .and_then(|json| serde_json::from_slice(&json).ok())
             .ok_or(TokenError::Malformed("the header is not a JSON object with an \"alg\""))?;
         if header.crit.is_some() {
-            return Err(TokenError::Malformed("it has critical extensions, and none is known"));
+            return Err(TokenError::Malformed("it has unsupported critical extensions"));
         }
         Ok(Self { header, signed, claims, signature })
     }
@@ -226,7 +226,7 @@ impl Claims {
     fn time_ms(&self, name: &str) -> Result<Option<i64>, TokenError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
-        let seconds = seconds.ok_or(TokenError::Claim("a time of the token is not a number"))?;
+        let seconds = seconds.ok_or(TokenError::Claim("a time claim is not a number"))?;
         // Casting a float saturates at the largest integer.
         Ok(Some((seconds * 1000.0) as i64))
     }
@@ -255,7 +255,7 @@ impl Claims {
             return Err(TokenError::Claim("the token was issued in the future; check the clocks"));
         }
         let name = self.text(subject_claim).map(str::trim).filter(|name| !name.is_empty());
-        let name = name.ok_or(TokenError::Claim("the token does not name its user"))?;
+        let name = name.ok_or(TokenError::Claim("the token has no subject claim"))?;
         let scopes = self.list(scope_claim).into_iter().flat_map(str::split_whitespace);
         Ok(TokenOwner {
             name: name.to_owned(),

@@ -64,7 +64,7 @@ enum NextStep {
 impl RunningMove {
     async fn until_it_ends(self) {
         let (partition, path) = (self.moving.partition(), self.moving.target().path().display());
-        tracing::info!(%partition, to = %path, "a replica moves to another directory");
+        tracing::info!(%partition, to = %path, "moving a replica to another log directory");
         let began = Instant::now();
         let (mut attempts, mut is_announced, mut is_waiting) = (1, false, false);
         while !self.moving.has_ended() {
@@ -72,19 +72,22 @@ impl RunningMove {
                 Ok(next) => next,
                 Err(error) if error.is_transient() => {
                     if !std::mem::replace(&mut is_waiting, true) {
-                        tracing::warn!(%partition, %error, "a replica waits on its way");
+                        tracing::warn!(%partition, %error, "a log directory move is paused");
                     }
                     NextStep::After(RETRY_INTERVAL)
                 }
                 // The partition was deleted, which is logged elsewhere.
                 Err(MoveError::Log(ReadError::Storage(StorageError::Deleted))) => break,
                 Err(error @ MoveError::Copy(_)) if attempts < MAX_ATTEMPTS => {
-                    tracing::warn!(%partition, %error, "a replica is copied anew");
+                    tracing::warn!(%partition, %error, "restarting a log directory move");
                     attempts += 1;
                     NextStep::Now
                 }
                 Err(error) => {
-                    tracing::error!(%partition, to = %path, %error, "a replica stays where it is");
+                    tracing::error!(
+                        %partition, to = %path, %error,
+                        "a log directory move was abandoned"
+                    );
                     self.broker.replicas.moves().counts.failed.fetch_add(1, Ordering::Relaxed);
                     break;
                 }
@@ -99,7 +102,10 @@ impl RunningMove {
                 NextStep::Never => {
                     self.broker.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
                     let took_ms = began.elapsed().as_millis() as u64;
-                    tracing::info!(%partition, to = %path, took_ms, "a replica has moved");
+                    tracing::info!(
+                        %partition, to = %path, took_ms,
+                        "moved a replica to another log directory"
+                    );
                 }
             }
         }

@@ -152,7 +152,7 @@ impl PeerWatch {
     /// Runs a probe. An error counts as a response: only silence shows that a peer is frozen, while
     /// a wrong address or password shows nothing about it.
     fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
-        tracing::debug!(node = peer.0, "probing a silent node");
+        tracing::debug!(node = peer.0, "probing an unresponsive node");
         let controller = self.broker.controller.clone();
         tasks::spawn(async move {
             if timeout(PROBE_TIMEOUT, connect).await.is_ok() {

@@ -44,7 +44,7 @@ pub async fn write_pending_dead_letters(broker: Arc<Broker>) {
             false => read_all(&broker, &network, groups, &mut read).await,
         };
         if let Err(error) = looked {
-            tracing::debug!(%error, "cannot look for dead letters that are left to write");
+            tracing::debug!(%error, "cannot check for unwritten dead letters");
             // The error may clear before the leadership changes again.
             let _ = timeout(RETRY_AFTER, leadership.changed()).await;
         } else if leadership.changed().await.is_err() {

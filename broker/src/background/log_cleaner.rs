@@ -110,7 +110,7 @@ pub async fn compact(broker: Arc<Broker>) {
         tokio::time::sleep(settings.backoff).await;
         while let Some(ended) = threads.try_join_next() {
             if let Err(error) = ended {
-                tracing::error!(%error, "compaction has stopped until the next start");
+                tracing::error!(%error, "compaction has stopped until the node restarts");
                 return;
             }
         }
@@ -128,7 +128,7 @@ async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, numbe
             Ok(true) => {}
             Ok(false) => tokio::time::sleep(settings.backoff).await,
             Err(error) => {
-                tracing::error!(%error, "compaction has stopped until the next start");
+                tracing::error!(%error, "compaction has stopped until the node restarts");
                 return;
             }
         }

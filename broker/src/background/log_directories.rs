@@ -48,7 +48,7 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
             let opener = broker.clone();
             let opened = blocking::spawn(move || opener.replicas.open_next());
             if let Err(error) = opened.await {
-                tracing::error!(%error, "some logs stay closed until the next start");
+                tracing::error!(%error, "some logs stay closed until the node restarts");
                 return;
             }
         }
@@ -94,10 +94,10 @@ pub async fn publish_directory_assignments(broker: Arc<Broker>) {
             continue;
         };
         if code == ErrorCode::UNSUPPORTED_VERSION {
-            tracing::debug!("this version of the metadata does not name directories");
+            tracing::debug!("this metadata.version does not support directory assignments");
             continue;
         }
-        tracing::debug!(%code, "the controller did not take the directories of replicas");
+        tracing::debug!(%code, "the controller did not accept the directory assignments");
         assignments.into_iter().for_each(|assignment| shared.retry_report(assignment));
         tokio::time::sleep(REPORT_RETRY_INTERVAL).await;
     }

@@ -145,7 +145,7 @@ async fn repair_partition(
                 board
                     .skipped_offsets
                     .fetch_add(end_offset.abs_diff(start_offset), Ordering::Relaxed);
-                tracing::error!(%partition, start_offset, end_offset, "gave up damaged records");
+                tracing::error!(%partition, start_offset, end_offset, "skipped damaged records");
             }
             RepairOutcome::Disturbed => {}
             RepairOutcome::Failed(error) => {
@@ -203,7 +203,7 @@ fn log_loss(range: &DamagedRange, report: &DamageReport) {
     };
     tracing::error!(
         path = %range.path.display(),
-        "no intact copy of {report}: {}. {advice}, or give up the records with `{}`",
+        "no intact copy of {report}: {}. {advice}, or skip the records with `{}`",
         report.obstacle,
         report.skip_command()
     );

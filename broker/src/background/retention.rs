@@ -35,7 +35,7 @@ pub async fn enforce_retention(broker: Arc<Broker>) {
         match blocking::spawn(move || apply_retention(&broker, is_due)).await {
             Ok(has_full_disk) => is_full = has_full_disk,
             Err(error) => {
-                tracing::error!(%error, "retention has stopped until the next start");
+                tracing::error!(%error, "retention has stopped until the node restarts");
                 return;
             }
         }

@@ -65,13 +65,16 @@ async fn change(
     }
     if let Some((_, code)) = failed.first_key_value() {
         let count = failed.len();
-        tracing::warn!(%group, count, %code, "states of share partitions could not be changed");
+        tracing::warn!(%group, count, %code, "cannot update share partition states");
     }
     let report = ShareStatesReport { group, failed };
     if let Err(code) = shard.ask(GroupRequest::ShareStatesChanged(report)).await {
         // The group's next coordinator repeats the change if it is still needed.
         let partition = shard.partition();
-        tracing::debug!(%partition, %code, "the coordinator did not take a report of states");
+        tracing::debug!(
+            %partition, %code,
+            "the coordinator did not accept the result of a share state update"
+        );
     }
 }
 

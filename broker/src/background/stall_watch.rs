@@ -55,7 +55,7 @@ pub fn start(broker: Arc<Broker>) {
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());
     if let Err(error) = started {
-        tracing::warn!(%error, "what stands still will not be noticed");
+        tracing::warn!(%error, "stall detection is disabled");
     }
 }
 
@@ -141,11 +141,11 @@ impl StallWatch {
             let changes = broker.metrics.observed.stalls.observe(stalls);
             for stall in changes.begun {
                 let what = with_names(&stall.told(stall.since.elapsed()));
-                tracing::error!("{what}; `milena debug` shows more");
+                tracing::error!("{what}; run `milena debug` for details");
             }
             for stall in changes.ended.iter().filter(|stall| stall.lasts) {
                 let what = with_names(&stall.told(stall.since.elapsed()));
-                tracing::warn!("moves again: {what}");
+                tracing::warn!("no longer stalled: {what}");
             }
         }
     }
@@ -166,13 +166,13 @@ impl StallWatch {
         if let Some(since) = runtime {
             stalls.push(Stall {
                 key: "runtime".to_owned(),
-                what: format!("the runtime stands still: no task runs{}", busy_threads()),
+                what: format!("the runtime is stalled: no task is running{}", busy_threads()),
                 since,
                 lasts: true,
             });
         } else if let Some(since) = controller {
             // The controller is queried by a task, so it also appears silent while no task runs.
-            let what = "the controller stands still: the metadata cannot change".to_owned();
+            let what = "the controller is stalled: the metadata cannot change".to_owned();
             stalls.push(Stall { key: "controller".to_owned(), what, since, lasts: true });
         }
         let open = broker.requests.open();
@@ -191,7 +191,7 @@ impl StallWatch {
             let since = known.map_or(now, |(_, since)| *since);
             self.devices.insert(thread.id, (thread.switches, since));
             if known.is_some() {
-                let what = format!("a thread waits for a disk: {}", shown(&thread));
+                let what = format!("a thread is blocked on disk I/O: {}", shown(&thread));
                 let key = on_device(thread.id);
                 self.on_devices.push(Stall { key, what, since, lasts: true });
             }

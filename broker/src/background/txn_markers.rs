@@ -265,7 +265,10 @@ impl MarkerWriter {
         for (at, outcome) in &outcomes {
             if let MarkerOutcome::Failed(code) = outcome {
                 let partition = PartitionName(&at.topic, at.partition);
-                tracing::debug!(transactional_id = %id, %partition, %code, "marker not written");
+                tracing::debug!(
+                    transactional_id = %id, %partition, %code,
+                    "cannot write a transaction marker"
+                );
             }
         }
         let attempt = self.markers.attempt;
@@ -273,7 +276,10 @@ impl MarkerWriter {
         if let Err(code) = self.shard.ask(TransactionRequest::Report(report)).await {
             // The next coordinator of this partition writes the markers again.
             let partition = self.shard.partition();
-            tracing::debug!(%partition, %code, "the coordinator did not take a report of markers");
+            tracing::debug!(
+                %partition, %code,
+                "the coordinator did not accept the result of writing transaction markers"
+            );
         }
     }
 }

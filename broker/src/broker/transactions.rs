@@ -94,7 +94,7 @@ async fn request_txn_partitions_within(
     match ask_for(broker, &id, version, ProducerRequest::AddPartitions(transaction), patience).await
     {
         Ok(TransactionResponse::AddPartitions(result)) => result,
-        Ok(other) => unreachable!("a coordinator answers what it was asked, and not {other:?}"),
+        Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => AddPartitionsToTxnResult {
             transactional_id: id,
             topic_results: results(&topics, |_, _| code),

@@ -37,7 +37,7 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
             Ok(false) => {}
             Err(error) if failures.is_news() => {
                 tracing::warn!(
-                    target: LOGGER, error, "a certificate is not renewed; the old one stays in use"
+                    target: LOGGER, error, "cannot renew a certificate; the old one stays in use"
                 );
             }
             Err(_) => {}
@@ -64,8 +64,8 @@ impl UnfitCertificate {
     fn log(&self) {
         let Self { place, validity, problem, advice } = self;
         let what = match problem {
-            ValidityProblem::Early => "a certificate is not valid yet, and others refuse it",
-            ValidityProblem::Ended => "a certificate has expired, and others refuse it",
+            ValidityProblem::Early => "a certificate is not valid yet, so peers reject it",
+            ValidityProblem::Ended => "a certificate has expired, so peers reject it",
             ValidityProblem::EndsSoon => "a certificate expires soon",
         };
         tracing::warn!(target: LOGGER, file = place, valid = %validity, advice, "{what}");
@@ -85,12 +85,14 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
             }
             Some(_) if is_renewed_here(config, identity.file()) => (
                 identity.file(),
-                "this node renews it, unless a warning before this one says why not",
+                "this node renews it automatically; if that fails, an earlier warning gives the \
+                 reason",
             ),
-            Some(file) => {
-                (Some(file), "write a new one into this file; it is used within ten seconds")
-            }
-            None => (None, "set a new one and its key, and restart this node"),
+            Some(file) => (
+                Some(file),
+                "replace the certificate in this file; it is reloaded within ten seconds",
+            ),
+            None => (None, "configure a new certificate and key, and restart this node"),
         };
         let place = place.map_or_else(
             || broker_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name().to_owned(),
@@ -149,7 +151,7 @@ pub fn begin_with_valid_certificates(config: &Config) {
             .map_err(|error| error.to_string())
             .and_then(|()| reload(config, Some(files)))
     {
-        tracing::warn!(target: LOGGER, error, "this node goes on with its old certificate");
+        tracing::warn!(target: LOGGER, error, "this node keeps using its old certificate");
     }
     unfit_certificates(config, SystemTime::now()).iter().for_each(UnfitCertificate::log);
 }

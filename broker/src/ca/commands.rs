@@ -179,7 +179,7 @@ pub async fn on_voter_removed(broker: &Broker, context: &RequestContext, node: N
         Err(error) => tracing::info!(
             node = node.0,
             %error,
-            "if this former voter is no broker, `milena cluster remove` revokes its certificate"
+            "if this former voter is not a broker, `milena cluster remove` revokes its certificate"
         ),
     }
 }

@@ -99,7 +99,7 @@ pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> 
             ControllerDecision { records, answer }
         };
         broker.controller.call(initialize).await.map_err(|code| code.to_string())?;
-        tracing::info!("the nodes now get their own identities");
+        tracing::info!("issuing a separate identity to each node");
         return Ok(true);
     };
     let mut reconciled = view.registry.clone();

@@ -95,10 +95,10 @@ impl fmt::Display for ConfigProblem {
                 write!(f, "malformed configuration file {}, {error}", path.display())
             }
             Self::NotAssignment { nth } => {
-                write!(f, "--set number {nth} does not have the form key=value")
+                write!(f, "--set option number {nth} does not have the form key=value")
             }
             Self::Invalid { key, shown, source, legal } => {
-                write!(f, "{key}={shown} (from {source}) is not valid; legal: {legal}")
+                write!(f, "{key}={shown} (from {source}) is not valid; expected {legal}")
             }
             Self::BrokenRule { key, shown, source, why } => {
                 write!(f, "{key}={shown} (from {source}) is not valid: {why}")
@@ -109,24 +109,26 @@ impl fmt::Display for ConfigProblem {
             Self::UnknownSecurityKey { key, source, similar } => {
                 write!(
                     f,
-                    "unknown security setting {key} (from {source}) would protect nothing; "
+                    "unknown security setting {key} (from {source}) would not be enforced; "
                 )?;
                 match similar {
                     Some(similar) => write!(f, "did you mean {similar}?"),
-                    None => f.write_str("correct or remove it (`milena config explain` lists all)"),
+                    None => {
+                        f.write_str("correct or remove it (`milena config explain` lists all keys)")
+                    }
                 }
             }
             Self::NoAuthority { directory } => write!(
                 f,
-                "this node was secure, and {0}/authority.key is missing: put the file back, start \
-                 the node with --secure or --join TOKEN to get another authority, or delete \
-                 {0}/authority.pem too to let everyone in",
+                "this node was secure, but {0}/authority.key is missing: restore the file, start \
+                 the node with --secure or --join TOKEN to get a new CA, or delete \
+                 {0}/authority.pem too to disable security",
                 directory.display()
             ),
             Self::Insecure { key, source, directory, conflict } => write!(
                 f,
-                "{key} (from {source}) contradicts --secure, which protects this node by the files \
-                 in {}: {conflict}",
+                "{key} (from {source}) conflicts with --secure, which protects this node with the \
+                 files in {}: {conflict}",
                 directory.display()
             ),
         }
@@ -247,7 +249,10 @@ impl ConfigWarning {
                 tracing::warn!(key, %source, "unknown configuration key is ignored");
             }
             Self::Removed { key, source } => {
-                tracing::warn!(key, %source, "configuration key was removed in Kafka 4, ignored");
+                tracing::warn!(
+                    key, %source,
+                    "configuration key was removed in Kafka 4 and is ignored"
+                );
             }
             Self::NothingSet { .. }
             | Self::NotASetting { .. }
@@ -287,8 +292,8 @@ impl fmt::Display for ConfigWarning {
             Self::Variable { message } => f.write_str(message),
             Self::WithoutEffect { keys } => write!(
                 f,
-                "these configuration keys have no effect here: {}; `milena config explain KEY` \
-                 says why",
+                "these configuration keys have no effect in Milena: {}; `milena config explain \
+                 KEY` gives the reason",
                 keys.join(", ")
             ),
         }

@@ -11,11 +11,10 @@ use crate::security::sasl::SaslSettings;
 use crate::security::token_verifier::TokenVerifier;
 
 /// Describes the valid values of `http.listeners` in the error for an unprotected node.
-const PROTECTED: &str = "https:// with a log-in for addresses that other machines reach, or a \
-                         loopback address such as http://127.0.0.1:9644; \
-                         http.authentication=required allows http:// too, so that passwords can be \
-                         read on the way, and http.allow.unauthenticated=true opens HTTP to \
-                         everyone who reaches this machine";
+const PROTECTED: &str = "https:// with authentication for addresses that other machines can reach, \
+    or a loopback address such as http://127.0.0.1:9644; http.authentication=required also allows \
+    http://, which sends passwords in plaintext, and http.allow.unauthenticated=true opens HTTP to \
+    everyone who can reach this machine";
 
 impl Config {
     /// Reads how `http_listeners` are secured. Errors are added to the problems.

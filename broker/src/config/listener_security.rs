@@ -152,7 +152,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         match milena_auth::text::read_bytes(&path) {
             Ok(bytes) => Some(bytes),
             Err(error) => {
-                self.refuse(location.name(), format!("a file that can be read ({error})"));
+                self.refuse(location.name(), format!("a readable file ({error})"));
                 None
             }
         }
@@ -199,8 +199,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
             return None;
         };
         if !self.get(broker_keys::SSL_CIPHER_SUITES).is_empty() {
-            let legal = "no value: all suites have forward secrecy and authenticated encryption, \
-                         and single ones cannot be left out";
+            let legal = "no value: all cipher suites have forward secrecy and authenticated \
+                encryption, and they cannot be disabled individually";
             self.refuse(broker_keys::SSL_CIPHER_SUITES.name(), legal);
             return None;
         }
@@ -290,7 +290,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                 None => self.refuse(
                     key.name(),
                     format!(
-                        "one of {}; {name} is not served",
+                        "one of {}; {name} is not supported",
                         SaslMechanism::ALL.map(SaslMechanism::name).join(", ")
                     ),
                 ),
@@ -329,17 +329,17 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let (url, issuer) = (self.get_for(of, url_key), self.get_for(of, issuer_key));
         let audiences = self.get_for(of, audience_key);
         if url.is_none() {
-            self.refuse(url_key.name(), "the key set of the identity provider: https://HOST/PATH");
+            self.refuse(url_key.name(), "the identity provider's key set: https://HOST/PATH");
         }
         let allows_issuers =
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER);
         let allows_audiences =
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE);
         if issuer.is_none() && !allows_issuers {
-            self.refuse(issuer_key.name(), "the issuer that tokens must name");
+            self.refuse(issuer_key.name(), "the issuer that tokens must have");
         }
         if audiences.is_empty() && !allows_audiences {
-            self.refuse(audience_key.name(), "the audiences for which tokens may be made");
+            self.refuse(audience_key.name(), "the audiences that tokens may have");
         }
         let url = url?;
         let name = format!("{}oauthbearer.sasl.jaas.config", self.prefix);
@@ -382,8 +382,8 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let Some(text) = self.reading.text(&name) else {
             self.reading.refuse(
                 &name,
-                "the users of PLAIN: org.apache.kafka.common.security.plain.PlainLoginModule \
-                 required user_NAME=\"PASSWORD\";"
+                "the PLAIN users: org.apache.kafka.common.security.plain.PlainLoginModule required \
+                 user_NAME=\"PASSWORD\";"
                     .to_owned(),
             );
             return BTreeMap::new();

@@ -219,7 +219,7 @@ pub fn named_endpoints(value: &str) -> Result<Vec<(String, HostPort)>, String> {
             return Err(LISTENER_FORM.to_owned());
         }
         if found.iter().any(|(other, _)| *other == name) {
-            return Err(format!("each listener name once, {name} is there twice"));
+            return Err(format!("each listener name once, but {name} appears twice"));
         }
         found.push((name, endpoint));
     }
@@ -241,7 +241,7 @@ pub fn protocol_map(value: &str) -> Result<BTreeMap<String, SecurityProtocol>, S
         let protocol = SecurityProtocol::parse(protocol.trim()).ok_or(MAP_FORM)?;
         let name = name.trim().to_uppercase();
         if map.insert(name.clone(), protocol).is_some() {
-            return Err(format!("each listener name once, {name} is there twice"));
+            return Err(format!("each listener name once, but {name} appears twice"));
         }
     }
     Ok(map)
@@ -249,7 +249,7 @@ pub fn protocol_map(value: &str) -> Result<BTreeMap<String, SecurityProtocol>, S
 
 /// Parses `http://host:port,https://host:port,…`.
 pub fn http_listeners(value: &str) -> Result<Vec<HttpListener>, String> {
-    let form = "a list of http://host:port and https://host:port, or empty to switch HTTP off";
+    let form = "a list of http://host:port and https://host:port, or empty to disable HTTP";
     let parse = |element: &str| {
         let (scheme, rest) = element.split_once("://")?;
         let is_encrypted = match scheme {

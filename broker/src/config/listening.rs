@@ -30,7 +30,7 @@ impl Config {
             let mapped = map.get(&name).copied();
             let protocol = mapped.or(plain.then_some(SecurityProtocol::Plaintext));
             if protocol.is_none() {
-                let legal = format!("each listener's protocol; {name} has none");
+                let legal = format!("a protocol for each listener; {name} has none");
                 reading.refuse("listener.security.protocol.map", legal);
             }
             let security_protocol = protocol.unwrap_or(SecurityProtocol::Plaintext);
@@ -77,7 +77,7 @@ impl Config {
         };
         let lost: Vec<&str> = reading.keys_from(LISTENER_PREFIX).filter(is_lost).collect();
         for key in lost {
-            reading.refuse(key, format!("keys of the listeners that exist: {}", self.names()));
+            reading.refuse(key, format!("keys for existing listeners: {}", self.names()));
         }
     }
 
@@ -88,13 +88,13 @@ impl Config {
         let has_tls = protocols().any(SecurityProtocol::is_encrypted)
             || self.http_listeners.iter().any(|listener| listener.is_encrypted);
         if reading.get(client_auth) != "none" && !has_tls {
-            let legal = "none: no listener uses TLS, so no client is asked for a certificate";
+            let legal = "none: no listener uses TLS, so client certificates cannot be requested";
             reading.refuse(client_auth.name(), legal.to_owned());
         }
         self.check_client_auth_applies(reading);
         let max_session = broker_keys::CONNECTIONS_MAX_REAUTH_MS;
         if reading.get(max_session) > 0 && !protocols().any(SecurityProtocol::has_login) {
-            let legal = "0: no listener uses SASL, so no client has to log in again";
+            let legal = "0: no listener uses SASL, so clients cannot re-authenticate";
             reading.refuse(max_session.name(), legal.to_owned());
         }
     }
@@ -121,8 +121,8 @@ impl Config {
             && reading.get(client_auth) == "required"
         {
             let legal = format!(
-                "none: as in Kafka, it does not apply to SASL_SSL listeners; set {own}=required \
-                 to demand certificates there, or {own}=none"
+                "none: as in Kafka, it does not apply to SASL_SSL listeners; set {own}=required to \
+                 require certificates there, or {own}=none"
             );
             reading.refuse(client_auth.name(), legal);
         }
@@ -133,7 +133,7 @@ impl Config {
             let endpoint = listener.endpoint();
             let others = self.listeners.iter().take(index);
             if endpoint.port != 0 && others.into_iter().any(|other| other.endpoint() == endpoint) {
-                let legal = format!("each address once, {endpoint} is there twice");
+                let legal = format!("each address once, but {endpoint} appears twice");
                 reading.refuse("listeners", legal);
             }
         }
@@ -157,8 +157,8 @@ impl Config {
             let protocol = map.get(name).copied().unwrap_or(SecurityProtocol::Plaintext);
             let mechanism = broker_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
             if protocol.has_login() && reading.get(mechanism).starts_with("SCRAM") {
-                let legal = "PLAIN: the users of SCRAM are in the metadata log, which controllers \
-                             cannot read before they have logged in";
+                let legal = "PLAIN: SCRAM credentials are stored in the metadata log, which \
+                    controllers cannot read until they have authenticated";
                 reading.refuse(mechanism.name(), legal.to_owned());
             }
             self.peer_security.controllers =
@@ -190,7 +190,7 @@ impl Config {
         let asked = reading.get(broker_keys::INTER_BROKER_LISTENER_NAME);
         let asked = asked.map(|name| name.to_uppercase());
         if asked.is_some() && reading.is_set("security.inter.broker.protocol") {
-            let legal = "not both this and security.inter.broker.protocol".to_owned();
+            let legal = "either this or security.inter.broker.protocol, not both".to_owned();
             reading.refuse("inter.broker.listener.name", legal);
         }
         let protocol =
@@ -227,7 +227,7 @@ impl Config {
                 reading.refuse("security.inter.broker.protocol", legal);
             }
             None if self.process_roles.broker && !self.listeners.is_empty() => {
-                let legal = "at least one listener that is not only the controller's".to_owned();
+                let legal = "at least one listener that is not a controller listener".to_owned();
                 reading.refuse("listeners", legal);
             }
             None => {}

@@ -297,7 +297,7 @@ impl ConfigLoader {
             };
             self.problems.extend(protection::check_prefix(key, declaration, &setting.source));
             if !declaration.is_sensitive() && has_comment_behind(setting) {
-                let legal = "a value without a comment behind it; a comment needs its own line";
+                let legal = "a value without a trailing comment; put the comment on its own line";
                 self.problems.push(refused(
                     key,
                     setting,

@@ -68,14 +68,16 @@ pub(super) fn read(
         let mechanism = reading.get(mechanism_key);
         if !SaslMechanism::ALL.iter().any(|served| served.name() == mechanism) {
             let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-            reading
-                .refuse(mechanism_key.name(), format!("one of {names}; {mechanism} is not served"));
+            reading.refuse(
+                mechanism_key.name(),
+                format!("one of {names}; {mechanism} is not supported"),
+            );
             return Security::default();
         }
         let jaas = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
         if reading.text(&jaas).is_none() {
-            let legal = "a login module with the username and the password with which this node \
-                         logs in to others";
+            let legal = "a login module with the username and password that this node uses to \
+                authenticate to other nodes";
             reading.refuse(&jaas, legal.to_owned());
             return Security::default();
         }

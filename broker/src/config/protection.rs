@@ -129,7 +129,7 @@ pub(super) fn weak_settings(settings: &ExplicitSettings) -> Vec<ConfigWarning> {
     if value_in(settings, broker_keys::AUTHORIZER_CLASS_NAME).is_none() {
         warn(
             broker_keys::SUPER_USERS.name(),
-            "without authorizer.class.name, every user may do everything",
+            "without authorizer.class.name, every user has all permissions",
         );
     }
     warnings

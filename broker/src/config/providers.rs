@@ -157,7 +157,7 @@ impl<'a> ConfigProvider<'a> {
                     properties::parse(&bytes).map_err(|error| format!("{place}: {error}"))?;
                 let found = properties.into_iter().rev().find(|property| property.key == key);
                 let found = found.map(|property| property.value);
-                found.ok_or_else(|| format!("a key that stands in {place}; {key} does not"))
+                found.ok_or_else(|| format!("a key that exists in {place}; {key} does not"))
             }
             Self::Directory { allowed } => {
                 let path = allowed.path(place)?;
@@ -174,7 +174,7 @@ impl<'a> ConfigProvider<'a> {
                 let is_it = |(name, _): &&(String, Secret<String>)| name == key;
                 let found = variables.iter().find(is_it).filter(|_| allowed.is_match(key));
                 if !place.is_empty() {
-                    return Err(format!("${{NAME:VARIABLE}} without a place, not {place}"));
+                    return Err(format!("${{NAME:VARIABLE}} without a path, not {place}"));
                 }
                 let found = found.map(|(_, value)| value.reveal().clone());
                 found.ok_or_else(|| format!("an environment variable that is set; {key} is not"))

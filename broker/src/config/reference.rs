@@ -58,27 +58,27 @@ SASL settings, `max.connections` and `max.connection.creation.rate`, and has no 
 pub fn markdown() -> String {
     let mut page = HEAD.to_owned();
     page.push_str("\n## Brokers and controllers\n\n");
-    page.push_str("| key | type | default | legal values | at run time | meaning |\n");
+    page.push_str("| Key | Type | Default | Valid values | Dynamic | Description |\n");
     page.push_str("| --- | --- | --- | --- | --- | --- |\n");
     for declaration in acting(of_brokers()) {
         row(&mut page, declaration, declaration.changeable());
     }
     page.push_str("\n## Topics\n\n");
     page.push_str(
-        "Set when a topic is created, or later: `milena topic alter TOPIC --set KEY=VALUE`. What a \
-         topic does not set itself is what the key of brokers says.\n\n",
+        "Set these when you create a topic, or later with `milena topic alter TOPIC --set \
+         KEY=VALUE`. A topic without an override uses the broker default.\n\n",
     );
     inheriting(&mut page, of_topics());
     page.push_str("\n## Groups\n\n");
     inheriting(&mut page, of_groups());
-    page.push_str("\n## Metrics of clients\n\n");
+    page.push_str("\n## Client metrics\n\n");
     page.push_str(
-        "What a subscription asks clients for: `milena client metrics set NAME KEY=VALUE` \
-         ([monitoring](monitoring.md#clients)).\n\n",
+        "These settings define which metrics a subscription requests from clients: `milena client \
+         metrics set NAME KEY=VALUE` ([monitoring](monitoring.md#clients)).\n\n",
     );
     inheriting(&mut page, of_client_metrics());
-    page.push_str("\n## Refused\n\n");
-    page.push_str("Every value but the default stops the start, until it works.\n\n");
+    page.push_str("\n## Unsupported\n\n");
+    page.push_str("A node does not start if one of these keys has a non-default value.\n\n");
     for declaration in of_brokers() {
         if let ConfigEffect::Refused(advice) = declaration.effect {
             // Writing to a String cannot fail.
@@ -86,8 +86,8 @@ pub fn markdown() -> String {
         }
     }
     page.push_str("\n## Plug-ins\n\n");
-    page.push_str("Java classes cannot be loaded. These keys protect something, so any value but ");
-    page.push_str("the default and those listed stops the start.\n\n");
+    page.push_str("Java classes cannot be loaded. These keys affect security, so a node does not ");
+    page.push_str("start with any value other than the default and those listed.\n\n");
     for declaration in of_brokers() {
         if matches!(declaration.effect, ConfigEffect::Refused(_)) {
             let values = declaration.default.iter().chain(declaration.built_in);
@@ -96,8 +96,8 @@ pub fn markdown() -> String {
             let _ = writeln!(page, "- `{}`: {values}", declaration.name);
         }
     }
-    page.push_str("\n## Without effect\n\n");
-    page.push_str("These keys of Kafka are taken and do nothing here.\n\n");
+    page.push_str("\n## Ignored\n\n");
+    page.push_str("These Kafka keys are accepted but have no effect in Milena.\n\n");
     for (reason, names) in without_effect() {
         let _ = writeln!(page, "- {reason}: {}", names.join(", "));
     }
@@ -115,7 +115,7 @@ fn acting(
 
 /// Adds the topic or group keys, with the broker keys that they inherit from.
 fn inheriting(page: &mut String, table: &'static [&'static ConfigDeclaration]) {
-    page.push_str("| key | type | default | legal values | key of brokers | meaning |\n");
+    page.push_str("| Key | Type | Default | Valid values | Broker default | Description |\n");
     page.push_str("| --- | --- | --- | --- | --- | --- |\n");
     for declaration in acting(table) {
         let synonym = declaration.broker_synonym;

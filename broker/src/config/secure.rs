@@ -240,7 +240,7 @@ pub enum SecureConflict {
 impl fmt::Display for SecureConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Protection => f.write_str("leave it out"),
+            Self::Protection => f.write_str("remove it"),
             Self::Listener(name) => write!(
                 f,
                 "there is no listener {name}, only {CLIENT_LISTENER} for clients, \
@@ -252,12 +252,12 @@ impl fmt::Display for SecureConflict {
                  {CERTIFICATE_LISTENER}://:9094 to listeners"
             ),
             Self::NoClientTruststore => f.write_str(
-                "set ssl.truststore.location to the CA that issues the certificates of clients",
+                "set ssl.truststore.location to the CA that issues the client certificates",
             ),
-            Self::PlainHttp => f.write_str("write https:// instead of http://"),
-            Self::OtherNodes => f.write_str(
-                "leave it out, and let the other nodes join with `milena cluster token`",
-            ),
+            Self::PlainHttp => f.write_str("use https:// instead of http://"),
+            Self::OtherNodes => {
+                f.write_str("remove it, and let the other nodes join with `milena cluster token`")
+            }
         }
     }
 }

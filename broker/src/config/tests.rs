@@ -284,12 +284,12 @@ fn contradictions_and_missing_protection_are_refused() {
         ("replica.fetch.wait.max.ms=30001", "replica.lag.time.max.ms"),
         ("queued.max.request.bytes=100", "socket.request.max.bytes"),
         ("log.cleaner.dedupe.buffer.size=10", "at least 1MB per cleaner thread"),
-        ("authorizer.class.name=a.b.Authorizer", "StandardAuthorizer, or leave the key out"),
-        ("super.users=admin", "write User:name"),
-        ("create.topic.policy.class.name=a.b.Policy", "leave the key out"),
+        ("authorizer.class.name=a.b.Authorizer", "StandardAuthorizer, or remove the key"),
+        ("super.users=admin", "use User:name"),
+        ("create.topic.policy.class.name=a.b.Policy", "remove the key"),
         ("milena.audit.topic=a b", "Topic name is invalid"),
         ("milena.otlp.endpoint=a:4318", "https://HOST:PORT of a collector"),
-        ("milena.audit.topic=__consumer_offsets", "a topic of its own"),
+        ("milena.audit.topic=__consumer_offsets", "a dedicated topic"),
         ("ssl.client.auth=required", "no listener uses TLS"),
         ("connections.max.reauth.ms=1000", "no listener uses SASL"),
         ("security.inter.broker.protocol=SASL_SSL", "the protocol of one of the listeners"),
@@ -319,16 +319,17 @@ fn errors_name_key_value_source_and_legal_values() {
     let error = given.load().unwrap_err().to_string();
     let file = given.file.as_ref().unwrap().path().display().to_string();
     for expected in [
-        "num.partitions=0 (from --set) is not valid; legal: an integer of at least 1".to_owned(),
-        "auto.create.topics.enable=yes (from --set) is not valid; legal: true or false".to_owned(),
+        "num.partitions=0 (from --set) is not valid; expected an integer of at least 1".to_owned(),
+        "auto.create.topics.enable=yes (from --set) is not valid; expected true or false"
+            .to_owned(),
         "log.message.timestamp.type=Sometime (from environment variable \
-         KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE) is not valid; legal: one of CreateTime, LogAppendTime"
+         KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE) is not valid; expected one of CreateTime, LogAppendTime"
             .to_owned(),
         format!("socket.request.max.bytes=much (from {file}:1) is not valid"),
     ] {
         assert!(error.contains(&expected), "{expected}\n{error}");
     }
-    assert!(refused(&["num.partitions"]).contains("--set number 1"));
+    assert!(refused(&["num.partitions"]).contains("--set option number 1"));
     assert!(refused(&["process.roles=broker,chef"]).contains("broker, controller"));
     assert!(refused(&["milena.record.validation=none"]).contains("records, batch"));
     let missing = TestConfig { file: None, ..TestConfig::default() }.sources();
@@ -451,15 +452,15 @@ fn listeners_that_cannot_work_are_refused() {
         (&["listeners="] as &[&str], "at least one"),
         (&["listeners=127.0.0.1:9092"], "NAME://host:port"),
         (&["listeners=A://:1,A://:2", "listener.security.protocol.map=A:PLAINTEXT"], "twice"),
-        (&["listeners=PLAINTEXT://h:1,SSL://h:1"], "h:1 is there twice"),
+        (&["listeners=PLAINTEXT://h:1,SSL://h:1"], "h:1 appears twice"),
         (&["listeners=SSL://:9093"], "a PEM, PKCS12 or JKS file with the private key"),
-        (&["listeners=SASL_PLAINTEXT://:9093"], "GSSAPI is not served"),
-        (&["listeners=INSIDE://:9093"], "each listener's protocol; INSIDE has none"),
+        (&["listeners=SASL_PLAINTEXT://:9093"], "GSSAPI is not supported"),
+        (&["listeners=INSIDE://:9093"], "a protocol for each listener; INSIDE has none"),
         (&["advertised.listeners=PLAINTEXT://0.0.0.0:9092"], "not 0.0.0.0:9092"),
         (&["advertised.listeners=OUTSIDE://h:9092"], "names from listeners: PLAINTEXT"),
         (&["inter.broker.listener.name=X"], "a name from listeners: PLAINTEXT"),
         (&["controller.listener.names=X"], "names from listeners: PLAINTEXT"),
-        (&["controller.listener.names=PLAINTEXT"], "not only the controller's"),
+        (&["controller.listener.names=PLAINTEXT"], "not a controller listener"),
         (
             &["inter.broker.listener.name=PLAINTEXT", "security.inter.broker.protocol=PLAINTEXT"],
             "not both",
@@ -493,7 +494,7 @@ fn settings_that_protect_a_listener_need_one() {
         "listener.name.clients.max.connections=5",
     ] {
         let error = refused(&[key]);
-        assert!(error.contains("the listeners that exist: PLAINTEXT"), "{key}: {error}");
+        assert!(error.contains("existing listeners: PLAINTEXT"), "{key}: {error}");
     }
     // Such a key has no effect on any listener.
     loaded(&["listener.name.clients.num.partitions=9"]);
@@ -585,5 +586,5 @@ fn configuration_page_is_fresh() {
         std::fs::write(path, &page).unwrap();
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(written == page, "docs/configuration.md is stale: UPDATE=1 writes it anew");
+    assert!(written == page, "docs/configuration.md is stale: run with UPDATE=1");
 }

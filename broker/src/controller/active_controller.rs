@@ -96,7 +96,7 @@ impl ActiveController {
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
         connection.ask(request).await.map_err(|error| {
-            tracing::debug!(target: LOGGER, %error, "the active controller did not answer");
+            tracing::debug!(target: LOGGER, %error, "the active controller did not respond");
             ErrorCode::BROKER_NOT_AVAILABLE
         })
     }
@@ -131,8 +131,8 @@ impl ActiveController {
         if self.refusals.lock().is_news() {
             tracing::error!(
                 target: LOGGER,
-                "the active controller refuses the requests of clients that this node forwards: \
-                 name this node's principal in super.users on every controller"
+                "the active controller rejects the client requests that this node forwards: add \
+                 this node's principal to super.users on every controller"
             );
         }
     }

@@ -104,7 +104,7 @@ impl ControllerDriver {
                 Err(FatalError(format!("cannot append to the metadata log: {error}")))
             }
             Err(error) => {
-                tracing::warn!(target: LOGGER, %error, "no room for a change of the metadata");
+                tracing::warn!(target: LOGGER, %error, "no disk space for a metadata change");
                 Ok(Err(ErrorCode::KAFKA_STORAGE_ERROR))
             }
         }
@@ -123,7 +123,9 @@ impl ControllerDriver {
         if self.step(QuorumInput::Propose(values))? {
             Ok(())
         } else {
-            Err(FatalError("the controller proposed records while this node did not lead".into()))
+            Err(FatalError(
+                "the controller proposed records while this node was not the leader".into(),
+            ))
         }
     }
 }

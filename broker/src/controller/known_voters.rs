@@ -52,7 +52,7 @@ impl KnownVoters {
         let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
         if let Err(error) = replace_atomically(&*self.disk, &self.path, text.as_bytes(), level) {
             tracing::warn!(
-                target: LOGGER, path = %self.path.display(), %error, "cannot write down the voters"
+                target: LOGGER, path = %self.path.display(), %error, "cannot persist the voter set"
             );
         }
     }

@@ -70,10 +70,10 @@ impl LeaderDuties {
             controller.fence_expired_broker(now, &self.sessions);
         let broker = answer?;
         if self.sessions.has_ended(broker) {
-            tracing::warn!(target: LOGGER, broker = broker.0, "fenced: its process has ended");
+            tracing::warn!(target: LOGGER, broker = broker.0, "fenced: its process has exited");
         } else {
             tracing::warn!(
-                target: LOGGER, broker = broker.0, "fenced: no heartbeat within its session"
+                target: LOGGER, broker = broker.0, "fenced: no heartbeat within the session timeout"
             );
         }
         Some(records)
@@ -94,7 +94,7 @@ impl LeaderDuties {
             tracing::info!(
                 target: LOGGER,
                 partitions,
-                "partitions got their preferred leader, or a leader again"
+                "elected preferred leaders, or leaders for offline partitions"
             );
         }
         records

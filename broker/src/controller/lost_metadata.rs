@@ -61,7 +61,7 @@ pub(super) fn truncate_at_damage(
     };
     let path = log.path().display().to_string();
     tracing::error!(
-        target: LOGGER, path, %error, "the metadata log is damaged; it is fetched again from there"
+        target: LOGGER, path, %error, "the metadata log is damaged; fetching the damaged part again"
     );
     log.mark_incomplete()?;
     // The last intact batch is removed too: truncation must read the header at the cut.
@@ -80,8 +80,9 @@ pub(super) fn log_incomplete(log: &Log, cause: IncompleteLog) {
         path = %log.path().display(),
         end_offset = log.log_end_offset().0,
         %cause,
-        "the metadata log may lack records: this node votes only once it has caught up with a \
-         leader, or all voters run. If the others are gone for good, use `milena quorum recover`"
+        "the metadata log may be incomplete: this node cannot vote until it has caught up with a \
+         leader or all voters are running. If the others are permanently lost, use `milena quorum \
+         recover`"
     );
 }
 
@@ -97,8 +98,8 @@ pub(super) fn complete(log: &mut Log, led_from: Option<Offset>) -> Result<(), St
             target: LOGGER,
             partition = metadata_log::DIRECTORY,
             report = %log.loss_report_path().display(),
-            "{loss}: no voter has them. Restore the data directory from a backup, or create the \
-             lost topics and settings again and delete the report"
+            "{loss}: no voter has them. Restore the data directory from a backup, or recreate the \
+             lost topics and settings and delete the report"
         );
         log.report_loss(&format!("{loss}: no voter had them"))?;
     }

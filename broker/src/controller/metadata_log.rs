@@ -86,7 +86,7 @@ impl QuorumFiles {
                 Err(error) => {
                     let path = path.display();
                     tracing::error!(
-                        target: LOGGER, %path, %error, "a damaged metadata snapshot is skipped"
+                        target: LOGGER, %path, %error, "skipping a damaged metadata snapshot"
                     );
                 }
             }

@@ -104,7 +104,7 @@ impl MetadataPublisher {
                 && !error.is_offline()
             {
                 let path = directory.path().display();
-                tracing::error!(target: LOGGER, %path, %error, "cannot write the broker's epoch");
+                tracing::error!(target: LOGGER, %path, %error, "cannot write the broker epoch");
             }
         }
     }

@@ -114,7 +114,7 @@ impl MetadataStore {
         now: Timestamp,
     ) -> Result<(), FatalError> {
         let fatal = |error: &dyn std::fmt::Display| {
-            FatalError(format!("cannot append what the leader sent: {error}"))
+            FatalError(format!("cannot append the leader's records: {error}"))
         };
         let appended = AppendedBatch::read(batch).map_err(|error| fatal(&error))?;
         let end = self.log.append_as_follower(&batch.bytes, now).map_err(|error| fatal(&error))?;
@@ -257,7 +257,7 @@ impl MetadataStore {
                         target: LOGGER,
                         end_offset,
                         %error,
-                        "a damaged snapshot arrived; fetching it again"
+                        "received a damaged snapshot; fetching it again"
                     );
                     self.files.drop_download(id).map_err(|error| fatal(&error))?;
                     return Ok(None);

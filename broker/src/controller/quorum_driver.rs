@@ -164,7 +164,7 @@ impl QuorumDriver {
                 Some(QuorumInput::SnapshotTaken { newest, base })
             }
             Err(error) => {
-                tracing::warn!(target: LOGGER, %error, "cannot write a snapshot of the metadata");
+                tracing::warn!(target: LOGGER, %error, "cannot write a metadata snapshot");
                 None
             }
         }
@@ -243,7 +243,7 @@ impl QuorumDriver {
                 tracing::info!(
                     target: LOGGER,
                     epoch = epoch.0,
-                    "no leader of the metadata quorum is known here"
+                    "the metadata quorum has no known leader"
                 );
             }
             QuorumOutput::Append(append) => {
@@ -294,7 +294,10 @@ impl QuorumDriver {
             QuorumMessage::Response(response) => self.calls.answer(correlation, response),
             QuorumMessage::Request(request) => {
                 let outbox = self.outbox.as_mut().ok_or_else(|| {
-                    FatalError("the quorum has other members, and no connection to them".into())
+                    FatalError(
+                        "the quorum has other members, but this node has no connection to them"
+                            .into(),
+                    )
                 })?;
                 let endpoints = self.member.endpoints(to).to_vec();
                 outbox(OutgoingRequest { to, endpoints, correlation, request });

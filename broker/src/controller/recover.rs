@@ -104,7 +104,8 @@ impl OfflineMetadata {
     /// When a write fails or the maximum epoch is reached.
     pub fn make_only_voter(mut self, now: Timestamp) -> Result<(), FatalError> {
         let epoch = self.epoch().0.checked_add(1).map(LeaderEpoch);
-        let epoch = epoch.ok_or_else(|| FatalError("the highest epoch is reached".to_owned()))?;
+        let epoch =
+            epoch.ok_or_else(|| FatalError("the maximum epoch has been reached".to_owned()))?;
         // The state comes first: a crash in between leaves an epoch without a leader, which is
         // harmless.
         let state = QuorumState { leader_epoch: epoch, ..QuorumState::default() };

@@ -215,8 +215,8 @@ pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<Met
     let next = image.offset().plus(1);
     if offsets.log_start_offset > next {
         return Err(format!(
-            "the log begins at {}, but no whole snapshot reaches that far: the newest ends at {}; \
-             restore a snapshot (a .checkpoint file) from a backup",
+            "the log starts at {}, but no complete snapshot reaches that offset: the newest ends \
+             at {}; restore a snapshot (a .checkpoint file) from a backup",
             offsets.log_start_offset, next
         ));
     }

@@ -134,7 +134,7 @@ impl ControllerDriver {
             // Heartbeats, fetches and responses from the stall are still in the queue.
             if let Some(duties) = &mut self.duties {
                 let stalled_ms = stall.as_millis();
-                tracing::warn!(target: LOGGER, stalled_ms, "the controller's thread was held up");
+                tracing::warn!(target: LOGGER, stalled_ms, "the controller thread was delayed");
                 duties.extend_sessions(began, stall);
             }
             self.step(QuorumInput::Stalled)?;

@@ -81,7 +81,8 @@ impl InternalTopic {
             Err(refused) => {
                 let (name, reason) = (self.name, refused.message);
                 tracing::error!(
-                    target: LOGGER, topic = name, reason, "cannot create the coordinators' topic"
+                    target: LOGGER, topic = name, reason, "cannot create a coordinator's internal \
+                        topic"
                 );
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }

@@ -236,7 +236,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                     Err(code) => {
                         let partition = &self.partition;
                         tracing::warn!(
-                            target: LOGGER, %partition, %code, "a coordinator is loaded anew"
+                            target: LOGGER, %partition, %code, "reloading a coordinator"
                         );
                         self.stop(state);
                         return;

@@ -301,7 +301,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
                     target: LOGGER,
                     %partition,
                     reason,
-                    "a coordinator waits to migrate state of 0.1.0"
+                    "a coordinator is waiting to migrate state of 0.1.0"
                 );
             } else {
                 tracing::error!(target: LOGGER, %partition, reason, "cannot load a coordinator");

@@ -62,7 +62,8 @@ pub fn share_coordinators(
 fn delete_records(partition: &Partition, offset: Offset) {
     if let Err(error) = partition.delete_records_before(offset) {
         tracing::warn!(
-            target: LOGGER, %partition, ?error, "old states of share partitions keep their space"
+            target: LOGGER, %partition, ?error, "cannot reclaim the space of old share partition \
+                states"
         );
     }
 }

@@ -43,6 +43,6 @@ async fn add(
     let ask = ProducerRequest::AddOffsets { request, offsets_partition };
     match transactions::ask(broker, &id, context.version, ask).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),
-        other => unreachable!("a coordinator answers what it was asked, and not {other:?}"),
+        other => unreachable!("unexpected coordinator response: {other:?}"),
     }
 }

@@ -44,7 +44,7 @@ async fn decide(
     }
     let filters = request.filters.iter().map(AclFilter::try_from);
     let Ok(filters) = filters.collect::<Result<Vec<AclFilter>, _>>() else {
-        let message = "A filter has a type, operation or permission that does not exist";
+        let message = "A filter has an unknown type, operation or permission";
         return refused(ErrorCode::INVALID_REQUEST, Some(message));
     };
     let decided = client_change::decide(&broker, &context, move |controller, _| {

@@ -30,7 +30,7 @@ pub fn handle(
         return fault(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let Ok(filter) = AclFilter::try_from(&request) else {
-        let message = "The filter has a type, operation or permission that does not exist";
+        let message = "The filter has an unknown type, operation or permission";
         return fault(ErrorCode::INVALID_REQUEST, Some(message));
     };
     let image = broker.metadata.image_owned();

@@ -68,7 +68,7 @@ fn filter(component: &DescribeClientQuotasComponent) -> Result<QuotaFilter, Cont
         (1, None) => QuotaMatch::Default,
         (2, None) => QuotaMatch::Any,
         (0..=2, _) => {
-            let message = "Only the match type 0, an exact name, goes with a match string.";
+            let message = "Only match type 0 (exact name) may have a match string.";
             return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
         }
         (unknown, _) => {

@@ -54,7 +54,10 @@ impl ResourceCounts {
         if *count <= limit {
             return Ok(());
         }
-        Err((ErrorCode::POLICY_VIOLATION, format!("A request may describe {limit} {what}.")))
+        Err((
+            ErrorCode::POLICY_VIOLATION,
+            format!("A request may describe at most {limit} {what}."),
+        ))
     }
 }
 

@@ -49,6 +49,6 @@ async fn describe(
     let coordinator = broker.transactions.of_key(id).await?;
     match coordinator.ask(TransactionRequest::Describe(id.clone())).await? {
         TransactionResponse::Describe(described) => Ok(described),
-        other => unreachable!("a coordinator answers what it was asked, and not {other:?}"),
+        other => unreachable!("unexpected coordinator response: {other:?}"),
     }
 }

@@ -29,7 +29,7 @@ pub async fn handle(
         .await
     {
         Ok(TransactionResponse::EndTransaction(response)) => response,
-        Ok(other) => unreachable!("a coordinator answers what it was asked, and not {other:?}"),
+        Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
         Err(code) => fault(code),
     }
 }

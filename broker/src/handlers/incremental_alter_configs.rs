@@ -137,7 +137,7 @@ pub(super) fn unknown_directory<'a>(
     let unknown = unknown_cordoned_dirs(&cordoned, is_own);
     (!unknown.is_empty()).then(|| {
         let unknown = unknown.join(", ");
-        format!("{} names {unknown}, which is not in log.dirs of this broker", key.name())
+        format!("{} contains {unknown}, which is not in this broker's log.dirs", key.name())
     })
 }
 

@@ -37,7 +37,7 @@ pub async fn handle(
         let ask = ProducerRequest::InitProducerId(request);
         return match transactions::ask(&broker, &id, context.version, ask).await {
             Ok(TransactionResponse::InitProducerId(response)) => response,
-            Ok(other) => unreachable!("a coordinator answers what it was asked, not {other:?}"),
+            Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
             Err(code) => fault(code),
         };
     }

@@ -334,7 +334,7 @@ impl ProduceAppender<'_> {
     }
 
     fn log_fault(&self, partition: &Partition, error: &AppendError) -> AppendFault {
-        tracing::debug!(%partition, %error, client = %self.context.client_id, "produce refused");
+        tracing::debug!(%partition, %error, client = %self.context.client_id, "produce rejected");
         if *error == AppendError::Storage(StorageError::Full) {
             self.broker.replicas.note_full(partition.directory_id());
         }
@@ -431,10 +431,10 @@ fn charge_expansion(
     Ok(batch)
 }
 
-const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to 1100 times their size \
-                               plus 256 MiB: send smaller requests";
-const NO_TRANSACTION: &str = "the coordinator of its transaction does not let the batch in";
-const FOLLOWS_REJECTED: &str = "the batch before this one was refused: send both again";
+const EXPANDS_TOO_FAR: &str = "the batches of a request may decompress to at most 1100 times their \
+    size plus 256 MiB: send smaller requests";
+const NO_TRANSACTION: &str = "the transaction coordinator rejected the batch";
+const FOLLOWS_REJECTED: &str = "the previous batch was rejected: send both again";
 
 fn failed(
     index: PartitionIndex,

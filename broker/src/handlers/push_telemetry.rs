@@ -57,7 +57,7 @@ fn take(
         Ok(report) => clients.keep(id, report),
         Err(error) => {
             let (client, address) = (&context.client_id, context.peer.remote);
-            tracing::debug!(?client, %address, %error, "metrics of a client are refused");
+            tracing::debug!(?client, %address, %error, "rejected a client's metrics");
             clients.refuse(id, error);
             return Err(error);
         }

@@ -27,7 +27,7 @@ pub fn reject_authenticate(
 ) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: ErrorCode::ILLEGAL_SASL_STATE,
-        error_message: Some("this connection needs no login, or has one".into()),
+        error_message: Some("this connection is already authenticated or does not use SASL".into()),
         ..Default::default()
     }
 }

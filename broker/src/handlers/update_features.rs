@@ -106,7 +106,7 @@ async fn change(
         (Ok(true), Some(update)) if is_good && !dry => {
             upgrade_quorum(broker, context, update.level).await.map_err(|code| {
                 let message =
-                    "The leader has not heard from all voters in this epoch yet. Try again.";
+                    "The leader has not been contacted by all voters in this epoch yet. Try again.";
                 ControllerError::new(code, message)
             })
         }

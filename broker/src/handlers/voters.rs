@@ -99,14 +99,14 @@ async fn check_listener(
         let member = ReplicaKey { id, directory_id: Uuid::ZERO };
         let identity = identify_controller(&connection, &broker.quorum_link, member).await;
         if matches!(identity, Ok(PeerIdentity::Different)) {
-            let message = format!("{place} leads to another node than node {id} of this cluster");
+            let message = format!("the node at {place} is not node {id} of this cluster");
             return Err((ErrorCode::INVALID_REQUEST, message));
         }
         return Ok(());
     }
     let message = format!(
-        "node {id} does not vote at {place}: it is only a broker, or its listener for controllers \
-         is another one"
+        "node {id} has no controller listener at {place}: it is only a broker, or its controller \
+         listener has another address"
     );
     Err((ErrorCode::INVALID_REQUEST, message))
 }

@@ -128,7 +128,7 @@ fn allowed(
     let (count, count_is_set_by) = if wanted <= shares.connections {
         (wanted, "max.connections")
     } else {
-        (shares.connections, "the process's limit of open files (ulimit -n)")
+        (shares.connections, "the open file limit (ulimit -n)")
     };
     let per_second = resolver.broker(broker_keys::MAX_CONNECTION_CREATION_RATE);
     let on_listener = |name: &String| {

@@ -218,8 +218,8 @@ impl ConnectionQuotas {
                 tracing::warn!(
                     listener = &**listener,
                     connections = allowed.all.count,
-                    "all connections are taken: the one that was silent longest is closed for each \
-                     new client; raise {} to have more",
+                    "the connection limit is reached: each new client closes the longest-idle \
+                     connection; raise {} to allow more",
                     allowed.count_is_set_by
                 );
             }

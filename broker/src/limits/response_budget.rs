@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 /// Smaller responses are not counted. The limit on connections bounds them.
 pub const MIN_COUNTED_BYTES: usize = 64 << 10;
 /// Why a connection is closed, for the log.
-pub const EVICTED: &str = "its response was the oldest that had not been read when \
-    milena.queued.max.response.bytes was exceeded";
+pub const EVICTED: &str =
+    "it had the oldest unread response when milena.queued.max.response.bytes was exceeded";
 
 /// The memory that unread responses may hold together.
 #[derive(Debug)]

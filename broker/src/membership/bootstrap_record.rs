@@ -45,7 +45,7 @@ impl BootstrapRecord {
         let towards = value("towards").and_then(HostPort::parse);
         if servers.is_empty() && towards.is_none() {
             let place = directory.join(NAME);
-            return Err(io::Error::other(format!("{} names no server", place.display())));
+            return Err(io::Error::other(format!("{} lists no server", place.display())));
         }
         let is_true = |key: &str| value(key) == Some("true");
         let (wants_vote, is_listed) = (is_true("wants.vote"), is_true("listed"));

@@ -35,9 +35,9 @@ const REST: Duration = Duration::from_millis(100);
 pub enum JoinError {
     /// None of the servers answers.
     #[error(
-        "cannot join: no answer from {} ({why}); look whether a node runs there that listens on an \
-         address which this machine reaches (the first one listens on loopback unless it is \
-         started with --set listeners=PLAINTEXT://:9092)",
+        "cannot join: no response from {} ({why}); check that a node is running there and listens \
+         on an address that this machine can reach (the first node listens on loopback unless it \
+         is started with --set listeners=PLAINTEXT://:9092)",
         .servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
     Unreachable {
@@ -47,8 +47,8 @@ pub enum JoinError {
     },
     /// The data directory belongs to another cluster.
     #[error(
-        "cannot join: {server} belongs to cluster {theirs}, this data directory to cluster {ours}; \
-         set log.dirs to an empty directory, or name a server of {ours}"
+        "cannot join: {server} belongs to cluster {theirs}, but this data directory belongs to \
+         cluster {ours}; set log.dirs to an empty directory, or specify a server of {ours}"
     )]
     OtherCluster {
         /// The server that was queried.
@@ -59,7 +59,7 @@ pub enum JoinError {
         ours: String,
     },
     /// The cluster rejected this node.
-    #[error("cannot join: {server} does not take this node: {code}")]
+    #[error("cannot join: {server} rejects this node: {code}")]
     Refused {
         /// The server that was queried.
         server: String,
@@ -67,8 +67,8 @@ pub enum JoinError {
     },
     /// The node is not a broker, and the cluster assigns ids only to brokers.
     #[error(
-        "cannot join: only brokers are given an id, and process.roles has no broker: choose one \
-         that no other node has, such as --set node.id={free}"
+        "cannot join: only brokers are assigned an id automatically, and process.roles does not \
+         include broker: choose an unused id, such as --set node.id={free}"
     )]
     NeedsNodeId {
         /// An unused node id.
@@ -76,14 +76,14 @@ pub enum JoinError {
     },
     /// Another live node with this id is already a voter.
     #[error(
-        "cannot join: another node with node.id={id} votes in the metadata quorum and is alive; \
-         give this one a node.id that no other node has, and empty log.dirs"
+        "cannot join: another node with node.id={id} is a live voter of the metadata quorum; give \
+         this one an unused node.id, and empty log.dirs"
     )]
     NodeIdTaken { id: NodeId },
     /// Another new node of the same cluster has the same id.
     #[error(
-        "cannot form a cluster: the node at {server} has node.id={id} too; give each node a \
-         node.id of its own"
+        "cannot form a cluster: the node at {server} also has node.id={id}; give each node a \
+         unique node.id"
     )]
     NodeIdShared {
         id: NodeId,
@@ -177,7 +177,7 @@ async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, Cl
 fn check(answer: &DescribeClusterResponse) -> Result<(), Refused> {
     Refused::check(answer.error_code, answer.error_message.as_deref())?;
     if answer.cluster_id.is_empty() {
-        let message = Some("the server names no cluster".to_owned());
+        let message = Some("the server returned no cluster id".to_owned());
         return Err(Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message });
     }
     Ok(())

@@ -33,7 +33,7 @@ impl FormationBallot {
         let id = |key: &str| property_file::value(&text, key).and_then(Uuid::parse);
         let (Some(voter), Some(candidate)) = (id("voter"), id("candidate")) else {
             let place = directory.join(NAME);
-            return Err(io::Error::other(format!("{} holds no vote", place.display())));
+            return Err(io::Error::other(format!("{} contains no vote", place.display())));
         };
         let has_begun = property_file::value(&text, "begun") == Some("true");
         Ok(Some(Self { vote: FormationVote { voter, candidate }, has_begun }))

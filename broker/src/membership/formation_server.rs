@@ -98,7 +98,8 @@ impl FormationDesk {
             let principal = &peer.requester.principal;
             tracing::warn!(
                 client = %peer.remote,
-                "a new node is not answered: if it is yours, name {principal} in super.users"
+                "ignoring a request from a new node: if it belongs to this cluster, add \
+                 {principal} to super.users"
             );
         }
         is_node
@@ -166,7 +167,9 @@ async fn serve(stream: TcpStream, peer: ConnectionPeer, desk: Arc<FormationDesk>
     let remote = peer.remote;
     match timeout(CONNECTION_TIMEOUT, converse(stream, peer, &desk)).await {
         Ok(Ok(()) | Err(AdmissionError::Closed)) | Err(_) => {}
-        Ok(Err(error)) => tracing::debug!(%remote, %error, "another new node is not answered"),
+        Ok(Err(error)) => {
+            tracing::debug!(%remote, %error, "ignoring a request from another new node")
+        }
     }
 }
 

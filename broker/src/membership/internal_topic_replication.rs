@@ -74,8 +74,8 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
             tracing::warn!(
                 partitions,
                 %refused,
-                "partitions of the brokers' own topics still have too few replicas: reassign them \
-                 to more brokers"
+                "partitions of internal topics still have too few replicas: reassign them to more \
+                 brokers"
             );
             return;
         }
@@ -105,7 +105,7 @@ async fn begin(
     if partitions > 0 {
         tracing::info!(
             partitions,
-            "this node becomes a replica of the brokers' own topics, which had too few"
+            "adding this node as a replica of internal topics that have too few replicas"
         );
     }
     let refused = codes.into_iter().chain([answer.error_code]).find(|code| !code.is_none());

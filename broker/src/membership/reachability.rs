@@ -69,9 +69,9 @@ pub async fn watch_leader_contact(broker: Arc<Broker>) {
             if view.borrow().is_catching_up {
                 tracing::warn!(
                     target: LOGGER,
-                    "this node started on an empty disk and finds no leader of the metadata \
-                     quorum; unless the cluster is new, it votes only once it has caught up or all \
-                     other voters run: start them"
+                    "this node started with an empty disk and cannot find the leader of the \
+                     metadata quorum; unless the cluster is new, it cannot vote until it has \
+                     caught up or all other voters are running: start them"
                 );
             }
             if view.wait_for(has_contact).await.is_err() {

@@ -185,7 +185,7 @@ impl BrokerLifecycle {
                     code => JoinError::NoController(code),
                 };
                 tracing::warn!(
-                    target: LOGGER, %why, "the broker is not registered yet; trying again"
+                    target: LOGGER, %why, "the broker is not registered yet; retrying"
                 );
                 log_at = Instant::now() + LOG_INTERVAL;
             }
@@ -228,7 +228,8 @@ impl BrokerLifecycle {
                 Ok(NodeMembership::Broker(_) | NodeMembership::Voter) => break,
                 Err(code) => {
                     tracing::debug!(
-                        target: LOGGER, %code, "cannot read yet why this registration is gone"
+                        target: LOGGER, %code, "cannot determine yet why this broker's \
+                            registration was removed"
                     )
                 }
             }
@@ -367,7 +368,7 @@ impl BrokerLifecycle {
             tracing::warn!(
                 target: LOGGER,
                 unknown = %TruncatedList(&unknown),
-                "cordoned.log.dirs has names that are no directories of this broker"
+                "cordoned.log.dirs contains paths that are not log directories of this broker"
             );
         }
     }
@@ -376,11 +377,11 @@ impl BrokerLifecycle {
     fn pause_after(&self, code: ErrorCode) -> Duration {
         match code {
             ErrorCode::NOT_CONTROLLER | ErrorCode::BROKER_NOT_AVAILABLE => {
-                tracing::debug!(target: LOGGER, %code, "a heartbeat was not answered");
+                tracing::debug!(target: LOGGER, %code, "no response to a heartbeat");
                 self.heartbeat_interval.min(RETRY_INTERVAL)
             }
             code => {
-                tracing::warn!(target: LOGGER, %code, "the controller refuses a heartbeat");
+                tracing::warn!(target: LOGGER, %code, "the controller rejected a heartbeat");
                 self.heartbeat_interval
             }
         }
@@ -401,12 +402,12 @@ impl BrokerLifecycle {
                 Ok(_) => {}
                 // Another run of this broker is registered.
                 Err(ErrorCode::STALE_BROKER_EPOCH) => return,
-                Err(code) => tracing::debug!(target: LOGGER, %code, "a heartbeat was not answered"),
+                Err(code) => tracing::debug!(target: LOGGER, %code, "no response to a heartbeat"),
             }
             // Other brokers first have to read that they lead.
             tokio::time::sleep(HAND_OVER_INTERVAL).await;
         }
-        tracing::warn!(target: LOGGER, "some partitions have not got another leader in time");
+        tracing::warn!(target: LOGGER, "some partitions did not get a new leader in time");
     }
 
     fn failed_directories(&self) -> Vec<Uuid> {

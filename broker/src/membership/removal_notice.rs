@@ -39,7 +39,7 @@ impl RemovalNotice {
         let mut file = File::create(&place)?;
         writeln!(
             file,
-            "Node {node} was removed from its cluster. Without this file it joins again."
+            "Node {node} was removed from its cluster. Delete this file to let it join again."
         )?;
         file.sync_all()?;
         File::open(directory)?.sync_all()?;
@@ -51,8 +51,8 @@ impl fmt::Display for RemovalNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "this node was removed from its cluster and stays out of it; to let it join again, \
-             delete {} and start it (a secure node with --join and a new token)",
+            "this node was removed from its cluster; to let it join again, delete {} and start it \
+             (a secure node needs --join and a new token)",
             self.place.display()
         )
     }

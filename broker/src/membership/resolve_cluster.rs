@@ -82,8 +82,8 @@ pub async fn resolve_cluster(
         config.join = None;
         if joining.cluster_id.is_none() {
             tracing::warn!(
-                "--join names this node itself, so it begins a new cluster; if it had one and lost \
-                 its data, stop it, and let it --join another node of that cluster"
+                "--join points to this node itself, so it creates a new cluster; if it belonged to \
+                 a cluster and lost its data, stop it and --join another node of that cluster"
             );
         }
     }
@@ -108,7 +108,7 @@ pub async fn resolve_cluster(
         }
         match agree_on_founder(config, &mut joining, &servers).await? {
             FormationDecision::Begin => {
-                tracing::info!("this node begins a new cluster");
+                tracing::info!("this node is creating a new cluster");
                 config.quorum.has_begun = true;
                 return Ok(None);
             }
@@ -189,7 +189,7 @@ async fn check_cluster(config: &Config, ours: &str) -> Result<(), JoinError> {
         Ok(Ok(_)) => Ok(()),
         // The node knows other servers of its cluster.
         Ok(Err(error)) => {
-            tracing::info!(%server, %error, "the server in --join does not answer");
+            tracing::info!(%server, %error, "the server in --join does not respond");
             Ok(())
         }
         Err(_) => Ok(()),
@@ -315,7 +315,7 @@ impl<'a> ServerSearch<'a> {
             return Err(JoinError::Unreachable { servers: self.servers.to_vec(), why });
         }
         if now >= self.log_at {
-            tracing::warn!(server = %self.server(), why, "cannot join yet; trying again");
+            tracing::warn!(server = %self.server(), why, "cannot join yet; retrying");
             self.log_at = now + LOG_INTERVAL;
         }
         self.asked_count += 1;

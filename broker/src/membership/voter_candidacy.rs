@@ -65,15 +65,13 @@ pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
         }
         match outcome {
             Ok(true) => {
-                tracing::info!("this node votes in the metadata quorum");
+                tracing::info!("this node is a voter of the metadata quorum");
                 candidacy.record_vote();
                 return Ok(());
             }
             Ok(false) | Err(ErrorCode::DUPLICATE_VOTER | ErrorCode::REQUEST_TIMED_OUT) => {}
             Err(ErrorCode::UNSUPPORTED_VERSION) => {
-                tracing::info!(
-                    "the voters of this cluster are configured: this node stays an observer"
-                );
+                tracing::info!("this cluster has static voters: this node stays an observer");
                 return Ok(());
             }
             Err(code) => tracing::debug!(%code, "not a voter yet"),
@@ -203,7 +201,7 @@ impl VoterCandidacy {
                     self.remove(self.me.key).await?;
                     tracing::info!(
                         limit,
-                        "more nodes voted than necessary: this one gave its vote up"
+                        "the quorum had more voters than necessary: this node is now an observer"
                     );
                     return Ok(false);
                 }
@@ -257,8 +255,8 @@ impl VoterCandidacy {
         if let Err(error) = written {
             tracing::warn!(
                 %error,
-                "cannot record that this node votes: if it is removed from the quorum, it asks \
-                 for a vote again after a restart"
+                "cannot record that this node is a voter: if it is removed from the quorum, it \
+                 tries to rejoin after a restart"
             );
         }
     }

@@ -86,7 +86,7 @@ impl fmt::Display for AdmissionError {
         match self {
             Self::Closed => f.write_str("the client closed the connection"),
             Self::TimedOut => {
-                write!(f, "the client did not log in within {} s", TIME_LIMIT.as_secs())
+                write!(f, "the client did not authenticate within {} s", TIME_LIMIT.as_secs())
             }
             Self::Tls(error) if error.kind() == io::ErrorKind::UnexpectedEof => f.write_str(
                 "the client closed the connection during the TLS handshake; it may not trust this \
@@ -95,20 +95,20 @@ impl fmt::Display for AdmissionError {
             Self::Tls(error) if is_without_tls(error) => {
                 f.write_str("the client does not use TLS: its security.protocol is wrong")
             }
-            Self::Tls(error) => write!(f, "no TLS handshake: {error}"),
+            Self::Tls(error) => write!(f, "the TLS handshake failed: {error}"),
             Self::NoPrincipal(subject) => write!(
                 f,
-                "no rule of ssl.principal.mapping.rules fits the certificate of {subject:?}"
+                "no rule of ssl.principal.mapping.rules matches the certificate of {subject:?}"
             ),
-            Self::Login(error) => write!(f, "the login failed: {error}"),
+            Self::Login(error) => write!(f, "authentication failed: {error}"),
             Self::NotANode(subject) => write!(
                 f,
                 "the certificate of {subject:?} is not registered: its node was removed, or has a \
                  newer one"
             ),
-            Self::BadFrame(frame) => write!(f, "a request of an impossible length: {frame}"),
+            Self::BadFrame(frame) => write!(f, "a request has an invalid length: {frame}"),
             Self::BadRequest(refusal) => refusal.fmt(f),
-            Self::NoRoom => f.write_str("too many other clients are logging in"),
+            Self::NoRoom => f.write_str("too many other clients are authenticating"),
             Self::Failed(error) => error.fmt(f),
         }
     }

@@ -164,7 +164,7 @@ impl SaslLogin {
         message: &[u8],
     ) -> Result<SaslReply, LoginError> {
         let Some(exchange) = self.exchange.as_mut() else {
-            let error = SaslError::Malformed("no handshake before it");
+            let error = SaslError::Malformed("it was not preceded by a SASL handshake");
             guard.failed(UNKNOWN_MECHANISM, None, &error);
             return Err(LoginError::Exchange(error));
         };
@@ -248,8 +248,8 @@ impl SaslSession {
         if (&user.principal, user.mechanism) != (&self.user.principal, self.user.mechanism) {
             guard.failed(user.mechanism.name(), Some(&user.principal.name), &LoginError::OtherUser);
             let response = failed(
-                "Cannot change principals during re-authentication: log in as the same user, with \
-                 the same mechanism"
+                "Cannot change principals during re-authentication: authenticate as the same user, \
+                 with the same mechanism"
                     .to_owned(),
             );
             let answer = context.answer::<SaslAuthenticateRequest>(&response);

@@ -138,7 +138,10 @@ fn log_closed(
             tracing::debug!(%address, listener, "connection closed: incomplete frame");
         }
         DisconnectReason::NotTaken => {
-            tracing::debug!(%address, listener, "connection closed: answers are not received");
+            tracing::debug!(
+                %address, listener,
+                "connection closed: the client does not read its responses"
+            );
         }
         DisconnectReason::BadFrame(frame) if frame.is_tls() => {
             refused.log(address, listener, frame);
@@ -149,13 +152,16 @@ fn log_closed(
             refused.log(address, listener, error);
         }
         DisconnectReason::BadFrame(frame) => {
-            tracing::debug!(%address, listener, %frame, "connection closed: impossible length");
+            tracing::debug!(
+                %address, listener, %frame,
+                "connection closed: invalid request length"
+            );
         }
         DisconnectReason::BadRequest(refusal) => {
             tracing::debug!(%address, listener, %refusal, "connection closed: bad request");
         }
         DisconnectReason::SessionExpired => {
-            tracing::debug!(%address, listener, "connection closed: the login has ended");
+            tracing::debug!(%address, listener, "connection closed: the session has expired");
         }
         DisconnectReason::SessionEnded(end) => {
             tracing::debug!(%address, listener, "connection closed: {end}");

@@ -31,9 +31,11 @@ impl BadFrame {
 impl std::fmt::Display for BadFrame {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            _ if self.is_tls() => f.write_str("a TLS handshake, and this listener has no TLS"),
+            _ if self.is_tls() => {
+                f.write_str("a TLS handshake, but this listener does not use TLS")
+            }
             Self::Negative(length) => write!(f, "{length} bytes"),
-            Self::TooLarge(length) => write!(f, "{length} bytes, more than are allowed"),
+            Self::TooLarge(length) => write!(f, "{length} bytes, which exceeds the limit"),
         }
     }
 }

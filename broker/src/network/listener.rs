@@ -198,7 +198,10 @@ async fn start(
         && let Err(refused) = broker.limits.quotas().connect(remote.ip())
     {
         broker.metrics.connection_refused();
-        tracing::debug!(%remote, "refused: the address has exceeded connection_creation_rate");
+        tracing::debug!(
+            %remote,
+            "connection rejected: the address has exceeded connection_creation_rate"
+        );
         tasks::spawn(refused.hold(stream));
         return;
     }
@@ -207,7 +210,7 @@ async fn start(
     else {
         broker.metrics.connection_refused();
         let listener = &*context.name;
-        tracing::debug!(%remote, listener, "refused: max.connections.per.ip reached");
+        tracing::debug!(%remote, listener, "connection rejected: max.connections.per.ip reached");
         return;
     };
     // The client may have closed the connection already.

@@ -126,7 +126,8 @@ impl AuditTopicWriter {
         if lost > self.told_losses {
             let events = lost - self.told_losses;
             tracing::warn!(
-                target: LOGGER, topic = %self.topic, events, "events are missing in the audit topic"
+                target: LOGGER, topic = %self.topic, events, "events are missing from the audit \
+                    topic"
             );
             self.told_losses = lost;
         }

@@ -68,7 +68,7 @@ pub async fn write_to_topic(broker: Arc<Broker>) {
             outbox.lose(batch.len());
             if failures.is_news() {
                 tracing::warn!(
-                    target: LOGGER, %topic, %error, "metrics of clients do not get into their topic"
+                    target: LOGGER, %topic, %error, "cannot write client metrics to their topic"
                 );
             }
         }

@@ -44,7 +44,7 @@ impl fmt::Display for StartError {
                 write!(f, "{error}; stop that process, or set log.dirs to another directory")
             }
             Self::Directory(error @ OpenDirectoryError::Foreign { .. }) => {
-                write!(f, "{error}; set log.dirs to the right directory, or correct the setting")
+                write!(f, "{error}; set log.dirs to the correct directory, or correct the setting")
             }
             Self::Directory(failed @ OpenDirectoryError::Io { error, .. }) => {
                 write!(f, "cannot use the data directory: {failed}; {}", next_step(error))
@@ -54,18 +54,19 @@ impl fmt::Display for StartError {
                 let scheme = listener.split_once("://").map_or("PLAINTEXT", |(scheme, _)| scheme);
                 write!(
                     f,
-                    "cannot listen on {listener}: the address is taken; stop what listens there, \
-                     or choose another port with --set {key}={scheme}://127.0.0.1:PORT"
+                    "cannot listen on {listener}: the address is already in use; stop the process \
+                     that uses it, or choose another port with --set \
+                     {key}={scheme}://127.0.0.1:PORT"
                 )
             }
             Self::Bind { key, listener, error } => {
-                write!(f, "cannot listen on {listener}: {error}; {key} names where to listen")
+                write!(f, "cannot listen on {listener}: {error}; check {key}")
             }
             Self::Metadata(reason) => write!(f, "cannot start from the metadata log: {reason}"),
             Self::Join(error) => error.fmt(f),
             Self::Removed(removed) => removed.fmt(f),
             Self::Unsupported(what) => f.write_str(what),
-            Self::System(error) => write!(f, "the system refused: {error}"),
+            Self::System(error) => write!(f, "operating system error: {error}"),
         }
     }
 }
@@ -119,7 +120,7 @@ impl fmt::Display for ServeError {
             Self::Ended(end) => end.fmt(f),
             Self::Removed(removed) => removed.fmt(f),
             Self::Quorum(error) => error.fmt(f),
-            Self::System(error) => write!(f, "the system refused: {error}"),
+            Self::System(error) => write!(f, "operating system error: {error}"),
         }
     }
 }

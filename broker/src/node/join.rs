@@ -27,20 +27,20 @@ pub(super) fn check_roles(config: &Config) -> Result<(), StartError> {
     let is_voter = voters.iter().any(|voter| Some(voter.id) == config.node_id);
     if !roles.controller && voters.is_empty() && config.quorum.bootstrap_servers.is_empty() {
         return refuse(
-            "a node that is only a broker has to find the controllers: set \
-             controller.quorum.voters or controller.quorum.bootstrap.servers",
+            "a broker-only node must be able to find the controllers: set controller.quorum.voters \
+             or controller.quorum.bootstrap.servers",
         );
     }
     if !voters.is_empty() && roles.controller && !is_voter {
         return refuse(
-            "controller.quorum.voters does not name this node, whose process.roles has \
-             controller: add ID@HOST:PORT with its node.id, or leave the role out",
+            "process.roles includes controller, but controller.quorum.voters does not list this \
+             node: add ID@HOST:PORT with its node.id, or remove the role",
         );
     }
     if is_voter && !roles.controller {
         return refuse(
-            "controller.quorum.voters names this node, whose process.roles has no controller: \
-             add the role, or take the node out of the voters",
+            "controller.quorum.voters lists this node, but process.roles does not include \
+             controller: add the role, or remove the node from the voters",
         );
     }
     Ok(())

@@ -74,7 +74,10 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
         error = change_delegation_token::expire(broker.clone(), context, request).await.error_code;
         match error {
             ErrorCode::NONE => {
-                tracing::info!(%owner, "expired a delegation token whose user's password is gone");
+                tracing::info!(
+                    %owner,
+                    "expired a delegation token whose user's password was removed"
+                );
                 return;
             }
             // Another node was faster.
@@ -85,7 +88,8 @@ async fn expire(broker: &Arc<Broker>, key: &TokenKey, id: &Text) {
     tracing::error!(
         token = %id,
         %error,
-        "cannot expire a delegation token whose user's password is gone; run `milena token expire`"
+        "cannot expire a delegation token whose user's password was removed; run `milena token \
+         expire`"
     );
 }
 

@@ -59,7 +59,7 @@ impl NodeResources {
             .find(|directory| directory.path() == config.metadata_log_dir)
             .or(directories.first())
             .cloned()
-            .ok_or_else(|| StartError::Unsupported("log.dirs names no directory".into()))?;
+            .ok_or_else(|| StartError::Unsupported("log.dirs is empty".into()))?;
         Ok(Self {
             node_id,
             cluster_id,
@@ -179,14 +179,14 @@ fn open_directory(
     let directory = LogDirectory::open(path, options, environment.disk.clone())?;
     for name in directory.quarantined() {
         let path = path.display();
-        tracing::warn!(%path, name, "unknown entry in the data directory left alone");
+        tracing::warn!(%path, name, "ignoring an unknown entry in the data directory");
     }
     if !directory.is_kernel_known() {
         tracing::warn!(
             path = %path.display(),
-            "cannot tell a restart of this node from one of the machine, because /proc/sys or the \
-             mount is hidden: each start checks all records that were not synced, as after a power \
-             cut; let the node read /proc/sys (systemd: ProcSubset=all)"
+            "cannot distinguish a node restart from a reboot, because /proc/sys or the mount is \
+             hidden: each start verifies all unsynced records, as after a power failure; let the \
+             node read /proc/sys (systemd: ProcSubset=all)"
         );
     }
     Ok(Arc::new(directory))

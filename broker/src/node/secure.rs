@@ -152,7 +152,7 @@ pub(super) async fn add_administrator(broker: &Arc<Broker>, files: &SecureFiles)
     let Some(new) = NewAdministrator::find(files) else { return };
     for mechanism in ScramMechanism::ALL {
         if let Err(error) = set_password(broker, mechanism, new.password.reveal()).await {
-            tracing::error!(%error, "the administrator is not added; restart this node to retry");
+            tracing::error!(%error, "cannot add the administrator; restart this node to retry");
             return;
         }
     }

@@ -96,7 +96,7 @@ impl Node {
             start_background_tasks(&broker, deleted_topics);
             if self.is_new {
                 broker.tasks.spawn(
-                    "copies of internal topics",
+                    "internal topic replication",
                     membership::replicate_internal_topics(broker.clone()),
                 );
             }
@@ -126,10 +126,9 @@ impl Node {
         tasks::spawn(secure::complete_administrator(broker.clone()));
         tasks::spawn(broker.audit.clone().summarize_suppressed());
         broker.tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
-        broker.tasks.spawn(
-            "topic for metrics of clients",
-            client_metrics_export::write_to_topic(broker.clone()),
-        );
+        broker
+            .tasks
+            .spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
         broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
         stall_watch::start(broker.clone());
@@ -214,7 +213,7 @@ fn open_debug_socket(broker: &Arc<Broker>) -> Option<DebugSocket> {
     let opened = debug::socket::open(&broker.config.metadata_log_dir, broker);
     opened
         .inspect_err(|error| {
-            tracing::debug!(%error, "`milena debug` will only see what the kernel tells");
+            tracing::debug!(%error, "`milena debug` will only show what the kernel reports");
         })
         .ok()
 }
@@ -240,13 +239,12 @@ fn start_replication(broker: &Arc<Broker>) {
         "fetchers",
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
-    broker.tasks.spawn("digest of partition events", async move { shared.digest().tell().await });
+    broker.tasks.spawn("partition event digest", async move { shared.digest().tell().await });
     let controller =
         ActiveController::new(broker.controller.clone(), &broker.quorum_link.listener, config);
-    broker.tasks.spawn(
-        "changes of replicas in sync",
-        isr_changes::run(broker.replicas.clone(), Arc::new(controller)),
-    );
+    broker
+        .tasks
+        .spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
 }
 
 fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
@@ -255,23 +253,22 @@ fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceive
     broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
     broker.tasks.spawn("log repair", log_repair::repair_logs(broker.clone()));
     broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));
-    broker.tasks.spawn("opening of logs", log_directories::open_remaining_logs(broker.clone()));
-    broker
-        .tasks
-        .spawn("places of logs", log_directories::publish_directory_assignments(broker.clone()));
+    broker.tasks.spawn("log loading", log_directories::open_remaining_logs(broker.clone()));
+    broker.tasks.spawn(
+        "directory assignments",
+        log_directories::publish_directory_assignments(broker.clone()),
+    );
     broker.tasks.spawn("offline logs", log_directories::report_offline_logs(broker.clone()));
     broker
         .tasks
         .spawn("incomplete replicas", log_directories::review_incomplete_replicas(broker.clone()));
-    broker.tasks.spawn("moves between disks", directory_moves::move_replicas(broker.clone()));
-    broker.tasks.spawn("loading of transactions", coordinators::load_transactions(broker.clone()));
-    broker.tasks.spawn("loading of share groups", coordinators::load_share_states(broker.clone()));
+    broker.tasks.spawn("log directory moves", directory_moves::move_replicas(broker.clone()));
+    broker.tasks.spawn("transaction loading", coordinators::load_transactions(broker.clone()));
+    broker.tasks.spawn("share group loading", coordinators::load_share_states(broker.clone()));
+    broker.tasks.spawn("coordinator leadership", coordinators::follow_leadership(broker.clone()));
     broker
         .tasks
-        .spawn("leadership of coordinators", coordinators::follow_leadership(broker.clone()));
-    broker
-        .tasks
-        .spawn("left dead letters", left_letters::write_pending_dead_letters(broker.clone()));
+        .spawn("unwritten dead letters", left_letters::write_pending_dead_letters(broker.clone()));
     broker.tasks.spawn("groups", coordinators::maintain_groups(broker.clone(), deleted_topics));
 }
 
@@ -283,8 +280,8 @@ async fn hand_over_with_notice(
     let mut handed_over = pin!(hand_over(broker, registration));
     if timeout(SILENT_HAND_OVER, &mut handed_over).await.is_err() {
         tracing::info!(
-            "stopping: waiting a few seconds for other nodes to take over what this node leads; \
-             stop it again to end it at once"
+            "stopping: waiting a few seconds for other nodes to take over leadership; send the \
+             signal again to exit immediately"
         );
         handed_over.await;
     }
@@ -299,7 +296,10 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
     }
     for directory in broker.replicas.directories() {
         if let Err(error) = directory.checkpoint_high_watermarks() {
-            tracing::debug!(%error, "the high watermarks stay as they were last checkpointed");
+            tracing::debug!(
+                %error,
+                "cannot checkpoint the high watermarks; the previous checkpoint stays"
+            );
         }
     }
     if broker.controller.quorum().members.len() > 1 {

@@ -196,8 +196,8 @@ fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
     if image.credentials().next().is_some() && is_open_to_all(&directory) {
         tracing::warn!(
             directory = %directory.display(),
-            "every user of this machine can read the hashes of passwords: take the directory's \
-             rights away from others, with chmod o="
+            "every user of this machine can read the password hashes: restrict the directory's \
+             permissions with chmod o="
         );
     }
 }

@@ -84,7 +84,7 @@ impl fmt::Display for StartupBanner {
                 let recovered = counted(partitions, "partition");
                 write!(f, "  started  recovered {recovered} in {milliseconds} ms")?;
                 if waiting > 0 {
-                    write!(f, "; {} more open as they are needed", counted(waiting, "partition"))?;
+                    write!(f, "; {} more open on demand", counted(waiting, "partition"))?;
                 }
                 writeln!(f)?;
             }

@@ -152,7 +152,7 @@ async fn ask<J: BatchedRequest>(
         })?,
     };
     let unanswered = |error: ClientError| {
-        tracing::debug!(target: LOGGER, broker = broker.0, %error, "a broker did not answer");
+        tracing::debug!(target: LOGGER, broker = broker.0, %error, "a broker did not respond");
         MissingResponse::NoResponse
     };
     let version = connection.version_of::<J::Request>().map_err(unanswered)?;

@@ -54,7 +54,7 @@ impl BrokerConnectionPool {
         answer
             .inspect_err(|error| {
                 tracing::debug!(
-                    target: LOGGER, broker = broker.0, %error, "a broker did not answer"
+                    target: LOGGER, broker = broker.0, %error, "a broker did not respond"
                 )
             })
             .ok()

@@ -82,7 +82,7 @@ impl NodeDialer {
             nodes.view().standing(&server) == NodeStanding::Revoked
         };
         if self.server_of(&connection).is_some_and(is_revoked) {
-            let why = "the certificate of the node there is revoked".to_owned();
+            let why = "the certificate of the node at this address is revoked".to_owned();
             return Err(ClientError::Unreachable { tried: vec![(address.to_owned(), why)] });
         }
         Ok(connection)
@@ -144,11 +144,11 @@ impl NodeDialer {
             tracing::warn!(
                 node = node.0,
                 address,
-                "the address of a node leads to another node or cluster; retrying. If this lasts, \
+                "a node's address leads to another node or cluster; retrying. If this persists, \
                  check name resolution and that node's advertised.listeners"
             );
         }
-        let why = format!("the node there is not node {node} of this cluster");
+        let why = format!("the node at this address is not node {node} of this cluster");
         ClientError::Unreachable { tried: vec![(address.to_owned(), why)] }
     }
 }

@@ -37,7 +37,7 @@ impl BatchedRequest for TxnPartitionBatch {
         if !response.error_code.is_none() {
             let code = response.error_code;
             tracing::warn!(
-                target: LOGGER, %code, "a broker refused to add partitions to transactions"
+                target: LOGGER, %code, "a broker failed to add partitions to transactions"
             );
         }
         let results = response.results_by_transaction.into_iter();

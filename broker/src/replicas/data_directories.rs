@@ -94,7 +94,10 @@ impl DataDirectories {
                 @ (OpenLogError::TopicIdMismatch { .. } | OpenLogError::TopicIdMissing { .. }),
             ) => {
                 let partition = PartitionName(topic, index);
-                tracing::warn!(%partition, %error, "foreign log put aside");
+                tracing::warn!(
+                    %partition, %error,
+                    "set aside a log that belongs to another topic id"
+                );
                 directory.quarantine_mismatched_log(topic, topic_id, index)?;
                 directory = Arc::clone(named);
                 if is_expected {
@@ -109,16 +112,19 @@ impl DataDirectories {
             tracing::warn!(%partition, "repaired the log: {repair}");
         }
         if let Some(damage) = log.damage() {
-            tracing::error!(%partition, %damage, "records that were damaged are gone");
+            tracing::error!(%partition, %damage, "damaged records were removed from the log");
         }
         if let Some(cause) = log.incomplete().filter(|it| *it != IncompleteLog::default()) {
             let (path, end_offset) = (log.path().display(), log.log_end_offset().0);
-            tracing::warn!(%partition, %path, end_offset, %cause, "the log has less than it had");
+            tracing::warn!(%partition, %path, end_offset, %cause, "the log is shorter than it was");
         }
         if is_orphan {
             let path = directory.path().display();
-            tracing::error!(%partition, %path, "the log is lost; a copy that was on its way to \
-                another directory takes its place, and may lack the newest records");
+            tracing::error!(
+                %partition, %path,
+                "the log is lost; it is replaced by the copy from an unfinished log directory \
+                 move, which may lack the newest records"
+            );
         }
         let is_after_power_loss =
             is_expected && (directory.previous_witness().is_none() || !directory.is_same_kernel());
@@ -176,8 +182,8 @@ impl DataDirectories {
                 }
                 let partition = PartitionName(&name, index);
                 match directory.quarantine_log(&name, index) {
-                    Ok(()) => tracing::warn!(%partition, "stray log put aside"),
-                    Err(error) => tracing::error!(%partition, %error, "stray log left alone"),
+                    Ok(()) => tracing::warn!(%partition, "set aside a stray log"),
+                    Err(error) => tracing::error!(%partition, %error, "ignoring a stray log"),
                 }
             }
             directory.forget_absent_logs(&is_kept);
@@ -187,7 +193,7 @@ impl DataDirectories {
                     && let Err(error) = directory.remove_future_log(&name, index)
                 {
                     let partition = PartitionName(&name, index);
-                    tracing::error!(%partition, %error, "the copy of a stray log is left alone");
+                    tracing::error!(%partition, %error, "ignoring the copy of a stray log");
                 }
             }
         }

@@ -68,14 +68,14 @@ impl fmt::Display for PartitionEvent {
             }
             Self::InSyncChanged { missing } => {
                 let noun = if missing.len() == 1 { "broker" } else { "brokers" };
-                write!(f, "not in sync: the replicas of {noun} {}", TruncatedList(missing))
+                write!(f, "out of sync: the replicas on {noun} {}", TruncatedList(missing))
             }
-            Self::Truncated => f.write_str("logs are cut to where the leaders' logs agree"),
-            Self::BegunAnew => f.write_str("logs begin anew where the leaders' logs start"),
-            Self::Deleted => f.write_str("not a replica any more: the logs are deleted"),
-            Self::CoordinatorEnded => {
-                f.write_str("another broker coordinates the groups and transactions of these")
-            }
+            Self::Truncated => f.write_str("truncated logs to match their leaders"),
+            Self::BegunAnew => f.write_str("reset logs to their leaders' log start offsets"),
+            Self::Deleted => f.write_str("no longer a replica: the logs are deleted"),
+            Self::CoordinatorEnded => f.write_str(
+                "another broker now coordinates the groups and transactions of these partitions",
+            ),
         }
     }
 }
@@ -106,7 +106,7 @@ mod tests {
         file.rewind().unwrap();
         let said = std::io::read_to_string(file).unwrap();
         let [in_sync, deleted] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
-        for part in ["replicas of broker 2", "partitions=1000", "which=orders-000, orders-001"] {
+        for part in ["replicas on broker 2", "partitions=1000", "which=orders-000, orders-001"] {
             assert!(in_sync.contains(part), "{part}: {said}");
         }
         assert!(deleted.contains("partitions=1 which=orders-7"), "{said}");

@@ -249,7 +249,10 @@ impl<'a> FollowerStep<'a> {
             // The bytes were damaged in transit; the batches before them are in the log.
             Err(AppendError::Corrupt { reason }) => {
                 let partition = self.partition();
-                tracing::warn!(%partition, reason, "a leader's answer is damaged; asking again");
+                tracing::warn!(
+                    %partition, reason,
+                    "a leader's fetch response is corrupt; retrying"
+                );
                 self.schedule_refetch();
                 Err(StepEnd::Retry)
             }
@@ -314,7 +317,7 @@ impl<'a> FollowerStep<'a> {
             return self.failed(error);
         }
         let partition = self.partition();
-        tracing::warn!(%partition, %error, "a follower waits until there is room");
+        tracing::warn!(%partition, %error, "a follower is waiting for disk space");
         self.schedule_refetch();
         StepEnd::Retry
     }
@@ -325,7 +328,10 @@ impl<'a> FollowerStep<'a> {
     }
 
     fn log_failure(&self, why: &dyn std::fmt::Display) {
-        tracing::error!(partition = %self.partition(), %why, "a follower cannot go on");
+        tracing::error!(
+            partition = %self.partition(), %why,
+            "a follower cannot continue replicating"
+        );
     }
 
     fn partition(&self) -> PartitionName<'_> {

@@ -28,7 +28,7 @@ impl FullDisks {
             return None;
         }
         let path = directory.path().display();
-        tracing::warn!(%path, "a disk is full: clients' records that do not fit are refused");
+        tracing::warn!(%path, "a disk is full: rejecting produced records that do not fit");
         let (full_disks, directory) = (Arc::clone(self), Arc::clone(directory));
         Some(tasks::spawn(async move { full_disks.wait_for_free_space(&directory).await }))
     }
@@ -41,7 +41,7 @@ impl FullDisks {
             // quota may be exhausted.
             if !has_refused && directory.usage().space.is_some_and(|space| !space.is_full()) {
                 let path = directory.path().display();
-                tracing::warn!(%path, "a disk has room again: clients' records are taken");
+                tracing::warn!(%path, "a disk has free space again: accepting produced records");
                 self.0.lock().remove(&directory.id());
                 return;
             }
@@ -85,7 +85,7 @@ mod tests {
         let told = fs::read_to_string(&lines).unwrap();
         let told: Vec<&str> = told.lines().collect();
         assert!(told.len() == 2 && told[0].contains("is full"), "{told:?}");
-        assert!(told[1].contains("has room again"), "{told:?}");
+        assert!(told[1].contains("has free space again"), "{told:?}");
         assert!(full_disks.note(&directory).is_some(), "it is told anew");
     }
 }

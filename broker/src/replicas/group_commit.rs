@@ -24,7 +24,7 @@ pub enum NotSynced {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The log was truncated, and the records are no longer in it.
-    #[error("the log was cut below {end}")]
+    #[error("the log was truncated below {end}")]
     Cut {
         /// The end offset of the records.
         end: Offset,

@@ -44,7 +44,7 @@ async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) 
         let answer = controller.alter_partition(request).await;
         let answer = answer.and_then(|response| answers(&response));
         if let Err(code) = &answer {
-            tracing::debug!(%code, proposals = proposals.len(), "no answer of the controller");
+            tracing::debug!(%code, proposals = proposals.len(), "no response from the controller");
         }
         for proposed in &proposals {
             tell(replicas, proposed, verdict(proposed, &answer));
@@ -128,7 +128,7 @@ fn tell(
     // A partition that is gone needs no result.
     let Ok(partition) = replicas.hosting(&proposed.topic_id, proposed.index) else { return };
     if let Err(code) = &verdict {
-        tracing::debug!(%partition, %code, "the controller refuses a change of the ISR");
+        tracing::debug!(%partition, %code, "the controller rejected an ISR change");
         replicas.shared().count_failed_isr_change();
     }
     partition.answered(proposed.proposal.id, verdict);

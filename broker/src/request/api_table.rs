@@ -335,14 +335,14 @@ mod tests {
     use super::*;
 
     const HEAD: &str = "# Protocol support\n\n\
-        Written by a test from the code. This writes it anew: \
+        This page is generated from the code. To regenerate it, run \
         `UPDATE=1 cargo test -p milena-broker protocol_support`.\n\n\
-        The versions that a client may use, by API. Any other request ends the connection, as in \
+        The supported versions of each API. Any other request closes the connection, as in \
         Apache Kafka 4.4.0.\n\n\
-        - Answered by: the node that answers. Clients send any broker what the active controller \
-        answers, and the broker forwards it.\n\
-        - Rights: which of them a request needs is in [what each API needs](rights.md).\n\n\
-        | key | API | advertised | served | answered by | rights |\n\
+        - Handled by: the node that processes the request. Clients may send a controller request \
+        to any broker, which forwards it to the active controller.\n\
+        - Permissions: for those that a given request needs, see [Permissions](rights.md).\n\n\
+        | Key | API | Advertised | Supported | Handled by | Permissions |\n\
         | --- | --- | --- | --- | --- | --- |\n";
 
     fn row(api: &ServedApi) -> String {
@@ -372,6 +372,6 @@ mod tests {
             std::fs::write(path, &page).unwrap();
         }
         let written = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(written == page, "docs/protocol-support.md is stale: UPDATE=1 writes it anew");
+        assert!(written == page, "docs/protocol-support.md is stale: run with UPDATE=1");
     }
 }

@@ -154,10 +154,10 @@ impl Mute {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestRejection {
     /// There is no such API on this listener.
-    #[error("API key {0} is not served")]
+    #[error("API key {0} is not supported")]
     UnknownApi(i16),
     /// The API is not served in this version.
-    #[error("{0:?} is not served in version {1}")]
+    #[error("{0:?} version {1} is not supported")]
     UnsupportedVersion(ApiKey, i16),
     /// The bytes are not a valid request of this API.
     #[error("malformed request: {0}")]
@@ -169,10 +169,10 @@ pub enum RequestRejection {
     )]
     TooLarge(ApiKey),
     /// The response cannot be encoded in this version.
-    #[error("cannot write a {0:?} answer: {1}")]
+    #[error("cannot encode a {0:?} response: {1}")]
     Unwritable(ApiKey, EncodeError),
     /// The client must authenticate first.
-    #[error("{0:?} before the client has logged in")]
+    #[error("{0:?} request before the client has authenticated")]
     NotLoggedIn(ApiKey),
     /// A produce with acks=0 failed: closing is the only way to notify the client.
     #[error("a produce with acks=0 failed")]
@@ -324,7 +324,7 @@ impl RequestContext {
         match writer.into_chunks() {
             Ok(chunks) => ResponseAction::Send(chunks),
             Err(error) => {
-                tracing::error!(api = ?key, version, %error, "an answer cannot be written");
+                tracing::error!(api = ?key, version, %error, "cannot encode a response");
                 ResponseAction::Close(RequestRejection::Unwritable(key, error))
             }
         }

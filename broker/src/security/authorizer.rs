@@ -20,8 +20,8 @@ use super::principal::Requester;
 use crate::metadata::MetadataCache;
 
 /// The error message for ACL requests when no authorizer is configured.
-pub const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker: everyone may do \
-    everything. Set authorizer.class.name and super.users on all nodes.";
+pub const NO_AUTHORIZER: &str = "No Authorizer is configured on the broker, so all operations are \
+    allowed. Set authorizer.class.name and super.users on all nodes.";
 
 /// The resource of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

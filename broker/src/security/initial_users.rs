@@ -36,8 +36,8 @@ pub struct InitialUser {
 pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
     let named = |error: io::Error| {
         format!(
-            "cannot read the users of the new cluster from {}: {error}; write a line NAME:PASSWORD \
-             for each, or leave initial.users.file out",
+            "cannot read the initial users from {}: {error}; write one NAME:PASSWORD line for each \
+             user, or remove initial.users.file",
             path.display()
         )
     };
@@ -46,8 +46,8 @@ pub fn read(path: &Path) -> Result<Vec<InitialUser>, String> {
     if mode & OF_OTHERS != 0 {
         let path = path.display();
         return Err(format!(
-            "other users of this machine may read the passwords in {path}: `chmod 600 {path}` \
-             ends that; choose new passwords if they have done so"
+            "other users of this machine can read the passwords in {path}: run `chmod 600 {path}`, \
+             and change the passwords if they may have been read"
         ));
     }
     let text = milena_auth::text::read_from(file).map_err(named)?;
@@ -74,10 +74,11 @@ fn users(text: &str) -> Result<Vec<InitialUser>, String> {
         users.push(InitialUser { name, password });
     }
     match users.len() {
-        0 => Err("there is no user in it; write a line NAME:PASSWORD for each".to_owned()),
+        0 => Err("it contains no users; write one NAME:PASSWORD line for each user".to_owned()),
         1..=MAX_USERS => Ok(users),
         _ => Err(format!(
-            "a cluster begins with {MAX_USERS} users at most; add others with `milena user add`"
+            "a cluster can have at most {MAX_USERS} initial users; add others with `milena user \
+             add`"
         )),
     }
 }

@@ -165,14 +165,16 @@ impl SaslExchange {
                 let signature = server.finish(message)?;
                 succeed(user, signature)
             }
-            (ExchangeStage::Over, _) => Err(SaslError::Malformed("the exchange is over")),
+            (ExchangeStage::Over, _) => {
+                Err(SaslError::Malformed("the SASL exchange is already complete"))
+            }
         }
     }
 
     async fn check_token(&mut self, message: &[u8]) -> Result<SaslReply, SaslError> {
         let login = OAuthBearerLogin::read(message)?;
         let verifier = self.settings.tokens.as_ref();
-        let verifier = verifier.ok_or(SaslError::Malformed("tokens are not served"))?;
+        let verifier = verifier.ok_or(SaslError::Malformed("tokens are not enabled"))?;
         match verifier.check(login.token).await {
             Ok(owner) => {
                 login.check(&owner.name)?;

@@ -80,7 +80,7 @@ impl LiveSharePartition {
             // This broker may learn of the topic later than the controller.
             let is_other = |image: &MetadataImage| self.route(image) != found || !self.is_current();
             if timeout_at(deadline, metadata.until(is_other)).await.is_err() || !self.is_current() {
-                let missing = || "the topic for them is missing".to_owned();
+                let missing = || "the dead-letter topic is missing".to_owned();
                 return Err(found.err().map_or_else(missing, |fault| fault.to_string()));
             }
         }

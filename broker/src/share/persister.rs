@@ -137,7 +137,7 @@ impl SharePersister {
                 answer => return answer,
             };
             if Instant::now() >= deadline {
-                tracing::warn!(share_partition = %name, %code, "no share coordinator answers");
+                tracing::warn!(share_partition = %name, %code, "no share coordinator responds");
                 return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
             pause = match timeout(pause, self.moved(&name, leader)).await {

@@ -64,7 +64,7 @@ pub fn alter(
         return Ok(());
     };
     for (logger, level) in &changes {
-        let level = level.map_or("as at start", LogLevel::name);
+        let level = level.map_or("startup level", LogLevel::name);
         tracing::warn!(target: LOGGER, logger, level, "log level changed");
         tell(format!("{logger}={level}"));
     }

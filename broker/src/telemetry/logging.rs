@@ -31,8 +31,8 @@ pub enum LogFormat {
 pub enum LoggingError {
     /// The filter is malformed.
     #[error(
-        "log level {asked:?} is not valid ({reason}); legal: error, warn, info, debug, trace, or a \
-         filter such as info,milena_broker::handlers=debug"
+        "log level {asked:?} is not valid ({reason}); expected error, warn, info, debug, trace, or \
+         a filter such as info,milena_broker::handlers=debug"
     )]
     Filter {
         /// The filter.
@@ -41,7 +41,7 @@ pub enum LoggingError {
         reason: String,
     },
     /// Logging was set up before in this process.
-    #[error("logging was set up before")]
+    #[error("logging is already initialised")]
     Already,
 }
 
@@ -207,6 +207,6 @@ mod tests {
         assert_eq!(logged(LogFormat::Text, "warn"), "");
         let writer = BoxMakeWriter::new(io::sink);
         let refused = subscriber(LogFormat::Text, "a=b=c", false, writer).err().unwrap();
-        assert!(refused.to_string().contains("legal: error, warn, info"), "{refused}");
+        assert!(refused.to_string().contains("expected error, warn, info"), "{refused}");
     }
 }

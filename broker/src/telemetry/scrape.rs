@@ -86,13 +86,15 @@ impl MetricsCollector {
     fn topics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type TopicCounter = fn(&TopicCounts) -> &MonotonicCounter;
         let families: [(&str, &str, TopicCounter); 7] = [
-            ("messagesin", "Records appended for clients", |c| &c.messages_in),
-            ("bytesin", "Bytes appended for clients", |c| &c.bytes_in),
+            ("messagesin", "Records produced by clients", |c| &c.messages_in),
+            ("bytesin", "Bytes produced by clients", |c| &c.bytes_in),
             ("bytesout", "Bytes fetched by clients", |c| &c.bytes_out),
-            ("totalproducerequests", "Produces to a partition", |c| &c.produce_requests),
-            ("totalfetchrequests", "Fetches from a partition", |c| &c.fetch_requests),
-            ("failedproducerequests", "Failed produces", |c| &c.failed_produce_requests),
-            ("failedfetchrequests", "Failed fetches", |c| &c.failed_fetch_requests),
+            ("totalproducerequests", "Produce requests, counted per partition", |c| {
+                &c.produce_requests
+            }),
+            ("totalfetchrequests", "Fetch requests, counted per partition", |c| &c.fetch_requests),
+            ("failedproducerequests", "Failed produce requests", |c| &c.failed_produce_requests),
+            ("failedfetchrequests", "Failed fetch requests", |c| &c.failed_fetch_requests),
         ];
         let topics = self.metrics.topics();
         for (name, help, counted) in families {
@@ -115,22 +117,22 @@ impl MetricsCollector {
             ("partitioncount", "Partitions on this node", self.state.partitions.len()),
             (
                 "underreplicatedpartitions",
-                "Led partitions with replicas out of sync",
+                "Under-replicated partitions led by this node",
                 led().filter(|partition| partition.standing.is_under_replicated()).count(),
             ),
             (
                 "underminisrpartitioncount",
-                "Led partitions with too few replicas in sync for acks=all",
+                "Partitions led by this node with fewer in-sync replicas than min.insync.replicas",
                 led().filter(|partition| partition.standing.is_under_min_isr()).count(),
             ),
             (
                 "atminisrpartitioncount",
-                "Led partitions with just enough replicas in sync for acks=all",
+                "Partitions led by this node with exactly min.insync.replicas in-sync replicas",
                 led().filter(|partition| partition.standing.is_at_min_isr()).count(),
             ),
             (
                 "reassigningpartitions",
-                "Led partitions whose replicas are being moved",
+                "Partitions led by this node that are being reassigned",
                 led().filter(|partition| partition.standing.is_moving).count(),
             ),
         ];
@@ -141,7 +143,7 @@ impl MetricsCollector {
         for (name, help, count) in [
             ("isrshrinks", "Replicas that left an ISR", state.isr_shrinks),
             ("isrexpands", "Replicas that joined an ISR", state.isr_expands),
-            ("failedisrupdates", "Changes of an ISR that failed", state.failed_isr_updates),
+            ("failedisrupdates", "Failed ISR updates", state.failed_isr_updates),
         ] {
             page.counter(&format!("{prefix}_{name}"), help, count)?;
         }
@@ -153,7 +155,7 @@ impl MetricsCollector {
             ),
             (
                 "followerreplication",
-                "Bytes per second that this node fetches of throttled partitions",
+                "Bytes per second that this node fetches from throttled partitions",
                 state.follower_throttled_byte_rate,
             ),
         ] {
@@ -161,10 +163,10 @@ impl MetricsCollector {
         }
         let prefix = "kafka_server_replicafetchermanager";
         let lags = state.partitions.iter().filter_map(|partition| partition.fetch_lag);
-        let help = "Records that this node is behind a leader, at most";
+        let help = "Maximum lag of this node's follower replicas, in records";
         page.gauge(&format!("{prefix}_maxlag"), help, lags.max().unwrap_or(0))?;
         let failed = state.partitions.iter().filter(|partition| partition.has_failed).count();
-        let help = "Partitions that cannot follow their leader";
+        let help = "Partitions whose replication has failed";
         page.gauge(&format!("{prefix}_failedpartitionscount"), help, failed)
     }
 
@@ -174,14 +176,14 @@ impl MetricsCollector {
         let name = format!("{prefix}_uncleanable_partitions_count");
         page.gauge(&name, "Logs that cannot be compacted", counts.uncleanable())?;
         let name = format!("{prefix}_max_dirty_percent");
-        page.gauge(&name, "The dirty part of the dirtiest log", counts.dirtiest_percent())?;
+        page.gauge(&name, "Highest dirty ratio of any compacted log", counts.dirtiest_percent())?;
         let help = "Tombstones and transaction markers kept beyond delete.retention.ms";
         page.gauge("milena_compaction_retained_tombstones", help, counts.retained_expired())?;
         for (name, help, count) in [
             ("passes", "Logs that were compacted", &counts.passes),
-            ("read_bytes", "Bytes that compaction read", &counts.read_bytes),
-            ("kept_bytes", "Bytes that compaction left", &counts.kept_bytes),
-            ("removed_bytes", "Bytes that compaction removed", &counts.removed_bytes),
+            ("read_bytes", "Bytes read by compaction", &counts.read_bytes),
+            ("kept_bytes", "Bytes retained by compaction", &counts.kept_bytes),
+            ("removed_bytes", "Bytes removed by compaction", &counts.removed_bytes),
         ] {
             let name = format!("milena_compaction_{name}");
             counter(&mut page.family(&name, help, MetricType::Counter)?, count.now())?;
@@ -199,12 +201,12 @@ impl MetricsCollector {
         )?;
         page.counter(
             "milena_connections_opened",
-            "Connections accepted since the start",
+            "Connections accepted",
             metrics.connections_opened(),
         )?;
         page.counter(
             "milena_connections_refused",
-            "Connections refused since the start",
+            "Connections rejected",
             metrics.connections_refused(),
         )?;
         page.counter(
@@ -227,7 +229,7 @@ impl MetricsCollector {
             "Failed authentications over SASL, TLS and HTTP",
             metrics.security.failed_authentications.now(),
         )?;
-        let idle_help = "Part of the processors' time that this process does not use, 0 to 1";
+        let idle_help = "Fraction of CPU time that this process does not use, from 0 to 1";
         for name in [
             "kafka_network_socketserver_networkprocessoravgidle_percent",
             "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
@@ -236,7 +238,7 @@ impl MetricsCollector {
         }
         page.gauge(
             "milena_request_bytes_held",
-            "Memory that requests on all connections use",
+            "Memory used by requests on all connections",
             self.state.request_bytes_held,
         )?;
         page.gauge(
@@ -250,22 +252,22 @@ impl MetricsCollector {
     fn quotas(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let totals = &self.state.throttle_totals;
         let name = "milena_throttled_requests";
-        let help = "Requests whose clients had to wait because of a quota";
+        let help = "Requests that were throttled by a quota";
         let mut family = page.family(name, help, MetricType::Counter)?;
         for total in totals {
             let labels = [("resource", format!("{:?}", total.kind))];
             counter(&mut family.encode_family(&labels)?, total.requests)?;
         }
         let name = "milena_throttle_seconds";
-        let help = "For how long clients had to wait because of quotas";
+        let help = "Time for which clients were throttled by quotas";
         let mut family = page.family(name, help, MetricType::Counter)?;
         for total in totals {
             let labels = [("resource", format!("{:?}", total.kind))];
             counter(&mut family.encode_family(&labels)?, total.waited.as_secs_f64())?;
         }
         let name = "kafka_server_quota_throttle_time";
-        let help =
-            "The last wait of clients that exceeded a quota within a minute, in milliseconds";
+        let help = "Latest throttle time of clients that exceeded a quota in the last minute, in \
+            milliseconds";
         let mut family = page.family(name, help, MetricType::Gauge)?;
         for client in &self.state.throttled_clients {
             let labels = [
@@ -299,7 +301,8 @@ impl MetricsCollector {
             }
         }
         let name = "milena_request_duration_seconds";
-        let help = "From the complete request to the complete answer, waiting included";
+        let help =
+            "Request latency, from the complete request to the complete response, including waits";
         let mut family = page.family(name, help, MetricType::Histogram)?;
         for (request, counts) in &served {
             let labels = [("request", request.as_str())];
@@ -344,8 +347,10 @@ impl MetricsCollector {
         if self.state.certificates.is_empty() {
             return Ok(());
         }
-        let (name, help) =
-            ("milena_certificate_expiry_seconds", "When a certificate expires, since 1970");
+        let (name, help) = (
+            "milena_certificate_expiry_seconds",
+            "Expiry time of a certificate, as a Unix timestamp",
+        );
         let mut family = page.family(name, help, MetricType::Gauge)?;
         for certificate in &self.state.certificates {
             let expiry = certificate.valid_until.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -369,19 +374,19 @@ impl MetricsCollector {
         family.encode_family(&labels)?.encode_gauge(&1i64)?;
         page.counter(
             "process_cpu_seconds",
-            "Processor time of all threads",
+            "CPU time of all threads",
             self.process.cpu.as_secs_f64(),
         )?;
         page.gauge(
             "process_start_time_seconds",
-            "When the process started, since 1970",
+            "Start time of the process, as a Unix timestamp",
             self.metrics.started_at_unix_seconds(),
         )?;
         let figures = [
-            ("process_resident_memory_bytes", "Memory in use", self.process.resident_bytes),
-            ("process_virtual_memory_bytes", "Memory mapped", self.process.virtual_bytes),
-            ("process_open_fds", "Open descriptors", self.process.open_descriptors),
-            ("process_max_fds", "Limit of open descriptors", self.process.max_descriptors),
+            ("process_resident_memory_bytes", "Resident memory", self.process.resident_bytes),
+            ("process_virtual_memory_bytes", "Virtual memory", self.process.virtual_bytes),
+            ("process_open_fds", "Open file descriptors", self.process.open_descriptors),
+            ("process_max_fds", "Limit of open file descriptors", self.process.max_descriptors),
             ("process_threads", "Threads", self.process.threads),
             (
                 "kafka_server_kafkaserver_linux_disk_read_bytes",

@@ -25,7 +25,7 @@ pub struct Add {
 pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
     let acls = arguments.rights.entries(&arguments.principal)?;
     if acls.is_empty() {
-        let message = "name operations, such as `read`, or use --producer or --consumer";
+        let message = "specify operations, such as `read`, or use --producer or --consumer";
         return Err(CliError::Usage(message.to_owned()));
     }
     let results = block_on(async {

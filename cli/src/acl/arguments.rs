@@ -209,7 +209,7 @@ mod tests {
             ("--consumer --topic t", "--group"),
             ("write --group g", "it has READ, DELETE, DESCRIBE"),
             ("fly --topic t", "DESCRIBE_CONFIGS"),
-            ("read --topic t --host kafka1", "write an IP address"),
+            ("read --topic t --host kafka1", "use an IP address"),
         ] {
             let error = entries(line).unwrap_err();
             assert!(error.contains(expected), "{line}: {error}");

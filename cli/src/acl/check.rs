@@ -54,13 +54,15 @@ async fn rules(admin: &Admin) -> Result<(StandardAuthorizer, String), CliError> 
         None => Ok(Vec::new()),
     };
     let settings = settings.unwrap_or_else(|error| {
-        print_stderr(format_args!("super.users are not known: {error}"));
+        print_stderr(format_args!("cannot determine super.users: {error}"));
         Vec::new()
     });
     let value = |name: &str| {
         let setting = settings.iter().find(|setting| setting.name == name)?;
         if setting.is_sensitive {
-            print_stderr(format_args!("the broker does not show {name}, so it is left out"));
+            print_stderr(format_args!(
+                "the broker does not report {name}, so it is not considered"
+            ));
         }
         setting.value.clone()
     };
@@ -73,7 +75,7 @@ async fn rules(admin: &Admin) -> Result<(StandardAuthorizer, String), CliError> 
 pub fn run(arguments: &Check, out: &mut impl Write) -> Result<(), CliError> {
     let resources = arguments.resources.named();
     if resources.is_empty() {
-        let message = "name the resource, such as --topic NAME or --cluster";
+        let message = "specify the resource, such as --topic NAME or --cluster";
         return Err(CliError::Usage(message.to_owned()));
     }
     for (resource_type, _) in &resources {
@@ -141,7 +143,10 @@ fn write_remedies(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(
 
 fn write_permissions(rights: &[CheckedRight<'_>], out: &mut impl Write) -> Result<(), CliError> {
     if rights.is_empty() {
-        writeln!(out, "no user may do anything there; `milena acl add` allows it")?;
+        writeln!(
+            out,
+            "no user has any permission on this resource; grant one with `milena acl add`"
+        )?;
         return Ok(());
     }
     let mut table = Table::new(&["RESOURCE", "NAME", "PRINCIPAL", "OPERATION", "ALLOWED", "RULE"]);

@@ -53,7 +53,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         return write_acls_json(&acls, out);
     }
     if acls.is_empty() {
-        writeln!(out, "there are no such entries; `milena acl add` adds one")?;
+        writeln!(out, "there are no matching ACLs; add one with `milena acl add`")?;
         return Ok(());
     }
     write_table(&acls, out)

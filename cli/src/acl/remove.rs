@@ -31,13 +31,13 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
     })?;
     let mut removed = Vec::new();
     for result in results {
-        removed.extend(result.map_err(|refused| refused.of("access control entries"))?);
+        removed.extend(result.map_err(|refused| refused.of("ACLs"))?);
     }
     removed.sort();
     removed.dedup();
     if removed.is_empty() {
         return Err(CliError::Cannot(
-            "there are no such entries; `milena acl list` shows all".to_owned(),
+            "there are no matching ACLs; `milena acl list` shows all of them".to_owned(),
         ));
     }
     for acl in removed {

@@ -22,8 +22,8 @@ pub enum MetricsCommand {
     /// Create or update a subscription.
     #[command(after_help = "\
 Settings:
-  metrics      how the names of the metrics begin, separated by commas; * for all
-  interval.ms  how often clients send them, 300000 by default
+  metrics      metric name prefixes, separated by commas; * for all
+  interval.ms  the push interval, 300000 by default
   match        which clients send them: ATTRIBUTE=EXPRESSION, separated by commas, of client_id,
                client_instance_id, client_software_name, client_software_version,
                client_source_address and client_source_port
@@ -100,7 +100,10 @@ async fn list(shared: &Shared, out: &mut impl Write) -> Result<(), CliError> {
         return Ok(write_json(&subscriptions, out)?);
     }
     if subscriptions.is_empty() {
-        writeln!(out, "there are none; `milena client metrics set --help` shows how to make one")?;
+        writeln!(
+            out,
+            "there are no subscriptions; `milena client metrics set --help` shows how to create one"
+        )?;
         return Ok(());
     }
     let mut table = Table::new(&["NAME", "METRICS", ">INTERVAL", "CLIENTS"]);

@@ -68,5 +68,5 @@ pub async fn check_known(admin: &Admin, node_id: NodeId) -> Result<(), CliError>
         return Ok(());
     }
     let known = join_ids(brokers.iter().map(|broker| &broker.node_id));
-    Err(CliError::Cannot(format!("there is no broker {node_id}; there are {known}")))
+    Err(CliError::Cannot(format!("there is no broker {node_id}; the brokers are {known}")))
 }

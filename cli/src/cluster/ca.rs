@@ -91,8 +91,8 @@ async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> Result<CaS
         let ca = state_of(&status)?;
         if ca.oldest().generation > replaced {
             print_stderr(format_args!(
-                "the CA is rotated. Clients that still trust the previous CA accept whatever its \
-                 key signs: give them the output of `milena cluster ca certificate`"
+                "the CA has been rotated. Clients that still trust the previous CA accept anything \
+                 signed with its key: give them the output of `milena cluster ca certificate`"
             ));
             return Ok(status);
         }
@@ -101,7 +101,7 @@ async fn rotate(admin: &Admin, mut status: CaStatus, finish: bool) -> Result<CaS
             CaCommand::ConfirmClients { generation }
         } else if ca.waits_for_clients && has_distributed(&status) {
             print_stderr(format_args!(
-                "the previous CA cannot vouch for the new one, so the rotation waits for the \
+                "the previous CA cannot cross-sign the new one, so the rotation waits for the \
                  clients: give all of them the output of `milena cluster ca certificate`, then run \
                  `milena cluster ca rotate --finish`"
             ));
@@ -146,7 +146,7 @@ fn has_distributed(status: &CaStatus) -> bool {
 fn stage_text(ca: &CaState) -> &'static str {
     match ca.stage {
         RotationStage::Stable => "none in progress",
-        RotationStage::Distributing => "step 1 of 2, nodes learn to trust the new CA",
+        RotationStage::Distributing => "step 1 of 2, nodes add the new CA to their truststores",
         RotationStage::Reissuing => "step 2 of 2, nodes replace their keys and certificates",
     }
 }

@@ -16,8 +16,8 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command is repeated during an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-const DENIED: &str = "you may not see the CA of the cluster; an administrator can allow it with \
-                      `milena acl add USER describe --cluster`";
+const DENIED: &str = "you are not authorized to see the cluster's CA; an administrator can allow \
+    it with `milena acl add USER describe --cluster`";
 
 /// The state of the CA as the first broker that responds knows it; `None` without `--secure`.
 ///
@@ -82,7 +82,7 @@ pub fn is_temporary(error: &ClientError) -> bool {
 /// What to do after removing a node that had the CA's key.
 pub fn rotation_advice(node: NodeId) -> String {
     format!(
-        "node {node} had the key of the cluster's CA, with which it can pose as a broker: run \
+        "node {node} had the key of the cluster's CA, with which it can impersonate a broker: run \
          `milena cluster ca rotate`"
     )
 }

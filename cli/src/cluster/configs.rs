@@ -84,8 +84,8 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> Result<(), CliError> {
                     return Ok(());
                 }
                 Err(CliError::Cannot(format!(
-                    "no broker has a setting {key}; `milena cluster config list --all` shows what \
-                     there is, and `milena topic describe` the settings of topics"
+                    "no broker has a setting {key}; `milena cluster config list --all` lists the \
+                     broker settings, and `milena topic describe` the topic settings"
                 )))
             }
             Command::Set { settings, dry_run } => {
@@ -207,8 +207,8 @@ impl Configs {
                 let (name, value) = (&entry.name, shown_value(entry));
                 writeln!(
                     out,
-                    "broker {node_id} keeps its own {name} = {value}; `milena cluster config unset \
-                     {name} --broker {node_id}` ends that"
+                    "broker {node_id} keeps its override {name} = {value}; remove it with `milena \
+                     cluster config unset {name} --broker {node_id}`"
                 )?;
             }
         }
@@ -227,7 +227,7 @@ fn explained(error: CliError, keys: &[&str]) -> CliError {
         return error;
     }
     error.with_left_behind(format!(
-        "`milena config explain {key}` says which values are legal, and whether they can be set \
-         while a broker runs"
+        "`milena config explain {key}` shows the valid values, and whether the key can be changed \
+         dynamically"
     ))
 }

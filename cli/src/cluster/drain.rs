@@ -71,7 +71,9 @@ pub async fn drain(
         || partitions.any(|one| one.replicas.contains(&node));
     if !is_known {
         let known = join_ids(brokers.iter().map(|broker| &broker.node_id));
-        return Err(CliError::Cannot(format!("there is no broker {node}; there are {known}")));
+        return Err(CliError::Cannot(format!(
+            "there is no broker {node}; the brokers are {known}"
+        )));
     }
     let throttle = leaving.throttle.map(ReplicationThrottle::new);
     let goal = PlacementGoal::DrainBroker(node);

@@ -55,9 +55,9 @@ pub fn report_elections(
         });
         write_json(&told, &mut &mut *out)?;
     } else if let Some(shown) = summarize_partitions(&changed) {
-        writeln!(out, "{shown}: each has {what} now")?;
+        writeln!(out, "{shown}: each now has {what}")?;
     } else if failed.is_empty() {
-        writeln!(out, "nothing to do: each partition has {what} already")?;
+        writeln!(out, "nothing to do: each partition already has {what}")?;
     }
     let Some((_, refused)) = failed.first() else { return Ok(()) };
     if !json {

@@ -74,7 +74,7 @@ fn level(text: &str) -> Result<(String, i16), String> {
     let (name, level) = text.split_once('=').unwrap_or_default();
     match level.parse::<i16>() {
         Ok(level) if level >= 0 && !name.is_empty() => Ok((name.to_owned(), level)),
-        _ => Err("write FEATURE=LEVEL, as in metadata.version=30".to_owned()),
+        _ => Err("use FEATURE=LEVEL, such as metadata.version=30".to_owned()),
     }
 }
 
@@ -124,7 +124,7 @@ async fn supported_features(
     }
     let by_all = common.into_values().filter(|(_, brokers)| *brokers == parts.responses.len());
     let features = by_all.map(|(feature, _)| feature).collect();
-    Ok((features, ensure_complete(&parts.failures, "what it supports is not considered")))
+    Ok((features, ensure_complete(&parts.failures, "its supported levels are not considered")))
 }
 
 /// Returns every feature that can be upgraded, with its highest level. Excludes `kraft.version`,
@@ -162,7 +162,7 @@ async fn update(
         writeln!(out, "every feature is at the highest level that all live brokers support")?;
     }
     for (name, level) in levels {
-        let verb = if dry_run { "could go" } else { "went" };
+        let verb = if dry_run { "could be changed" } else { "changed" };
         writeln!(out, "{name} {verb} from level {} to {level}", level_of(name))?;
     }
     Ok(())

@@ -269,8 +269,8 @@ async fn of_the_leader(
             if refused.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED =>
         {
             return Err(CliError::Cannot(
-                "you may not see the health of the cluster; an administrator can allow it with \
-                 `milena acl add USER describe --cluster`"
+                "you are not authorized to see the cluster's health; an administrator can allow it \
+                 with `milena acl add USER describe --cluster`"
                     .to_owned(),
             ));
         }

@@ -119,7 +119,7 @@ impl ClusterReport {
             self.under_replicated
         )?;
         if let Some(moving) = self.moving.filter(|count| *count > 0) {
-            writeln!(out, "moving      the replicas of {}", counted(moving, "partition"))?;
+            writeln!(out, "reassigning {}", counted(moving, "partition"))?;
         }
         let mut brokers =
             Table::new(&[">BROKER", "ADDRESS", "RACK", "STATE", ">LEADS", ">REPLICAS", ">SIZE"]);
@@ -155,7 +155,7 @@ impl ClusterReport {
     fn state(&self, broker: &DescribedBroker) -> &'static str {
         match (broker.is_fenced, self.silent.contains(&broker.node_id)) {
             (true, _) => "fenced",
-            (false, true) => "no answer",
+            (false, true) => "no response",
             (false, false) => "active",
         }
     }

@@ -192,14 +192,14 @@ async fn show(admin: &Admin, json: bool, out: &mut impl Write) -> Result<(), Cli
         writeln!(
             out,
             "\nnot led by the preferred broker: {shown}\n`milena cluster leaders elect` moves \
-             leadership back at once; the controller does so within 30 s"
+             leadership back immediately; the controller does so within 30 s"
         )?;
     }
     if let Some(shown) = summarize_partitions(&leaderless) {
         writeln!(
             out,
             "\nwithout a leader: {shown}\nstart a broker that has a replica; if all of them are \
-             gone for good, see `milena cluster leaders elect --help`"
+             permanently lost, see `milena cluster leaders elect --help`"
         )?;
     }
     Ok(())
@@ -222,22 +222,22 @@ async fn move_to(
         if !one.replicas.contains(&to) {
             let replicas = join_ids(one.replicas.iter());
             return Err(CliError::Cannot(format!(
-                "broker {to} cannot lead {name}: its replicas are on {replicas}. `milena topic \
-                 alter {} --replicas COUNT` adds some",
+                "broker {to} cannot lead {name}: its replicas are on {replicas}. Add replicas with \
+                 `milena topic alter {} --replicas COUNT`",
                 wanted.topic
             )));
         }
         if !one.isr.contains(&to) {
             return Err(CliError::Cannot(format!(
-                "broker {to} cannot lead {name} yet: it is not in sync. Start it if it does not \
-                 run, and wait until `milena topic describe {}` shows it under ISR",
+                "broker {to} cannot lead {name} yet: it is not in sync. Start it if it is not \
+                 running, and wait until `milena topic describe {}` shows it under ISR",
                 wanted.topic
             )));
         }
         if moving.iter().any(|it| it.topic == wanted.topic && it.partition == one.index) {
             return Err(CliError::Cannot(format!(
-                "the replicas of {name} are being moved: wait until `milena cluster health` shows \
-                 no more of them"
+                "{name} is being reassigned: wait until `milena cluster health` shows no more \
+                 reassignments"
             )));
         }
     }

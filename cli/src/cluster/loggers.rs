@@ -55,7 +55,7 @@ fn logger_level(text: &str) -> Result<(String, String), String> {
         Some((logger, level)) if !logger.is_empty() && !level.is_empty() => {
             Ok((logger.to_owned(), level.to_ascii_uppercase()))
         }
-        _ => Err("write LOGGER=LEVEL, as in milena_broker::replicas=debug".to_owned()),
+        _ => Err("use LOGGER=LEVEL, such as milena_broker::replicas=debug".to_owned()),
     }
 }
 
@@ -94,7 +94,7 @@ pub fn run(arguments: &Loggers, out: &mut impl Write) -> Result<(), CliError> {
         arguments.brokers.ask(&admin, change_and_list).await
     });
     let answers = answers.map_err(explained)?;
-    let whole = ensure_complete(&answers.failures, "the levels of its loggers are not known");
+    let whole = ensure_complete(&answers.failures, "its log levels are unknown");
     let is_told = |logger: &&Logger| change.is_none_or(|change| change.is_about(&logger.name));
     let told = answers.responses.iter().flat_map(|(node_id, loggers)| {
         loggers.iter().filter(is_told).map(|logger| (*node_id, logger))

@@ -44,7 +44,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
             "must_rotate_ca": done.had_ca_key });
         return Ok(write_json(&told, out)?);
     }
-    writeln!(out, "node {node} is removed; its process ends and cannot rejoin the cluster")?;
+    writeln!(out, "node {node} is removed; its process exits and cannot rejoin the cluster")?;
     if done.had_ca_key {
         writeln!(out, "{}", ca_client::rotation_advice(node))?;
     }
@@ -94,7 +94,7 @@ async fn remove(
     }
     if done.was_broker {
         await_controller(admin, admin.unregister_broker(node)).await?;
-        progress.tell(&format!("the registration of broker {node} is removed"));
+        progress.tell(&format!("broker {node} is unregistered"));
     } else if has_certificate {
         // A broker's certificate is revoked together with its registration.
         ca_client::execute(admin, &CaCommand::Revoke { node_id: node.0 }).await?;
@@ -125,7 +125,7 @@ fn check_remaining_voters(quorum: &QuorumStatus, node: NodeId) -> Result<(), Cli
     }
     Err(CliError::Cannot(format!(
         "without node {node} the remaining voters would have no live majority: start {} first, or \
-         remove the nodes that are gone for good",
+         remove the nodes that are permanently lost",
         join_ids(missed.iter())
     )))
 }

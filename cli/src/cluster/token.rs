@@ -60,7 +60,8 @@ pub fn run(arguments: &InviteNode, out: &mut impl Write) -> Result<(), CliError>
     }
     if *valid_for > LONG_LIFETIME {
         print_stderr(format_args!(
-            "warning: until it is used or expires, anyone who has this token can become a node"
+            "warning: until it is used or expires, anyone who has this token can join the cluster \
+             as a node"
         ));
     }
     writeln!(out, "{token}")?;

@@ -82,7 +82,7 @@ pub async fn elect(
     if !unclean.i_accept_that_records_may_be_lost {
         if json {
             return Err(CliError::Usage(format!(
-                "--json does not ask: add {CONFIRMATION_ARGUMENT}"
+                "--json cannot prompt for confirmation: add {CONFIRMATION_ARGUMENT}"
             )));
         }
         let profile = used_file().and_then(|file| file.profile.as_ref());
@@ -136,7 +136,7 @@ fn lost(
         let moves_to = heirs.remove(&place);
         let leader = live.or_else(|| moves_to.as_ref()?.first().copied());
         let leader = leader.ok_or_else(|| {
-            CliError::Cannot("no live broker could lead: start one first".to_owned())
+            CliError::Cannot("no live broker can become the leader: start one first".to_owned())
         })?;
         let is_copying = is_copying(&place, &leader);
         Ok(LeaderlessPartition { place, leader, is_copying, moves_to })
@@ -148,7 +148,9 @@ fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliErr
     let mut table = Table::new(&["PARTITION", ">NEW LEADER", "WHAT IS LOST"]);
     for LeaderlessPartition { place: (topic, partition), leader, is_copying, moves_to } in lost {
         let what = match moves_to {
-            None if *is_copying => format!("all records that broker {leader} has not copied yet"),
+            None if *is_copying => {
+                format!("all records that broker {leader} has not replicated yet")
+            }
             None => format!("acknowledged records that broker {leader} does not have"),
             Some(_) => "all records: no live broker has a replica".to_owned(),
         };
@@ -157,7 +159,7 @@ fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliErr
     table.write("", out)?;
     writeln!(
         out,
-        "\nThis gives up records of {} for good, even if a broker that has them comes back \
+        "\nThis permanently discards records of {}, even if a broker that has them comes back \
          later. If one can be\nstarted, do that instead.",
         counted(lost.len(), "partition")
     )?;

@@ -118,8 +118,8 @@ impl Change {
 
     fn already_applied(&self) -> String {
         match self {
-            Self::Add { node, .. } => format!("node {node} is a voter already"),
-            Self::Remove { node } => format!("node {node} is an observer already"),
+            Self::Add { node, .. } => format!("node {node} is already a voter"),
+            Self::Remove { node } => format!("node {node} is already an observer"),
         }
     }
 }

@@ -36,8 +36,8 @@ fn one_key_is_explained() {
         "  source    --set",
         "  default   1",
         "  type      int",
-        "  legal     an integer of at least 1",
-        "  run time  no, at start only",
+        "  valid     an integer of at least 1",
+        "  dynamic   no, only at startup",
         "  effect    yes",
     ] {
         assert!(text.lines().any(|other| other == line), "{line}\n{text}");

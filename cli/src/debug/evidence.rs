@@ -52,7 +52,7 @@ fn threads(pid: u32) -> Vec<ThreadState> {
 
 /// Queries a process over the socket in one of its data directories.
 fn ask(process: &ProcessReport) -> Result<NodeReport, String> {
-    let mut why = "it has no data directory that is open to you".to_owned();
+    let mut why = "it has no data directory that you can read".to_owned();
     for directory in &process.directories {
         match socket::ask(&directory.reachable) {
             Ok(report) => return Ok(report),

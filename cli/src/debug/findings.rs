@@ -31,8 +31,8 @@ pub fn findings(
     if is_stopped(after) {
         let pid = report.pid;
         found.push(format!(
-            "the process is stopped and does nothing: let it go on with `kill -CONT {pid}`, or end \
-             the debugger that holds it"
+            "the process is stopped: resume it with `kill -CONT {pid}`, or detach the debugger \
+             that holds it"
         ));
     }
     for thread in after {
@@ -40,19 +40,17 @@ pub fn findings(
         if thread.state == UNINTERRUPTIBLE && stood {
             let (name, place) = (&thread.name, &thread.waits_in);
             let advice = if place.contains(FROZEN) {
-                "the file system is frozen, as by a snapshot or backup: `fsfreeze --unfreeze` on \
-                 its mount point lets it go on"
+                "the file system is frozen, for example by a snapshot or backup: run `fsfreeze \
+                 --unfreeze` on its mount point"
             } else {
-                "look at the disk, such as with dmesg"
+                "check the disk, for example with dmesg"
             };
-            found.push(format!(
-                "thread {name} waits for a disk and does not move ({place}): {advice}"
-            ));
+            found.push(format!("thread {name} is blocked on disk I/O ({place}): {advice}"));
         }
     }
     for socket in report.listening.iter().filter(|socket| socket.waiting > 0) {
         found.push(format!(
-            "{} connections wait at port {}: the process does not accept them",
+            "{} connections are queued at port {}: the process does not accept them",
             socket.waiting, socket.port
         ));
     }
@@ -113,7 +111,7 @@ mod tests {
         let said = |report: &ProcessReport, state| {
             with_names(&findings(report, &[thread(state, 1)], &[thread(state, 1)]).join("\n"))
         };
-        assert!(said(&report, 'D').contains("waits for a disk"));
+        assert!(said(&report, 'D').contains("is blocked on disk I/O"));
         let frozen = ThreadState { waits_in: "percpu_rwsem_wait".to_owned(), ..thread('D', 1) };
         let found = findings(&report, std::slice::from_ref(&frozen), std::slice::from_ref(&frozen));
         assert!(found[0].contains("fsfreeze"), "{found:?}");

@@ -46,18 +46,22 @@ pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
         None => match find_brokers().as_slice() {
             [only] => *only,
             [] => {
-                let message = "no broker runs on this machine, or it belongs to another user";
+                let message = "no broker is running on this machine, or it belongs to another user";
                 return Err(CliError::Usage(message.to_owned()));
             }
             several => {
-                let message = "several brokers run here: choose one with --pid\n";
+                let message =
+                    "several brokers are running on this machine: choose one with --pid\n";
                 return Err(CliError::Usage(message.to_owned() + &list_of(several)?));
             }
         },
     };
     let gather = || {
-        Evidence::gather(pid)
-            .ok_or_else(|| CliError::Usage(format!("there is no process {pid} that you may see")))
+        Evidence::gather(pid).ok_or_else(|| {
+            CliError::Usage(format!(
+                "there is no process {pid} that you have permission to inspect"
+            ))
+        })
     };
     let Some(path) = &debug.output else {
         let style = ReportStyle { names: NameStyle::Plain, most_rows: ROWS_ON_SCREEN };
@@ -72,7 +76,7 @@ pub fn run(debug: &Debug, out: &mut impl Write) -> Result<(), CliError> {
     })?;
     let names = NameStyle::pseudonyms(evidence.process.property("cluster.id").as_deref());
     ReportStyle { names, most_rows: usize::MAX }.write(&evidence, &mut file)?;
-    Ok(writeln!(out, "written to {}; names in it are replaced", path.display())?)
+    Ok(writeln!(out, "written to {}, with pseudonyms instead of names", path.display())?)
 }
 
 /// Formats a table of the brokers with these process ids, identified by node, port and data

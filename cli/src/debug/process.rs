@@ -115,7 +115,7 @@ impl ProcessReport {
             let (_, value) = lines.find(|(key, _)| *key == name)?;
             value.trim().strip_suffix(" kB")?.parse::<i64>().ok().map(|kib| kib * 1024)
         };
-        let kinds = [("memory", "VmRSS"), ("of its own", "RssAnon"), ("swapped out", "VmSwap")];
+        let kinds = [("memory", "VmRSS"), ("anonymous", "RssAnon"), ("swapped out", "VmSwap")];
         let files = open_files(pid);
         let limits = file("limits").unwrap_or_default();
         let limit = limits.lines().find_map(|line| line.strip_prefix("Max open files"));

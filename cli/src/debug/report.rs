@@ -36,8 +36,8 @@ impl ReportStyle {
         if matches!(self.names, NameStyle::Pseudonyms(_)) {
             writeln!(
                 out,
-                "A report of `milena debug`. It has no records and no secrets. Names are replaced, \
-                 the same one by the same word in all reports of the cluster.\n"
+                "A report of `milena debug`. It contains no records or secrets. Names are replaced \
+                 by pseudonyms, which are the same in all reports of the cluster.\n"
             )?;
         }
         writeln!(out, "Findings")?;
@@ -47,7 +47,10 @@ impl ReportStyle {
             writeln!(out, "  {}", self.names.write(finding))?;
         }
         if found.is_empty() {
-            writeln!(out, "  nothing stands still here; ask `milena cluster health`")?;
+            writeln!(
+                out,
+                "  no stalls on this node; run `milena cluster health` to check the cluster"
+            )?;
         }
         self.write_process(process, out)?;
         match node {
@@ -58,7 +61,7 @@ impl ReportStyle {
             }
             Err(error) => {
                 let why = self.names.write(error);
-                writeln!(out, "\nThe broker tells nothing of itself: {why}")?;
+                writeln!(out, "\nThe broker did not report its state: {why}")?;
             }
         }
         write_threads(before, after, out)?;
@@ -73,7 +76,7 @@ impl ReportStyle {
         let command = self.names.write(command);
         writeln!(
             out,
-            "\nProcess {pid}\n  command      {command}\n  this program {version}, {kernel}"
+            "\nProcess {pid}\n  command      {command}\n  this binary  {version}, {kernel}"
         )?;
         for (name, value) in &process.memory {
             writeln!(out, "  {name:<12} {}", format_bytes(*value))?;
@@ -87,7 +90,7 @@ impl ReportStyle {
             let path = directory.path.to_string_lossy();
             let path = self.names.write(&Name(NameKind::Path, &path).to_string());
             let requests = match directory.under_way {
-                Some(count) => format!("; its disk works on {count} requests"),
+                Some(count) => format!("; its disk has {count} requests in flight"),
                 None => String::new(),
             };
             writeln!(out, "  {path}: {space}{requests}")?;
@@ -97,7 +100,7 @@ impl ReportStyle {
             let waiting = socket.waiting;
             writeln!(
                 out,
-                "  port {} listens; {waiting} connections wait to be accepted",
+                "  listening on port {}; {waiting} connections are waiting to be accepted",
                 socket.port
             )?;
         }
@@ -108,16 +111,16 @@ impl ReportStyle {
             let remote = Name(NameKind::Host, &it.remote.to_string()).to_string();
             vec![it.port.to_string(), remote, it.unsent.to_string(), it.unread.to_string()]
         });
-        let columns = [">PORT", "CLIENT AT", ">BYTES NOT TAKEN BY IT", ">BYTES NOT READ HERE"];
+        let columns = [">PORT", "CLIENT ADDRESS", ">SEND QUEUE", ">RECEIVE QUEUE"];
         self.write_section(
             &Section {
-                title: "Connections with bytes under way".to_owned(),
+                title: "Connections with queued bytes".to_owned(),
                 columns: columns.map(str::to_owned).to_vec(),
                 rows: rows.collect(),
             },
             out,
         )?;
-        writeln!(out, "\nPressure (the share of time in which something had to wait)")?;
+        writeln!(out, "\nPressure (the share of time in which tasks were stalled)")?;
         for (resource, line) in &process.pressure {
             writeln!(out, "  {resource:<7} {line}")?;
         }
@@ -173,7 +176,7 @@ impl ReportStyle {
             }
         }
         if idle > 0 {
-            writeln!(out, "  {idle} more are in no function of Milena, such as to wait for work")?;
+            writeln!(out, "  {idle} more are outside Milena's code, for example waiting for work")?;
         }
         Ok(())
     }

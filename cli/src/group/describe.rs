@@ -63,7 +63,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     let behind = lag::oldest(&progress).filter(|age| !age.is_zero());
     writeln!(
         out,
-        "{}: {}, {}, {}, coordinated by node {}, {} behind{}",
+        "{}: {}, {}, {}, coordinated by node {}, lag {}{}",
         group.group,
         group.state,
         group.kind,
@@ -74,7 +74,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     )?;
     for HeldLetters { records, why } in &held {
         let records = counted(usize::try_from(*records).unwrap_or(0), "record");
-        writeln!(out, "{records} without a dead letter: {why}")?;
+        writeln!(out, "{records} waiting for a dead letter to be written: {why}")?;
     }
     if let Some(application) = &application {
         tasks::write(application, out)?;
@@ -91,7 +91,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     if !progress.is_empty() {
         writeln!(out)?;
         let mut table =
-            Table::new(&["TOPIC", ">PARTITION", ">NEXT", ">END", ">LAG", ">BEHIND", "READ BY"]);
+            Table::new(&["TOPIC", ">PARTITION", ">NEXT", ">END", ">LAG", ">LAG TIME", "READ BY"]);
         let shown = |count: Option<i64>| count.map_or("–".to_owned(), format_count);
         for one in &progress {
             table.row([

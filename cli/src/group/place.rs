@@ -16,7 +16,7 @@ use crate::time::span;
 pub struct Place {
     /// The new position: beginning, end, an offset, or @ followed by a time, in milliseconds or as
     /// 2021-02-05T19:14:42Z.
-    #[arg(long, value_name = "PLACE", value_parser = target)]
+    #[arg(long, value_name = "POSITION", value_parser = target)]
     to: Option<Position>,
     /// Seeks to the first record within this long before now, such as 90s, 15m, 2h or 7d.
     #[arg(long, value_name = "SPAN", value_parser = span)]
@@ -50,7 +50,7 @@ fn target(text: &str) -> Result<Position, String> {
     };
     found.ok_or_else(|| {
         format!(
-            "{text:?} is not a position; write beginning, end, OFFSET, @MILLISECONDS or \
+            "{text:?} is not a position; use beginning, end, OFFSET, @MILLISECONDS or \
              @2021-02-05T19:14:42Z"
         )
     })

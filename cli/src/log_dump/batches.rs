@@ -78,7 +78,7 @@ pub fn dump(arguments: &LogDump, path: &Path, out: &mut impl Write) -> Result<bo
     };
     let (what, is_clean) = match &end {
         BatchEnd::Clean => ("end of the file".to_owned(), true),
-        BatchEnd::Zeros => ("zeros, allocated and never written".to_owned(), true),
+        BatchEnd::Zeros => ("zeros, preallocated and never written".to_owned(), true),
         BatchEnd::Damaged(why) => (format!("damaged: {why}"), false),
     };
     let last = json!({ "position": source.position, "end": what });

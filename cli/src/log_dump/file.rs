@@ -54,9 +54,9 @@ pub fn kind_of(path: &Path) -> Result<LogFileKind, CliError> {
         _ if name.ends_with("-checkpoint") => LogFileKind::Text,
         _ => {
             return Err(CliError::Usage(format!(
-                "{} does not have the name of a log file; supported are .log, .checkpoint, .index, \
-                 .timeindex, .txnindex, .snapshot, leader-epoch-checkpoint, partition.metadata \
-                 and quorum-state",
+                "{} is not a recognised log file; the supported files are .log, .checkpoint, \
+                 .index, .timeindex, .txnindex, .snapshot, leader-epoch-checkpoint, \
+                 partition.metadata and quorum-state",
                 path.display()
             )));
         }

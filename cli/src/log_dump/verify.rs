@@ -82,7 +82,7 @@ fn find_logs(directory: &Path) -> Result<(PathBuf, Vec<LogPath>), CliError> {
     let segment = entries.iter().find(|path| path.extension().is_some_and(|it| it == "log"));
     let log = segment.and_then(|segment| LogPath::of(segment.parent()?)).ok_or_else(|| {
         let directory = directory.display();
-        CliError::Usage(format!("{directory} has no logs: name a directory from log.dirs"))
+        CliError::Usage(format!("{directory} has no logs: specify a directory from log.dirs"))
     })?;
     Ok((log.path.parent().unwrap_or(directory).to_owned(), vec![log]))
 }

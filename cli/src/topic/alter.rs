@@ -114,11 +114,14 @@ impl Alter {
         }
         if let Some(count) = self.replicas {
             let replicas = counted(usize::from(count), "replica");
-            writeln!(out, "{name}: {replicas} of each partition now")?;
+            writeln!(out, "{name}: each partition now has {replicas}")?;
         }
         if let Some(count) = self.partitions {
             let partitions = counted(usize::try_from(count).unwrap_or(0), "partition");
-            writeln!(out, "{name}: {partitions} now; keys may go to other partitions than before")?;
+            writeln!(
+                out,
+                "{name}: {partitions} now; keys may map to different partitions than before"
+            )?;
         }
         Ok(())
     }

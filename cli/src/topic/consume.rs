@@ -198,8 +198,8 @@ fn reset(start: Start, until: Option<Timestamp>) -> Result<Reset, CliError> {
         (Start::Beginning, None) => Ok(Reset::Beginning),
         (Start::End, None) => Ok(Reset::End),
         _ => Err(CliError::Usage(
-            "a member of a group starts at the committed offset, else at --offset beginning or \
-             end; `milena group seek` moves a group"
+            "a group member starts at the committed offset, or else at --offset beginning or end; \
+             reset the group's offsets with `milena group seek`"
                 .to_owned(),
         )),
     }

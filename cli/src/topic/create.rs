@@ -63,7 +63,7 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
                 if arguments.if_not_exists && refused.code == ErrorCode::TOPIC_ALREADY_EXISTS =>
             {
                 if !arguments.json {
-                    writeln!(out, "{name} exists already")?;
+                    writeln!(out, "{name} already exists")?;
                 }
             }
             Err(refused) => {

@@ -63,9 +63,12 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError
         return Ok(write_json(&letters.iter().map(json_of).collect::<Vec<_>>(), out)?);
     }
     if letters.is_empty() {
-        return Ok(writeln!(out, "no record waits here that names its origin in its headers")?);
+        return Ok(writeln!(
+            out,
+            "there are no pending dead letters with an origin in their headers"
+        )?);
     }
-    let mut table = Table::new(&[">PARTITION", ">OFFSET", "CAME FROM", "KEY", "VALUE", "REASON"]);
+    let mut table = Table::new(&[">PARTITION", ">OFFSET", "ORIGIN", "KEY", "VALUE", "REASON"]);
     for DeadLetter { record, origin } in &letters {
         let place = match (origin.partition, origin.offset) {
             (Some(partition), Some(offset)) => format!("{}-{partition}@{offset}", origin.topic),
@@ -81,7 +84,7 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError
         ]);
     }
     table.write("", out)?;
-    Ok(writeln!(out, "\n`--send-back` sends them back to where they came from")?)
+    Ok(writeln!(out, "\n`--send-back` sends them back to their original topics")?)
 }
 
 fn send_back(
@@ -94,8 +97,8 @@ fn send_back(
         let sent = DeadLetterTopic::new(&client, &arguments.name).send_back(chooses).await;
         sent.map_err(|error| match error.code() {
             Some(ErrorCode::INVALID_PRODUCER_EPOCH | ErrorCode::PRODUCER_FENCED) => {
-                let why = "another program has begun to send these records back. None is sent \
-                           twice: run the command again for those that are left";
+                let why = "another process has started to send these records back. None is sent \
+                    twice: run the command again for the remaining ones";
                 CliError::Cannot(why.to_owned())
             }
             _ => error.into(),
@@ -111,10 +114,11 @@ fn send_back(
         return Ok(());
     }
     Err(CliError::Cannot(format!(
-        "{} left, without key and value: the share group did not copy them. `milena topic consume \
-         TOPIC -p PARTITION -o OFFSET -c 1` reads such a record where it came from. For later \
-         ones: `milena group config GROUP --set errors.deadletterqueue.copy.record.enable=true`",
-        counted(without_copy, "letter")
+        "{} left, without key and value: the share group did not copy them. Read the original \
+         record with `milena topic consume TOPIC -p PARTITION -o OFFSET -c 1`. To copy future \
+         records, run `milena group config GROUP --set \
+         errors.deadletterqueue.copy.record.enable=true`",
+        counted(without_copy, "dead letter")
     )))
 }
 

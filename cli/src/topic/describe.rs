@@ -146,8 +146,8 @@ impl TopicDescription {
         if let Some((index, error)) = led.iter().find_map(trouble) {
             writeln!(
                 out,
-                "\nthe leader of partition {index} does not answer: {}\n`milena cluster health` \
-                 says what is wrong",
+                "\nthe leader of partition {index} does not respond: {}\n`milena cluster health` \
+                 shows what is wrong",
                 format_broker_error(error)
             )?;
         }

@@ -78,7 +78,7 @@ fn token(letter: Option<char>) -> Result<FormatToken, String> {
         Some('%') => FormatToken::Text(b"%".to_vec()),
         Some(other) => {
             return Err(format!(
-                "there is no %{other}; write one of %s %S %R %k %K %T %h %t %p %o %%"
+                "unknown placeholder %{other}; use one of %s %S %R %k %K %T %h %t %p %o %%"
             ));
         }
         None => return Err("a single % at the end; write %% for a percent sign".to_owned()),
@@ -95,10 +95,12 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
             let digits: String = characters.take(2).collect();
             let are_digits = digits.len() == 2 && digits.bytes().all(|one| one.is_ascii_hexdigit());
             let byte = u8::from_str_radix(&digits, 16).ok().filter(|_| are_digits);
-            vec![byte.ok_or(format!("\\x{digits} is not a byte; write two digits, as \\x0a"))?]
+            vec![byte.ok_or(format!(
+                "\\x{digits} is not a byte; use two hexadecimal digits, such as \\x0a"
+            ))?]
         }
         Some(other) => {
-            return Err(format!("there is no \\{other}; write one of \\n \\r \\t \\\\ \\xHH"));
+            return Err(format!("unknown escape \\{other}; use one of \\n \\r \\t \\\\ \\xHH"));
         }
         None => return Err("a single \\ at the end; write \\\\ for a backslash".to_owned()),
     })

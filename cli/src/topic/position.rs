@@ -20,8 +20,8 @@ impl FromStr for ConsumePosition {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bad = || {
             format!(
-                "{text:?} is not a position; write beginning, end, OFFSET, -COUNT (before the \
-                 end), s@TIMESTAMP to begin or e@TIMESTAMP to end at a time in milliseconds"
+                "{text:?} is not a position; use beginning, end, OFFSET, -COUNT (before the end), \
+                 or s@TIMESTAMP to start and e@TIMESTAMP to stop at a time in milliseconds"
             )
         };
         let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);

@@ -101,14 +101,14 @@ impl From<AcksArgument> for Acks {
 
 fn codec(text: &str) -> Result<Compression, String> {
     Compression::from_name(text)
-        .ok_or_else(|| format!("there is no codec {text:?}; write none, gzip, snappy, lz4 or zstd"))
+        .ok_or_else(|| format!("unknown codec {text:?}; use none, gzip, snappy, lz4 or zstd"))
 }
 
 pub fn run(arguments: &Produce, out: &mut impl Write) -> Result<(), CliError> {
     let counts = block_on(produce(arguments, out))?;
     let ProduceCounts { written, refused, .. } = counts;
     if refused > 0 {
-        print_stderr(format_args!("{written} written, {refused} refused"));
+        print_stderr(format_args!("{written} written, {refused} rejected"));
         return Err(CliError::PartialFailure);
     }
     if !arguments.json {
@@ -138,7 +138,7 @@ impl ProduceCounts {
             _ => format!(", {unknown} not acknowledged (they may have been written)"),
         };
         print_stderr(format_args!(
-            "{written} written, {refused} refused{unknown}, and the rest was not sent"
+            "{written} written, {refused} rejected{unknown}, and the rest was not sent"
         ));
     }
 }
@@ -215,7 +215,7 @@ impl<W: Write> RecordWriter<'_, W> {
                 InputLine::TooLong { bytes } => {
                     self.refused(
                         self.number,
-                        format!("it has {bytes} bytes, more than a request may have"),
+                        format!("it has {bytes} bytes, which exceeds the maximum request size"),
                     );
                     continue;
                 }
@@ -275,7 +275,7 @@ impl<W: Write> RecordWriter<'_, W> {
         match self.counts.refused {
             ..=MAX_REPORTED_FAILURES => print_failure(format_args!("record {number}: {why}")),
             count if count == MAX_REPORTED_FAILURES + 1 => {
-                print_failure("further ones are counted")
+                print_failure("further failures are only counted")
             }
             _ => {}
         }

@@ -61,7 +61,9 @@ pub fn run(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError
 async fn skip_damaged(arguments: &SkipDamaged, out: &mut impl Write) -> Result<(), CliError> {
     let SkipDamaged { name, partition, json, dry_run, .. } = arguments;
     if *json && !dry_run && !arguments.i_accept_that_records_are_lost {
-        return Err(CliError::Usage(format!("--json does not ask: add {CONFIRMATION_ARGUMENT}")));
+        return Err(CliError::Usage(format!(
+            "--json cannot prompt for confirmation: add {CONFIRMATION_ARGUMENT}"
+        )));
     }
     let admin = Admin::new(arguments.connect.client().await?);
     admin.describe_topic(name).await?;
@@ -114,7 +116,7 @@ async fn reports(admin: &Admin, arguments: &SkipDamaged) -> Result<Reports, CliE
     let observed = observations(admin, &cluster).await;
     if observed.is_empty() {
         return Err(CliError::Cannot(
-            "no broker reports its damage; this needs the permission Describe on the cluster"
+            "no broker reports its damage; this requires the Describe permission on the cluster"
                 .to_owned(),
         ));
     }
@@ -152,7 +154,7 @@ fn show(lost: &[Range<i64>], unavailable: &[i32], out: &mut impl Write) -> Resul
         table.row([offsets.start.to_string(), (offsets.end - 1).to_string()]);
     }
     table.write("", out)?;
-    writeln!(out, "\nNo available replica has these records. Skipping gives them up for good.")?;
+    writeln!(out, "\nNo available replica has these records. Skipping discards them permanently.")?;
     for broker in unavailable {
         writeln!(out, "Broker {broker} is unavailable and may have them: start it if you can.")?;
     }
@@ -207,8 +209,8 @@ async fn request_skip(
         // The range was repaired since it was reported.
         ErrorCode::NONE | ErrorCode::INVALID_REQUEST => Ok(()),
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => Err(CliError::Cannot(format!(
-            "you may not delete records of {name}; an administrator can allow it with `milena acl \
-             add USER delete --topic {name}`"
+            "you are not authorized to delete records of {name}; an administrator can allow it \
+             with `milena acl add USER delete --topic {name}`"
         ))),
         code => Err(CliError::Cannot(format!("broker {node} rejects the request: {code}"))),
     }

@@ -40,7 +40,7 @@ pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
                 abort_in_partition(&admin, topic, PartitionIndex(partition), Offset(offset)).await
             }
             (None, None) => {
-                Err(CliError::Usage("name a transactional id or a partition".to_owned()))
+                Err(CliError::Usage("specify a transactional id or a partition".to_owned()))
             }
         }
     })?;
@@ -63,14 +63,15 @@ async fn abort_in_partition(
     let found = producers.into_iter().find(|producer| producer.open_from == Some(offset));
     let Some(producer) = found else {
         return Err(CliError::Cannot(format!(
-            "no transaction is open in {topic} {partition} from offset {offset}; \
-             `milena txn list --hanging` shows those that hang"
+            "no transaction is open in {topic} {partition} from offset {offset}; `milena txn list \
+             --hanging` lists the hanging transactions"
         )));
     };
     let hanging = HangingTransaction { place: (topic.clone(), partition), producer };
     admin.abort_hanging(&hanging).await?;
     let id = producer.producer_id;
     Ok(format!(
-        "the transaction of producer {id} from {offset} on is aborted in {topic} {partition}"
+        "aborted the transaction of producer {id} that started at offset {offset} in {topic} \
+         {partition}"
     ))
 }

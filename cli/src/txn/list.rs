@@ -119,7 +119,7 @@ fn list_hanging(arguments: &List, out: &mut impl Write) -> Result<(), CliError> 
     }
     if hanging.is_empty() {
         if whole.is_ok() {
-            writeln!(out, "no transaction hangs")?;
+            writeln!(out, "there are no hanging transactions")?;
         }
         return whole;
     }
@@ -141,7 +141,7 @@ fn list_hanging(arguments: &List, out: &mut impl Write) -> Result<(), CliError> 
         writeln!(
             out,
             "\n`milena txn abort --topic {topic} --partition {partition} --start-offset {offset}` \
-             ends the first of them"
+             aborts the first of them"
         )?;
     }
     whole
@@ -165,7 +165,7 @@ fn check_all_led(leaderless: &[TopicPartition]) -> Result<(), CliError> {
     let count = counted(leaderless.len(), "partition");
     print_failure(format_args!(
         "{count} could not be checked without a leader, such as {topic}-{partition}\n        \
-         `milena cluster health` says what is wrong"
+         `milena cluster health` shows what is wrong"
     ));
     Err(CliError::PartialFailure)
 }

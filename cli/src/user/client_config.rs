@@ -55,7 +55,8 @@ pub fn check_replaceable(file: &str, user: &str) -> Result<(), CliError> {
         Ok(content) if !content.is_empty() && !ClientProperties::is_login_of(&content, user) => {
             let path = path.display();
             Err(CliError::Cannot(format!(
-                "{path} exists and is no login of {user}; name another file: --client-config=FILE"
+                "{path} exists and does not hold the credentials of {user}; specify another file \
+                 with --client-config=FILE"
             )))
         }
         _ => Ok(()),
@@ -105,8 +106,8 @@ pub async fn write(
     let librdkafka = write_files(&java, &properties).map_err(|error| {
         let file = java.display();
         CliError::Cannot(format!(
-            "the user has the password, but {file} cannot be written: {error}; `milena user \
-             password {user} --client-config=FILE` sets another one and writes the file"
+            "the password is set, but {file} cannot be written: {error}; `milena user password \
+             {user} --client-config=FILE` sets a new one and writes the file"
         ))
     })?;
     Ok(ClientFiles { java, librdkafka })

@@ -84,13 +84,13 @@ fn typed_twice(user: &str) -> Result<String, CliError> {
     let input = io::stdin();
     if !input.is_terminal() {
         return Err(CliError::Cannot(
-            "no terminal can ask for the password; use --password-file FILE, where - is standard \
-             input, or --generate"
+            "cannot prompt for the password without a terminal; use --password-file FILE, where - \
+             is standard input, or --generate"
                 .to_owned(),
         ));
     }
     let password = typed(&format!("New password for {user}: "))?;
-    if !password.is_empty() && typed("Repeat it: ")? != password {
+    if !password.is_empty() && typed("Repeat the password: ")? != password {
         return Err(CliError::Cannot("nothing was changed: the passwords differ".to_owned()));
     }
     Ok(password)

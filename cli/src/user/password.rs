@@ -123,7 +123,10 @@ impl PasswordSetting {
             writeln!(out, "for Java clients and Kafka's tools: {}", java.display())?;
             match librdkafka {
                 Some(file) => writeln!(out, "for librdkafka and `kcat -F`: {}", file.display())?,
-                None => writeln!(out, "no file for librdkafka: it would lose outer white space")?,
+                None => writeln!(
+                    out,
+                    "no file for librdkafka: it would strip the leading or trailing whitespace"
+                )?,
             }
         }
         if let Some(password) = shown {

@@ -79,22 +79,25 @@ impl Watch {
             let why = match run.end {
                 RunEnd::Stopped => return Ok(()),
                 RunEnd::Exited(status) if status.success() => {
-                    tell("the process has ended in order");
+                    tell("the process exited normally");
                     return Ok(());
                 }
-                RunEnd::Exited(status) => format!("the process has ended: {status}"),
+                RunEnd::Exited(status) => format!("the process exited: {status}"),
                 RunEnd::Silent => {
-                    format!("the process lived and did not answer for {} s: killed", self.patience)
+                    format!(
+                        "the process was running but did not respond for {} s: killed",
+                        self.patience
+                    )
                 }
             };
             let advice = policy.failed(run.served);
             match advice {
                 RestartAdvice::Again(pause) => {
-                    tell(format_args!("{why}; starting it again in {} s", pause.as_secs()));
+                    tell(format_args!("{why}; restarting it in {} s", pause.as_secs()));
                 }
                 RestartAdvice::CrashLoop { failures, pause } => tell(format_args!(
-                    "{why}; it has failed {failures} times in a row, so restarts do not help. Look \
-                     at its last lines above. The next attempt is in {} min",
+                    "{why}; it has failed {failures} times in a row, so restarts do not help. \
+                     Check its output above. The next attempt is in {} min",
                     pause.as_secs() / 60
                 )),
             }
@@ -136,7 +139,7 @@ impl Watch {
                 Ok(()) => {
                     if first_answer.is_none() && is_restart {
                         tell(format_args!(
-                            "it answers again, {} s after its start",
+                            "it responds again, {} s after its start",
                             began.elapsed().as_secs()
                         ));
                     }
@@ -144,15 +147,15 @@ impl Watch {
                     first_answer.get_or_insert(last_answer);
                 }
                 Err(why) if first_answer.is_some() && last_answer.elapsed() >= patience => {
-                    tell(format_args!("no answer: {why}"));
+                    tell(format_args!("no response: {why}"));
                     child.kill().await?;
                     break RunEnd::Silent;
                 }
                 Err(why) if !is_warned && began.elapsed() >= patience.max(SLOW_STARTUP) => {
                     is_warned = true;
                     tell(format_args!(
-                        "no answer yet: {why}. The broker is guarded from its first answer on. \
-                         If it serves already, check --bootstrap"
+                        "no response yet: {why}. Hang detection starts after the broker's first \
+                         response. If it is already serving, check --bootstrap"
                     ));
                 }
                 Err(_) => {}
@@ -171,7 +174,7 @@ async fn stop(child: &mut Child) -> Result<(), CliError> {
         let _ = kill_process(pid, Signal::TERM);
     }
     if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-        tell("it does not stop: killed");
+        tell("it did not stop: killed");
         child.kill().await?;
     }
     Ok(())

@@ -21,13 +21,13 @@ const OTHER_BROKER_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn check_address(connect: &Connect) -> Result<(), CliError> {
     // A secure node's files do not exist until its first start.
     let Ok(servers) = servers(connect) else { return Ok(()) };
-    let advice = "name the address of the broker to be watched, and only that, with --bootstrap";
+    let advice = "specify only the address of the broker to watch with --bootstrap";
     if servers.contains(',') {
-        return Err(CliError::Usage(format!("any of {servers} would answer: {advice}")));
+        return Err(CliError::Usage(format!("any of {servers} could respond: {advice}")));
     }
     let connected = timeout(OTHER_BROKER_TIMEOUT, TcpStream::connect(&servers)).await;
     if matches!(connected, Ok(Ok(_))) && ask(connect, OTHER_BROKER_TIMEOUT).await.is_ok() {
-        let why = format!("a broker answers at {servers} already: stop it, or {advice}");
+        let why = format!("a broker is already running at {servers}: stop it, or {advice}");
         return Err(CliError::Cannot(why));
     }
     Ok(())
@@ -52,6 +52,6 @@ pub async fn ask(connect: &Connect, limit: Duration) -> Result<(), String> {
     let connecting = Client::connect_over(options, Transport { security, ..Transport::default() });
     match timeout(limit, connecting).await {
         Ok(connected) => connected.map(drop).map_err(|error| error.to_string()),
-        Err(_) => Err(format!("nothing came for {} s", limit.as_secs())),
+        Err(_) => Err(format!("no response for {} s", limit.as_secs())),
     }
 }

@@ -153,7 +153,7 @@ fn a_limit_holds_during_a_drain_and_gives_way_to_those_of_before() {
     }
     let (done, said) = end(draining);
     assert!(done && said.contains("broker 3 has no replicas left"), "{said}");
-    assert!(said.contains("the previous limits are back on brokers 1"), "{said}");
+    assert!(said.contains("restored the previous throttles on brokers 1"), "{said}");
     assert_eq!(resources().map(|resource| limits(&address, &resource)), before);
 }
 
@@ -167,7 +167,7 @@ fn a_drain_that_fails_leaves_its_limit_and_says_so() {
     let mut connection = cluster.node(1).connect();
     assert_eq!(create_replicated(&mut connection, "three", 1, 3, &[]), ErrorCode::NONE);
     let (done, said) = end(draining);
-    assert!(!done && said.contains("the limit of 1 byte per second stays"), "{said}");
+    assert!(!done && said.contains("the throttle of 1 byte per second stays"), "{said}");
     for id in 1..=3 {
         assert_eq!(limits(&address, &on_broker(id)).len(), 2, "broker {id}");
     }
@@ -176,7 +176,7 @@ fn a_drain_that_fails_leaves_its_limit_and_says_so() {
     // A command that starts no reassignment sets no throttle.
     let before = limits(&address, &on_broker(1));
     let (done, said) = run("cluster drain 3 --throttle 7", &address);
-    assert!(!done && !said.contains("the limit of 7"), "{said}");
+    assert!(!done && !said.contains("the throttle of 7"), "{said}");
     assert_eq!(limits(&address, &on_broker(1)), before);
 }
 
@@ -259,7 +259,7 @@ fn a_topic_gets_as_many_replicas_as_it_is_told() {
     let (done, said) = run("topic alter early --replicas 4", &address);
     assert!(!done && said.contains("4 replicas, with 3 live brokers"), "{said}");
     let (done, said) = run("topic alter early --replicas 3 --partitions 3", &address);
-    assert!(done && said.contains("early: 3 replicas of each partition now"), "{said}");
+    assert!(done && said.contains("early: each partition now has 3 replicas"), "{said}");
     until("all replicas are in sync", || {
         let partitions = topic(&mut cluster.connect(), "early").partitions;
         partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
@@ -336,9 +336,9 @@ fn a_change_of_the_voters_that_is_made_already_is_no_error() {
     cluster.grow(1, &["controller.quorum.auto.join.enable=false"]);
     let address = cluster.node(1).address();
     let (done, said) = run("cluster voters remove 2", &address);
-    assert!(done && said.contains("node 2 is an observer already"), "{said}");
+    assert!(done && said.contains("node 2 is already an observer"), "{said}");
     let (done, said) = run("cluster voters add 1", &address);
-    assert!(done && said.contains("node 1 is a voter already"), "{said}");
+    assert!(done && said.contains("node 1 is already a voter"), "{said}");
     let (done, said) = run("cluster voters add 3", &address);
     assert!(!done && said.contains("is not an observer"), "{said}");
 }
@@ -393,14 +393,14 @@ fn without_a_majority_each_command_says_so_within_seconds() {
     until("the leader has noticed the loss of its majority", || !run("cluster voters", &address).0);
     let began_at = std::time::Instant::now();
     let commands = [
-        ("cluster info", true, "no answer"),
+        ("cluster info", true, "no response"),
         ("cluster info", true, NO_CONTROLLER),
         ("cluster leaders", true, "BROKER"),
-        ("cluster features", false, "does not answer"),
-        ("cluster config list", false, "does not answer"),
+        ("cluster features", false, "does not respond"),
+        ("cluster config list", false, "does not respond"),
         ("cluster health", false, "NOT healthy"),
         ("cluster health", false, "3 brokers, 3 voters"),
-        ("cluster voters", false, "must run"),
+        ("cluster voters", false, "must be running"),
         ("cluster voters remove 2", false, "milena quorum recover"),
         ("cluster drain 2", false, NO_CONTROLLER),
         ("cluster remove 2", false, NO_CONTROLLER),
@@ -412,9 +412,9 @@ fn without_a_majority_each_command_says_so_within_seconds() {
         ("topic list", true, TOPIC),
         ("topic describe two", true, "PARTITION"),
         ("topic consume two -e", false, "milena cluster health"),
-        ("group list", false, "does not answer"),
+        ("group list", false, "does not respond"),
         ("group seek readers --topic two --to end", false, "milena cluster health"),
-        ("txn list", false, "does not answer"),
+        ("txn list", false, "does not respond"),
     ];
     let mut producing = run_milena("topic produce two", &address);
     let mut producing = producing.stdin(Stdio::piped()).spawn().expect("it runs");
@@ -458,7 +458,7 @@ fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
     node.kill().expect("the process is ours");
     node.wait().expect("it ends");
     for (line, (done, said)) in lines.into_iter().zip(answers) {
-        assert!(!done && said.contains("2 voters do not answer"), "{line}: {said}");
+        assert!(!done && said.contains("2 voters do not respond"), "{line}: {said}");
         assert!(said.contains("milena quorum recover"), "{line}: {said}");
     }
     assert!(took < std::time::Duration::from_secs(20), "a request is held back for 30 s: {took:?}");

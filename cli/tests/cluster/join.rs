@@ -179,7 +179,7 @@ fn a_node_that_does_not_answer_vote_requests_is_not_added() {
     cluster.grow(1, &["process.roles=broker"]);
     let output = add_by(&cluster.nodes[1].address());
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("does not vote at"), "{said}");
+    assert!(!output.status.success() && said.contains("has no controller listener at"), "{said}");
     let mut connection = cluster.connect();
     let directory = directory_of(&mut connection, 2);
     let unused = format!("127.0.0.1:{}", free_ports(1)[0]);
@@ -246,7 +246,7 @@ fn a_server_that_does_not_answer_is_named() {
         .expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success());
-    assert!(said.contains("no answer from 127.0.0.1:1"), "{said}");
+    assert!(said.contains("no response from 127.0.0.1:1"), "{said}");
     assert!(std::fs::read_dir(directory.path()).unwrap().next().is_none(), "no file was created");
 }
 
@@ -347,7 +347,7 @@ fn a_voter_that_lives_is_not_replaced_by_its_namesake() {
     let mut namesake = Process::launch(command, directory.path(), &settings);
     until("it ends", || namesake.ended().is_some());
     let told = std::fs::read_to_string(said.path()).unwrap();
-    assert!(told.contains("node.id=2") && told.contains("is alive"), "{told}");
+    assert!(told.contains("node.id=2") && told.contains("is a live voter"), "{told}");
     cluster.until_voters(&[1, 2]);
     assert_eq!(directory_of(&mut cluster.connect(), 2), directory_id);
 }
@@ -527,7 +527,7 @@ fn new_nodes_that_share_an_id_are_told_so() {
         node.wait().unwrap();
     }
     let said = std::fs::read_to_string(said.path()).unwrap();
-    assert!(said.contains("node.id=1 too"), "{said}");
+    assert!(said.contains("also has node.id=1"), "{said}");
 }
 
 fn run_milena(arguments: &[&str]) -> (bool, String) {

@@ -82,7 +82,7 @@ fn topics_live_and_die() {
     let made = shell.json("topic create a b -p 2 -c retention.ms=60000000 --json");
     assert_eq!(made[0]["partitions"], 2);
     assert_eq!(made[1]["name"], "b");
-    assert_eq!(shell.out("topic create a --if-not-exists"), "a exists already\n");
+    assert_eq!(shell.out("topic create a --if-not-exists"), "a already exists\n");
     assert_eq!(
         shell.out("topic create c --dry-run"),
         "c could be created: 1 partition, 1 replica each\n"
@@ -163,7 +163,7 @@ fn a_record_that_is_refused_stops_no_other() {
     assert_eq!(output.status.code(), Some(1));
     let told = String::from_utf8(output.stderr).unwrap();
     assert!(told.contains("milena: record 1: "), "{told}");
-    assert!(told.contains("41 written, 21 refused"), "{told}");
+    assert!(told.contains("41 written, 21 rejected"), "{told}");
     assert!(told.lines().count() < 20, "{told}");
     let read = shell.out("topic consume t -e");
     assert_eq!(read.lines().count(), 41);
@@ -239,7 +239,7 @@ fn options_count_before_the_command_too() {
     let explained = shell.out("--set num.partitions=77 config explain num.partitions");
     assert!(explained.contains("77"), "{explained}");
     let watch = shell.command("--secure watch -- true").env("MILENA_SECURE", "false").output();
-    assert!(String::from_utf8_lossy(&watch.unwrap().stderr).contains("belong to its command"));
+    assert!(String::from_utf8_lossy(&watch.unwrap().stderr).contains("to its own command"));
 }
 
 /// A stuck group must not look as if it lagged only slightly, and a group with only transaction
@@ -294,11 +294,11 @@ fn errors_say_what_to_do() {
         ("topic consume nowhere", "milena topic list"),
         ("topic consume t -p 7", "there is no partition 7"),
         ("topic consume t -o soon", "beginning, end, OFFSET"),
-        ("topic consume t -f %z", "there is no %z"),
+        ("topic consume t -f %z", "unknown placeholder %z"),
         ("topic consume t -o 100 -e", "milena topic describe"),
         ("topic produce t -z brotli", "none, gzip, snappy, lz4 or zstd"),
         ("topic alter t --set nonsense", "KEY=VALUE"),
-        ("topic list -b 127.0.0.1:1 --timeout 1", "`milena` starts one"),
+        ("topic list -b 127.0.0.1:1 --timeout 1", "run `milena` to start one"),
         ("topic list -b nowhere:port", "HOST:PORT"),
         ("log dump photo.jpg", ".timeindex"),
     ] {
@@ -422,7 +422,7 @@ fn settings_of_brokers_are_changed_while_they_run() {
         shell.json(&format!("{threads} --json"))[0]["source"] == "broker"
     });
     let told = shell.out("cluster config set log.cleaner.threads=4");
-    assert!(told.contains("broker 1 keeps its own log.cleaner.threads = 3"), "{told}");
+    assert!(told.contains("broker 1 keeps its override log.cleaner.threads = 3"), "{told}");
     shell.out("cluster config unset log.cleaner.threads --broker 1");
     until("the value for all brokers applies", || {
         shell.json(&format!("{threads} --json"))[0]["value"] == "4"
@@ -433,7 +433,7 @@ fn settings_of_brokers_are_changed_while_they_run() {
         ("cluster config set num.partitions=0", "milena config explain"),
         (
             "cluster config set log.cleaner.threads=2 --broker 9",
-            "there is no broker 9; there are 1",
+            "there is no broker 9; the brokers are 1",
         ),
         ("cluster config get no.such.key", "milena cluster config list --all"),
         ("cluster config set nonsense", "KEY=VALUE"),
@@ -465,7 +465,7 @@ fn levels_of_loggers_are_changed_while_a_broker_runs() {
     for (line, expected) in [
         ("cluster loggers set replicas=debug", "milena cluster loggers"),
         ("cluster loggers set root=loud", "DEBUG, ERROR"),
-        ("cluster loggers --broker 7", "there is no broker 7; there are 1"),
+        ("cluster loggers --broker 7", "there is no broker 7; the brokers are 1"),
     ] {
         let error = shell.error(line);
         assert!(error.contains(expected), "{line}: {error}");
@@ -483,9 +483,9 @@ fn feature_levels_go_up_and_down() {
     assert_eq!(level("transaction.version"), Some(2));
     let lower = "cluster features downgrade transaction.version=1";
     let could = shell.out(&format!("{lower} --dry-run"));
-    assert_eq!(could, "transaction.version could go from level 2 to 1\n");
+    assert_eq!(could, "transaction.version could be changed from level 2 to 1\n");
     assert_eq!(level("transaction.version"), Some(2));
-    assert_eq!(shell.out(lower), "transaction.version went from level 2 to 1\n");
+    assert_eq!(shell.out(lower), "transaction.version changed from level 2 to 1\n");
     until("it holds", || level("transaction.version") == Some(1));
     let refused = shell.error("cluster features upgrade transaction.version=9");
     assert!(refused.contains("milena cluster features"), "{refused}");

@@ -101,7 +101,7 @@ fn a_profile_names_the_cluster_and_the_login() {
     person.out("profile use prod");
     assert!(person.out("topic list").contains(empty));
     let file = person.file(".config/milena/prod.properties");
-    let used = format!("asked with profile prod ({})", file.display());
+    let used = format!("connected with profile prod ({})", file.display());
     for line in ["topic describe nowhere", "topic delete nowhere"] {
         let error = person.error(line, 1);
         assert!(error.contains(&used), "{line}: {error}");
@@ -120,7 +120,7 @@ fn a_profile_names_the_cluster_and_the_login() {
     assert_eq!((&told[0]["bootstrap"], &told[0]["in_use"]), (&json!("kafka1:9092"), &json!(false)));
     assert_eq!(person.out("profile remove prod"), "prod removed\n");
     assert!(person.error("topic list --profile prod", 2).contains("no profile prod"));
-    assert!(person.error("--profile prod serve", 2).contains("asks no cluster"));
+    assert!(person.error("--profile prod serve", 2).contains("does not connect to a cluster"));
     std::fs::write(person.file("bare.properties"), "acks=all\n").unwrap();
     assert!(person.error("profile add x --from bare.properties", 2).contains("-b HOST:PORT"));
 }
@@ -172,7 +172,7 @@ fn settings_are_explained_with_the_login_of_other_commands() {
     assert!(told.contains("in the cluster"), "{told}");
     person.out("profile use prod");
     assert!(!person.out(explain).contains("in the cluster"), "only options name one");
-    assert!(person.error(&format!("config explain -b {address}"), 2).contains("name the key"));
+    assert!(person.error(&format!("config explain -b {address}"), 2).contains("specify the key"));
     let both = format!("--profile prod {explain} --set log.cleaner.threads=2");
-    assert!(person.error(&both, 2).contains("not for a cluster"));
+    assert!(person.error(&both, 2).contains("not to a cluster"));
 }

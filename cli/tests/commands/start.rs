@@ -51,9 +51,9 @@ fn a_port_that_is_taken_is_named() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
     let said = refused(directory.path(), &[&format!("listeners=PLAINTEXT://{address}")]);
-    assert_says(&said, &["taken", &address.to_string(), "listeners"]);
+    assert_says(&said, &["already in use", &address.to_string(), "listeners"]);
     let said = refused(directory.path(), &[&format!("http.listeners=http://{address}")]);
-    assert_says(&said, &["taken", &address.to_string(), "http.listeners"]);
+    assert_says(&said, &["already in use", &address.to_string(), "http.listeners"]);
     // A node that cannot listen does not touch its data.
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }

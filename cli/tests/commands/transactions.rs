@@ -89,14 +89,14 @@ async fn transactions_in_a_partition_are_ended() {
     let directory = tempfile::tempdir().unwrap();
     let shell = TransactionShell(Process::start(directory.path(), &[]));
     let _producer = shell.open("copier").await;
-    assert_eq!(shell.out("txn list --hanging --open-for 0"), "no transaction hangs\n");
+    assert_eq!(shell.out("txn list --hanging --open-for 0"), "there are no hanging transactions\n");
     assert_eq!(shell.json("txn list --hanging --topic t --json"), serde_json::json!([]));
     assert_eq!(shell.out("topic consume t --committed -e"), "");
     let error = shell.error("txn abort --topic t --partition 0 --start-offset 7");
     assert!(error.contains("milena txn list --hanging"), "{error}");
     assert!(shell.error("txn abort --topic t").contains("--partition"));
     let said = shell.out("txn abort --topic t --partition 0 --start-offset 0");
-    assert!(said.contains("is aborted in t 0"), "{said}");
+    assert!(said.contains("aborted the transaction of producer"), "{said}");
     let error = shell.error("txn abort --topic t --partition 0 --start-offset 0");
     assert!(error.contains("no transaction is open"), "{error}");
 }

@@ -74,11 +74,11 @@ fn a_broker_that_ends_or_hangs_is_started_again() {
     let serves = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
     until("the broker serves", serves);
     watched.signal("-KILL", &watched.broker().unwrap());
-    watched.wait_for_output_line("starting it again in 1 s");
-    watched.wait_for_output_line("it answers again");
+    watched.wait_for_output_line("restarting it in 1 s");
+    watched.wait_for_output_line("it responds again");
     watched.signal("-STOP", &watched.broker().unwrap());
-    watched.wait_for_output_line("did not answer for 2 s: killed");
-    watched.wait_for_output_line("it answers again");
+    watched.wait_for_output_line("did not respond for 2 s: killed");
+    watched.wait_for_output_line("it responds again");
     watched.signal("-TERM", &watched.watchdog.id().to_string());
     assert!(watched.watchdog.wait().unwrap().success());
     assert!(!serves(), "the broker has stopped with its watchdog");
@@ -95,7 +95,7 @@ fn the_address_of_another_broker_is_refused() {
         let output = Command::new(milena()).args(arguments).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{said}");
-        assert!(said.contains("the broker to be watched"), "{said}");
+        assert!(said.contains("the broker to watch"), "{said}");
     }
 }
 
@@ -179,7 +179,7 @@ fn a_report_for_strangers_has_no_names() {
     // One for the command line's clients, and one for this client.
     assert_eq!(pseudonym(&first).len(), 2, "{first}");
     assert_eq!(pseudonym(&first), pseudonym(&second));
-    for part in ["The last requests", "Produce", "compaction", "node.id", "Stacks"] {
+    for part in ["Recent requests", "Produce", "compaction", "node.id", "Stacks"] {
         assert!(first.contains(part), "{part:?} is missing: {first}");
     }
 }

@@ -309,5 +309,5 @@ fn a_skip_needs_the_permission_to_delete_records() {
     until_reported(&cluster, "1 damaged range without an intact replica");
     let skip = ["topic", "skip-damaged", TOPIC, "-p", "0", "--i-accept-that-records-are-lost"];
     let error = String::from_utf8(run_milena(&cluster, &skip).stderr).unwrap();
-    assert!(error.contains("you may not delete records of orders"), "{error}");
+    assert!(error.contains("you are not authorized to delete records of orders"), "{error}");
 }

@@ -108,7 +108,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     until("they are back", || replicas(&cluster) == [[2, 3]; 2]);
 
     let refused = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
-    assert!(refused.status == 400 && refused.body.contains("those that do are 1, 2, 3"));
+    assert!(refused.status == 400 && refused.body.contains("the live brokers are 1, 2, 3"));
     until("the other node's traffic is shown", || {
         page(&cluster.nodes[0], "/console/topics/orders").contains("Records written per second")
     });

@@ -175,7 +175,7 @@ fn records_with_a_schema_are_decoded() {
     for expected in [
         r#"{&quot;item&quot;:&quot;tea&quot;}"#,
         "orders-value, version 1, Avro",
-        "It does not fit version 1 of orders-value: it ends too early, in &quot;item&quot;.",
+        "It does not match version 1 of orders-value: it is truncated, in &quot;item&quot;.",
         "Its schema 9 is not in the topic _schemas.",
     ] {
         assert!(all.contains(expected), "{expected}: {all}");

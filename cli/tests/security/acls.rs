@@ -146,7 +146,7 @@ fn users_may_do_what_entries_allow() {
     node.out("acl remove alice --producer --topic orders");
     assert!(!node.run_as("alice", PRODUCE, "3\n").status.success());
     let error = complaint(&node.run("acl remove alice --producer --topic orders"));
-    assert!(error.contains("no such entries"), "{error}");
+    assert!(error.contains("no matching ACLs"), "{error}");
 }
 
 /// The check reports the same decision that the node makes, and the ACL responsible for it.

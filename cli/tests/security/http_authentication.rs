@@ -119,7 +119,7 @@ fn https_serves_those_who_log_in() {
         let began_at = Instant::now();
         let refused = get(&rest, "/v3/clusters");
         assert!(began_at.elapsed() >= Duration::from_millis(300));
-        assert_eq!(refused.json()["message"], "the log-in failed: invalid credentials");
+        assert_eq!(refused.json()["message"], "authentication failed: invalid credentials");
         assert_eq!(refused.status, 401);
     }
     log_in(&mut rest, "alice", "canary2");
@@ -140,7 +140,7 @@ fn a_certificate_logs_its_owner_in() {
     rest.tls = Some(certificates.client(true));
     let refused = get(&rest, "/metrics");
     assert_eq!(refused.status, 403);
-    let message = "User:milena lacks the right DESCRIBE on the cluster";
+    let message = "User:milena lacks the permission DESCRIBE on the cluster";
     assert_eq!(refused.json()["message"], message);
     rest.tls = Some(certificates.client(false));
     assert_eq!(get(&rest, "/metrics").status, 401);
@@ -157,7 +157,7 @@ fn the_console_asks_for_rights() {
     rest.find_cluster();
     rest.create("orders", 1);
     let rights = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
-    assert!(rights.body.contains("no entry allows it"), "{}", rights.body);
+    assert!(rights.body.contains("no ACL allows it"), "{}", rights.body);
     log_in(&mut rest, "alice", "canary2");
     for path in ["/console", "/console/topics/orders", "/console/nodes", "/console/clients"] {
         let refused = get(&rest, path);
@@ -239,7 +239,7 @@ fn every_route_asks_for_the_rights_of_the_user() {
         ("GET", "/consumer-groups/billing", "", "DESCRIBE on group billing"),
     ] {
         let refused = rest.call(method, &rest.at(path), body).json();
-        let message = format!("User:alice lacks the right {right}");
+        let message = format!("User:alice lacks the permission {right}");
         assert_eq!((&refused["error_code"], &refused["message"]), (&json!(40301), &json!(message)));
     }
 }
@@ -272,10 +272,10 @@ fn rights_hold_for_what_other_nodes_do() {
             let records = at(&format!("/topics/orders/partitions/{partition}/records?offset=0"));
             assert_eq!(call_as(&admin, node, "GET", &records, "").status, 200);
             let refused = call_as(&alice, node, "GET", &records, "").json();
-            assert_eq!(refused["message"], "User:alice lacks the right READ on topic orders");
+            assert_eq!(refused["message"], "User:alice lacks the permission READ on topic orders");
         }
         let refused = call_as(&alice, node, "DELETE", &at("/topics/orders"), "").json();
-        assert_eq!(refused["message"], "User:alice lacks the right DELETE on topic orders");
+        assert_eq!(refused["message"], "User:alice lacks the permission DELETE on topic orders");
         for broker in 1..=3 {
             let configs = at(&format!("/brokers/{broker}/configs"));
             assert_eq!(call_as(&alice, node, "GET", &configs, "").status, 403);
@@ -353,7 +353,7 @@ fn a_token_logs_its_owner_in() {
     let token = tokens.split_whitespace().nth(2).unwrap();
     rest.login = format!("Authorization: Bearer {token}\r\n");
     let refused = get(&rest, "/metrics").json();
-    let message = "User:alice lacks the right DESCRIBE on the cluster";
+    let message = "User:alice lacks the permission DESCRIBE on the cluster";
     assert_eq!(refused["message"], message);
     rest.login = format!("Authorization: Bearer {token}x\r\n");
     assert_eq!(get(&rest, "/metrics").status, 401);
@@ -412,7 +412,7 @@ fn passwords_are_in_no_log_and_no_answer() {
     rest.find_cluster();
     answers += &get(&rest, &rest.at("/brokers/1/configs")).body;
     let said = fs::read_to_string(&log).unwrap();
-    assert!(said.contains("a client was not admitted"), "{said}");
+    assert!(said.contains("rejected a client connection"), "{said}");
     for secret in ["canary", "a2V5OmNhbmFyeTY", &BASE64.encode("alice:canary2")] {
         assert!(!said.contains(secret) && !answers.contains(secret), "{secret}\n{said}\n{answers}");
     }

@@ -211,11 +211,11 @@ fn machines_join_with_tokens() {
         complaint(&output)
     };
     let told = refusal(&tokens[0]);
-    assert!(told.contains("used up") && told.contains("milena cluster token"), "{told}");
+    assert!(told.contains("already been used") && told.contains("milena cluster token"), "{told}");
     let told = refusal(&nodes[0].token(&["--valid-for", "0s"]));
     assert!(told.contains("expired") && told.contains("milena cluster token"), "{told}");
     let told = refusal(&tokens[0][..60]);
-    assert!(told.contains("cut off"), "{told}");
+    assert!(told.contains("truncated"), "{told}");
     let mut foreign = SecureNode::new();
     foreign.start(&["--secure"]);
     let there = format!("127.0.0.1:{}", nodes[0].nodes);

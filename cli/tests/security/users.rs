@@ -119,7 +119,7 @@ fn quotas_are_set_and_removed() {
     for (line, why) in [
         ("quota remove --user alice", "`milena quota list`"),
         ("quota set producer_byte_rate=0 --user alice", "greater than 0"),
-        ("quota set speed=1 --user alice", "There are: "),
+        ("quota set speed=1 --user alice", "Valid keys: "),
         ("quota set producer_byte_rate=1 --ip 10.0.0.1", "Invalid configuration key"),
         ("quota set connection_creation_rate=1 --ip localhost", "not a valid IP"),
     ] {
@@ -223,7 +223,7 @@ fn a_token_logs_in_until_it_expires() {
     assert!(out(broker, &format!("topic list {program}")).contains("there are no topics"));
     let refused = refusal(broker, &format!("token create {program}"));
     assert!(refused.contains("with another token"), "{refused}");
-    assert!(refusal(broker, "token list").contains("log in as a user"));
+    assert!(refusal(broker, "token list").contains("authenticate as a user"));
     let renewed = out(broker, &format!("token renew {id} --for 2h {alice}"));
     assert!(renewed.contains("expires in 2 h") || renewed.contains("in 1 h 59 min"), "{renewed}");
     assert_eq!(out(broker, &format!("token expire {id} {alice}")), format!("{id} has expired\n"));
@@ -292,7 +292,7 @@ fn a_login_replaces_only_a_login_of_the_same_user() {
     let add = |command: &str| format!("user {command} --client-config={}", file.display());
     std::fs::write(&file, "log.dirs=/data\n").unwrap();
     let refused = refusal(&broker, &add("add server"));
-    assert!(refused.contains("is no login of server"), "{refused}");
+    assert!(refused.contains("does not hold the credentials of server"), "{refused}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "log.dirs=/data\n");
     std::fs::remove_file(&file).unwrap();
     out(&broker, &add("add server"));

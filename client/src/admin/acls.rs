@@ -145,11 +145,11 @@ impl Admin {
         let connection = self.client.any().await?;
         let response = connection.ask(&filter_fields!(DescribeAclsRequest, filter)).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("access control entries"))?;
+            .map_err(|refused| refused.of("ACLs"))?;
         let acls = response.resources.iter().flat_map(|resource| {
             resource.acls.iter().map(|acl| described(resource, acl).ok_or_else(unknown_code))
         });
-        acls.collect::<Result<_, Refused>>().map_err(|refused| refused.of("access control entries"))
+        acls.collect::<Result<_, Refused>>().map_err(|refused| refused.of("ACLs"))
     }
 
     /// Creates ACLs and returns a result for each. Creating an ACL that already exists succeeds.
@@ -224,6 +224,6 @@ fn matching(acl: &DeleteAclsMatchingAcl) -> Option<Acl> {
 /// Returns the error for an ACL whose operation or type this client does not know. Omitting the ACL
 /// would hide a permission.
 fn unknown_code() -> Refused {
-    let message = "an entry has a type or an operation that this client does not know";
+    let message = "an ACL has a type or an operation that this client does not support";
     Refused { code: ErrorCode::UNSUPPORTED_VERSION, message: Some(message.to_owned()) }
 }

@@ -51,7 +51,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("the vote of node {node_id}")))
+            .map_err(|refused| refused.of(format!("the voter change of node {node_id}")))
     }
 
     /// Removes a voter from the metadata quorum, and waits until the change is committed.
@@ -70,7 +70,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("the vote of node {node_id}")))
+            .map_err(|refused| refused.of(format!("the voter change of node {node_id}")))
     }
 
     /// Removes a broker's registration from the cluster. If it still runs, it leads no partition

@@ -112,7 +112,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the moves"))?;
+            .map_err(|refused| refused.of("the reassignments"))?;
         let mut begun = Vec::new();
         for topic in &response.responses {
             for one in &topic.partitions {
@@ -132,7 +132,7 @@ impl Admin {
             ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the moves"))?;
+            .map_err(|refused| refused.of("the reassignments"))?;
         let of_topic = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|one| Reassignment {
                 topic: topic.name.to_string(),

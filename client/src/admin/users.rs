@@ -76,7 +76,7 @@ pub fn generated_password() -> Result<String, ClientError> {
 }
 
 fn random_text() -> Result<String, ClientError> {
-    let no_entropy = ClientError::Misused { what: "the system gives no random bytes" };
+    let no_entropy = ClientError::Misused { what: "the system provides no random bytes" };
     milena_auth::sasl::nonce().map_err(|_| no_entropy)
 }
 

@@ -125,7 +125,8 @@ fn no_batch(tail: Tail) -> Option<String> {
         Tail::Partial => Some("the broker returned part of a batch".to_owned()),
         Tail::Zero => Some("the broker returned zeros".to_owned()),
         Tail::Corrupt(BatchError::BadMagic(magic @ (0 | 1))) => Some(format!(
-            "the records have format {magic}, of before Kafka 0.11; only format 2 can be read"
+            "the records have message format {magic}, from before Kafka 0.11; only format 2 is \
+             supported"
         )),
         Tail::Corrupt(error) => Some(error.to_string()),
     }
@@ -340,7 +341,7 @@ mod tests {
         old[16] = 1;
         let cut = good.slice(..good.len() - 1);
         for (bytes, expected) in [
-            (Bytes::from(old.clone()), "at offset 1: the records have format 1"),
+            (Bytes::from(old.clone()), "at offset 1: the records have message format 1"),
             (cut.clone(), "at offset 1: the broker returned part of a batch"),
             (Bytes::from(vec![0; 100]), "at offset 1: the broker returned zeros"),
             (Bytes::from(vec![9; 100]), "at offset 1: magic 9"),

@@ -115,7 +115,7 @@ impl ClassicMember {
     ) -> Result<Self, ClientError> {
         let why = |why: &str| ClientError::Unwritable { api: ApiKey::JoinGroup, why: why.into() };
         let Subscription::Topics(topics) = wanted else {
-            return Err(why("subscribing by an expression needs the consumer protocol"));
+            return Err(why("regular expression subscriptions require the consumer protocol"));
         };
         if options.classic_assignors.is_empty() {
             return Err(why("a member of the classic protocol needs an assignor"));
@@ -174,7 +174,7 @@ impl ClassicMember {
                 self.topics = topics;
             }
             MemberInput::Subscribed(Subscription::Pattern(_)) => {
-                let why = "subscribing by an expression needs the consumer protocol";
+                let why = "regular expression subscriptions require the consumer protocol";
                 let (api, why) = (ApiKey::JoinGroup, why.to_owned());
                 self.fail(ClientError::Unwritable { api, why }, outputs);
             }
@@ -334,7 +334,7 @@ impl ClassicMember {
             ErrorCode::REBALANCE_IN_PROGRESS => return self.rejoin(now, outputs),
             code => {
                 self.phase = ClassicPhase::Outside;
-                return self.refused(now, code, "learning its share", outputs);
+                return self.refused(now, code, "syncing the assignment", outputs);
             }
         }
         let share = embedded::read_assignment(&answer.assignment).unwrap_or_default();
@@ -542,7 +542,7 @@ impl ClassicMember {
             member_id: member_id.into(),
             members: vec![LeaveGroupMember {
                 member_id: member_id.into(),
-                reason: Some("the consumer is done".into()),
+                reason: Some("the consumer is being closed".into()),
                 ..Default::default()
             }],
         })

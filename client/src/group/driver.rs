@@ -308,7 +308,7 @@ impl MembershipDriver {
         if self.heard_at.elapsed() >= patience {
             self.heard_at = Instant::now();
             let _ = self.tell.send(MembershipNotice::Troubled(ClientError::GaveUp {
-                what: format!("the coordinator of group {} did not answer", self.options.group),
+                what: format!("the coordinator of group {} did not respond", self.options.group),
                 after: patience,
                 last: Some(error.to_string()),
             }));
@@ -371,7 +371,7 @@ async fn ask(
             if version < 1 && request.subscribed_topic_regex.is_some() {
                 return Err(ClientError::Unwritable {
                     api: ApiKey::ConsumerGroupHeartbeat,
-                    why: "the broker is too old for subscriptions by expression".to_owned(),
+                    why: "the broker does not support regular expression subscriptions".to_owned(),
                 });
             }
             Ok(CoordinatorResponse::Report(coordinator.submit(&request, version)?.wait().await?))

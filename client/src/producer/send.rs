@@ -88,7 +88,7 @@ impl Producer {
             return Err(ClientError::Unwritable {
                 api: ApiKey::Produce,
                 why: format!(
-                    "a record of {cost} bytes is larger than a request may be ({} bytes)",
+                    "a record of {cost} bytes exceeds the maximum request size ({} bytes)",
                     options.max_request_bytes.min(options.buffer_bytes)
                 ),
             });

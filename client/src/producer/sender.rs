@@ -373,7 +373,7 @@ impl BatchSender {
                 None if unanswered => &default,
                 None => {
                     let why = Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message: None };
-                    let why = why.of(format!("no answer for {} {}", key.0, key.1));
+                    let why = why.of(format!("no response for {} {}", key.0, key.1));
                     self.return_batches(vec![(key, batch)], &why);
                     continue;
                 }

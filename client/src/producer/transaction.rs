@@ -63,7 +63,7 @@ impl TransactionManager {
     /// # Errors
     /// Before the first [`TransactionManager::initialised`].
     pub fn name(&self) -> Result<ProducerIdentity, ClientError> {
-        self.identity.ok_or(misused("the transactions are not initialised"))
+        self.identity.ok_or(misused("transactions are not initialised"))
     }
 
     /// Returns whether the broker adds partitions by itself.
@@ -84,7 +84,7 @@ impl TransactionManager {
         match &self.phase {
             TransactionPhase::New => Ok(()),
             TransactionPhase::Fatal(error) => Err(error.clone()),
-            _ => Err(misused("the transactions are initialised already")),
+            _ => Err(misused("transactions are already initialised")),
         }
     }
 
@@ -106,11 +106,11 @@ impl TransactionManager {
                 self.phase = TransactionPhase::Open;
                 Ok(())
             }
-            TransactionPhase::New => Err(misused("the transactions are not initialised")),
+            TransactionPhase::New => Err(misused("transactions are not initialised")),
             TransactionPhase::Fatal(error) => Err(error.clone()),
             TransactionPhase::Open
             | TransactionPhase::AbortOnly(_)
-            | TransactionPhase::Ending(_) => Err(misused("a transaction is open already")),
+            | TransactionPhase::Ending(_) => Err(misused("a transaction is already open")),
         }
     }
 

@@ -59,7 +59,7 @@ impl PropertiesFile {
                 Ok(Some(Self { profile: Some(name), path }))
             }
             (Some(path), Some(name)) => Err(SettingsError::new(format!(
-                "both the file {} and the profile {name} are named; name one of them",
+                "both the file {} and the profile {name} are specified; use only one of them",
                 path.display()
             ))),
         }
@@ -159,7 +159,7 @@ impl ClientSettings {
             None if !has_address => {
                 let unusable = |error: SettingsError| {
                     SettingsError::new(format!(
-                        "{error}; it is the profile in use, which `milena profile use` changes"
+                        "{error}; this is the current profile, which `milena profile use` changes"
                     ))
                 };
                 PropertiesFile::named(None, profiles.current()?, profiles).map_err(unusable)?
@@ -289,10 +289,13 @@ mod tests {
         let refused = |options: &[_], variables: &[_]| {
             home.try_find(options, variables).unwrap_err().to_string()
         };
-        assert!(refused(&[("profile", "none")], &[]).contains("there are: dev, file, half, prod"));
+        assert!(
+            refused(&[("profile", "none")], &[])
+                .contains("existing profiles: dev, file, half, prod")
+        );
         assert!(refused(&[("profile", "half")], &[]).contains("bootstrap.servers is missing"));
         let both = refused(&[("profile", "dev"), ("file", "file.properties")], &[]);
-        assert!(both.contains("name one of them"), "{both}");
+        assert!(both.contains("use only one of them"), "{both}");
         assert!(refused(&[], &[("MILENA_PROFILE", "a/b")]).contains("MILENA_PROFILE: \"a/b\""));
         fs::remove_file(home.path("prod.properties")).unwrap();
         assert!(refused(&[], &[]).contains("`milena profile use`"));

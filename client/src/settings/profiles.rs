@@ -35,8 +35,8 @@ impl FromStr for ProfileName {
             return Ok(Self(name));
         }
         Err(SettingsError::new(format!(
-            "{text:?} cannot be the name of a profile; a name has up to {MAX_NAME_BYTES} letters, \
-             digits, - and _, and begins with a letter or a digit"
+            "{text:?} is not a valid profile name; use up to {MAX_NAME_BYTES} letters, digits, - \
+             and _, starting with a letter or a digit"
         )))
     }
 }
@@ -68,7 +68,7 @@ impl Profiles {
     fn directory(&self) -> Result<&Path, SettingsError> {
         self.directory.as_deref().ok_or_else(|| {
             SettingsError::new(
-                "there is no place for profiles: neither XDG_CONFIG_HOME nor HOME is set",
+                "cannot locate the profile directory: neither XDG_CONFIG_HOME nor HOME is set",
             )
         })
     }
@@ -109,7 +109,7 @@ impl Profiles {
             let names: Vec<String> = all.keys().map(ToString::to_string).collect();
             let known = match names.as_slice() {
                 [] => "there are none".to_owned(),
-                names => format!("there are: {}", names.join(", ")),
+                names => format!("existing profiles: {}", names.join(", ")),
             };
             SettingsError::new(format!("no profile {name} in {}; {known}", directory.display()))
         })

@@ -224,7 +224,7 @@ impl ShareMember {
         }
         self.heard_at = Instant::now();
         let trouble = ClientError::GaveUp {
-            what: format!("the coordinator of share group {} did not answer", self.group),
+            what: format!("the coordinator of share group {} did not respond", self.group),
             after: patience,
             last: Some(error.to_string()),
         };

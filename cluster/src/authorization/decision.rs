@@ -54,7 +54,7 @@ pub enum AuthorizationReason<'a> {
 
 /// An element of `super.users` that is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} in super.users is no principal; write User:name, with a semicolon between two")]
+#[error("{0:?} in super.users is not a principal; use User:name, separated by semicolons")]
 pub struct InvalidSuperUser(pub String);
 
 impl StandardAuthorizer {
@@ -281,8 +281,8 @@ impl fmt::Display for AuthorizationReason<'_> {
         match self {
             Self::SuperUser => f.write_str("super user"),
             Self::MatchingAcl(acl) => write!(f, "{acl}"),
-            Self::DefaultDeny => f.write_str("no entry allows it"),
-            Self::DefaultAllow => f.write_str("no entry applies to the resource"),
+            Self::DefaultDeny => f.write_str("no ACL allows it"),
+            Self::DefaultAllow => f.write_str("no ACL applies to the resource"),
         }
     }
 }

@@ -91,8 +91,8 @@ impl ValueConstraint {
             ConfigType::Boolean => return "true or false".to_owned(),
             ConfigType::Int | ConfigType::Short | ConfigType::Long => "an integer",
             ConfigType::Double => "a number",
-            ConfigType::List => "a list with commas",
-            ConfigType::Class => "the name of a class",
+            ConfigType::List => "a comma-separated list",
+            ConfigType::Class => "a class name",
             ConfigType::String | ConfigType::Password => "any text",
         };
         match self {
@@ -112,7 +112,7 @@ impl ValueConstraint {
             Self::OneOrMoreOf(words) => format!("at least one of {}", words.join(", ")),
             Self::NotEmpty => format!("{noun}, not empty"),
             Self::ThrottledReplicas => "* or a list of partition:broker".to_owned(),
-            Self::NotInternal => format!("{noun} that does not begin with __"),
+            Self::NotInternal => format!("{noun} that does not start with __"),
             Self::HostLimits => "a list of host:number".to_owned(),
             Self::ResetStrategy => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),
         }

@@ -40,8 +40,8 @@ const RULES: &[ConfigRule] = &[
             keys::LOG_RETENTION_HOURS.declaration,
         ],
         |it| {
-            let why = "log.retention.ms must be unlimited (-1) or at least 1; with 0 every record \
-                       would be deleted at once";
+            let why = "log.retention.ms must be unlimited (-1) or at least 1; 0 would delete every \
+                record immediately";
             (it.broker(keys::LOG_RETENTION_MS) == 0).then(|| why.to_owned())
         },
     ),
@@ -99,9 +99,9 @@ const RULES: &[ConfigRule] = &[
         let class = it.broker(keys::AUTHORIZER_CLASS_NAME)?;
         (class != STANDARD_AUTHORIZER).then(|| {
             format!(
-                "Java classes cannot be loaded, so {class} would check no rights; set \
-                 authorizer.class.name={STANDARD_AUTHORIZER}, or leave the key out if everyone \
-                 may do everything"
+                "Java classes cannot be loaded, so {class} would not check any permissions; set \
+                 authorizer.class.name={STANDARD_AUTHORIZER}, or remove the key to disable \
+                 authorization"
             )
         })
     }),
@@ -210,7 +210,7 @@ fn number(resolver: &ConfigResolver<'_>, declaration: &'static ConfigDeclaration
 /// Why the node cannot write to a topic of this name; none if it can.
 fn unusable_topic(topic: &str) -> Option<String> {
     let is_taken = INTERNAL_TOPICS.contains(&topic) || topic == METADATA_TOPIC;
-    let taken = || format!("{topic} has another purpose; choose a topic of its own");
+    let taken = || format!("{topic} is reserved for another purpose; choose a dedicated topic");
     check_name(topic).err().or_else(|| is_taken.then(taken))
 }
 

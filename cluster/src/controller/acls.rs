@@ -63,7 +63,7 @@ impl Controller {
     fn check_host(&self, acl: &Acl) -> Result<(), ControllerError> {
         if acl.is_for_network() && self.image.feature(METADATA_VERSION) < NETWORKS_LEVEL {
             let message = format!(
-                "Entries for networks such as {} need {METADATA_VERSION} {NETWORKS_LEVEL}. Raise \
+                "ACLs for networks such as {} require {METADATA_VERSION} {NETWORKS_LEVEL}. Upgrade \
                  it once all nodes support it.",
                 acl.host()
             );
@@ -91,8 +91,8 @@ impl Controller {
             let repeats = matches.saturating_sub(deleted.len() + selected.len());
             if comparisons > MAX_ACL_COMPARISONS || repeats > MAX_ACLS {
                 let answer = Err(invalid(format!(
-                    "The filters of a request may be compared with {MAX_ACL_COMPARISONS} ACLs, and \
-                     match {MAX_ACLS} of them repeatedly. Use several requests."
+                    "The filters of one request may be compared with at most {MAX_ACL_COMPARISONS} \
+                     ACLs, and match at most {MAX_ACLS} of them repeatedly. Use several requests."
                 )));
                 return ControllerDecision { records: Vec::new(), answer };
             }
@@ -124,7 +124,7 @@ fn check(acl: &Acl) -> Result<(), ControllerError> {
     };
     if AclPatternType::from_code(acl.pattern_type()).is_none() {
         return Err(invalid(format!(
-            "Invalid patternType {}: an entry is for a literal name or for a prefix",
+            "Invalid patternType {}: an ACL must be LITERAL or PREFIXED",
             acl.pattern_type()
         )));
     }
@@ -147,7 +147,7 @@ fn check(acl: &Acl) -> Result<(), ControllerError> {
     }
     if !acl.has_valid_host() {
         return Err(invalid(format!(
-            "`{}` is neither * nor the address or network of clients, such as 10.0.0.0/8",
+            "`{}` is not a valid host: use *, an IP address or a network such as 10.0.0.0/8",
             acl.host()
         )));
     }

@@ -216,8 +216,7 @@ impl Controller {
             }
             let Some(operation) = operation else {
                 let message = format!(
-                    "Unknown operations type for {name}. There are SET, DELETE, APPEND and \
-                     SUBTRACT."
+                    "Unknown operations type for {name}. Use SET, DELETE, APPEND or SUBTRACT."
                 );
                 return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
             };
@@ -326,7 +325,7 @@ impl Controller {
         let name = &resource.name;
         match resource.kind {
             ConfigResource::TOPIC if name.is_empty() => {
-                invalid("Default topic resources are not allowed. Name a topic.".to_owned())
+                invalid("Default topic resources are not allowed. Specify a topic.".to_owned())
             }
             ConfigResource::TOPIC => {
                 check_name(name).or_else(|why| refuse(ErrorCode::INVALID_TOPIC_EXCEPTION, why))?;
@@ -345,7 +344,7 @@ impl Controller {
                 Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
             },
             ConfigResource::GROUP if name.is_empty() => {
-                invalid("Default group resources are not allowed. Name a group.".to_owned())
+                invalid("Default group resources are not allowed. Specify a group.".to_owned())
             }
             ConfigResource::CLIENT_METRICS if name.is_empty() => {
                 invalid("Subscription name can't be empty".to_owned())
@@ -371,7 +370,7 @@ impl Controller {
         match (resource.kind, declaration.effect) {
             (ConfigResource::BROKER, _) => check_dynamic(declaration, name, resource)?,
             (ConfigResource::GROUP, ConfigEffect::None(why)) => {
-                let message = format!("{name} cannot be set for a group: {why}. Leave it out.");
+                let message = format!("{name} cannot be set for a group: {why}. Remove it.");
                 return Err(invalid_config(message));
             }
             _ => {}
@@ -463,7 +462,8 @@ fn check_count<'a>(
     match limits.into_iter().find(|(count, limit, _)| count > limit) {
         None => Ok(()),
         Some((_, limit, what)) => {
-            let message = format!("A request may change {limit} {what}. Use several requests.");
+            let message =
+                format!("A request may change at most {limit} {what}. Use several requests.");
             Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message))
         }
     }
@@ -498,8 +498,12 @@ fn check_dynamic(
         Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message))
     };
     match declaration.scope {
-        ConfigUpdateMode::ReadOnly | ConfigUpdateMode::Internal => refused("is read only at start"),
-        ConfigUpdateMode::PerBroker if resource.name.is_empty() => refused("belongs to one broker"),
+        ConfigUpdateMode::ReadOnly | ConfigUpdateMode::Internal => {
+            refused("is only read at startup")
+        }
+        ConfigUpdateMode::PerBroker if resource.name.is_empty() => {
+            refused("can only be set per broker")
+        }
         ConfigUpdateMode::PerBroker | ConfigUpdateMode::Cluster => Ok(()),
     }
 }
@@ -548,7 +552,7 @@ mod tests {
             (decided.answer.remove(0), decided.records.len())
         };
         let (refused, _) = alter(ConfigOperation::Set, Some("none"));
-        assert!(refused.unwrap_err().message.contains("read only at start"));
+        assert!(refused.unwrap_err().message.contains("only read at startup"));
         assert_eq!(alter(ConfigOperation::Delete, None), (Ok(()), 1));
     }
 }

@@ -120,7 +120,7 @@ impl Controller {
         if before.is_some_and(|it| sessions.is_live(now, id) && !is_replaced(it)) {
             let message = format!(
                 "Another broker is registered with that broker id. If broker {id} was restarted, \
-                 its old session ends soon; otherwise give one of the two another node.id."
+                 its old session expires soon; otherwise change the node.id of one of them."
             );
             return Err(ControllerError::new(ErrorCode::DUPLICATE_BROKER_REGISTRATION, message));
         }
@@ -137,7 +137,7 @@ impl Controller {
     /// Checks that the broker supports every feature at its finalized level, where 0 is off.
     fn check_features(&self, id: NodeId, features: &[FeatureRange]) -> Result<(), ControllerError> {
         if !features.iter().any(|(name, ..)| name == METADATA_VERSION) {
-            let message = format!("the registration has no versions of {METADATA_VERSION}");
+            let message = format!("the registration has no version range for {METADATA_VERSION}");
             return Err(ControllerError::new(ErrorCode::INVALID_REGISTRATION, message));
         }
         let offered = features.iter().map(|(name, min, max)| (name.as_str(), *min, *max));
@@ -168,7 +168,7 @@ impl Controller {
         }
         for (at, directory) in directories.iter().enumerate() {
             if directory.is_reserved() || directories.iter().take(at).any(|it| it == directory) {
-                return invalid(format!("directory id {directory} is reserved or given twice"));
+                return invalid(format!("directory id {directory} is reserved or duplicated"));
             }
             let owner = self.image.brokers().find(|broker| broker.log_dirs.contains(directory));
             if let Some(owner) = owner.filter(|owner| owner.id != registration.id) {
@@ -306,13 +306,14 @@ impl Controller {
         };
         if self.image.feature(METADATA_VERSION) < UNREGISTER_CONTROLLER_LEVEL {
             let message = format!(
-                "Controllers can be unregistered from {METADATA_VERSION} \
-                 {UNREGISTER_CONTROLLER_LEVEL} on. Raise it once all nodes support it."
+                "Unregistering controllers requires {METADATA_VERSION} \
+                 {UNREGISTER_CONTROLLER_LEVEL} or later. Upgrade it once all nodes support it."
             );
             return refused(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         if id == self.node {
-            let message = format!("Controller {id} is the active one and cannot be unregistered");
+            let message =
+                format!("Controller {id} is the active controller and cannot be unregistered");
             return refused(ErrorCode::INVALID_REQUEST, message);
         }
         if !self.image.controllers().any(|controller| controller.controller_id == id) {

@@ -111,8 +111,8 @@ impl Controller {
         } else {
             if !self.may_lead(partition, preferred) || !partition.isr.contains(&preferred) {
                 let message = format!(
-                    "The preferred leader was not available. Wait until broker {preferred} runs \
-                     and is in sync."
+                    "The preferred leader was not available. Wait until broker {preferred} is \
+                     running and in sync."
                 );
                 return Err(ControllerError::new(
                     ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,

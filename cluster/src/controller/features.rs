@@ -187,7 +187,10 @@ impl Controller {
 
     fn check_update(&self, update: &FeatureUpdate) -> Result<(), ControllerError> {
         if update.name == KRAFT_VERSION {
-            return refuse(update, "The quorum changes this feature, not the metadata.");
+            return refuse(
+                update,
+                "This feature is managed by the quorum, not stored in the metadata.",
+            );
         }
         check_level(update, self.image.feature(&update.name), self.node)?;
         self.check_brokers(update)
@@ -271,8 +274,9 @@ fn check_level(update: &FeatureUpdate, current: i16, node: NodeId) -> Result<(),
     }
     let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == update.name) else {
         let known = SUPPORTED.iter().map(|feature| feature.name).collect::<Vec<_>>().join(", ");
-        let why =
-            format!("Local controller {node} does not support this feature. There are {known}.");
+        let why = format!(
+            "Local controller {node} does not support this feature. Supported features: {known}."
+        );
         return refuse(update, why);
     };
     let (min, max) = (feature.min_level, feature.max_level);
@@ -312,7 +316,10 @@ fn check_direction(
         FeatureUpgradeType::SafeDowngrade | FeatureUpgradeType::UnsafeDowngrade
             if name == MILENA_VERSION && is_downgrade =>
         {
-            refuse(update, "It cannot be lowered: data may already be stored in the new formats.")
+            refuse(
+                update,
+                "It cannot be downgraded: data may already be stored in the new formats.",
+            )
         }
         // The log may hold records of the newer level, which the older one cannot write.
         FeatureUpgradeType::SafeDowngrade if name == METADATA_VERSION && is_downgrade => {

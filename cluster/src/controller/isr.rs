@@ -65,7 +65,7 @@ impl Controller {
             .iter()
             .map(|wanted| {
                 if !seen.insert((wanted.topic_id, wanted.partition)) {
-                    let message = "the request names the partition twice";
+                    let message = "the request contains the partition twice";
                     return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
                 }
                 let (topic, partition) = self.check_isr_change(broker, wanted)?;
@@ -110,7 +110,8 @@ impl Controller {
             let known = self.image.broker(*id).filter(|known| known.is_active());
             let is_same = known.is_some_and(|known| epoch.is_none_or(|epoch| epoch == known.epoch));
             if !is_same || !self.is_reachable(partition, *id) {
-                let message = format!("broker {id} is fenced, shutting down or registered again");
+                let message =
+                    format!("broker {id} is fenced, is shutting down or has registered again");
                 return Err(ControllerError::new(ErrorCode::INELIGIBLE_REPLICA, message));
             }
         }
@@ -159,11 +160,11 @@ fn check_epochs(
     {
         return refuse(
             ErrorCode::NOT_CONTROLLER,
-            "the proposal names a later epoch than this controller knows",
+            "the proposal has a newer epoch than this controller",
         );
     }
     if wanted.leader_epoch < partition.leader_epoch {
-        return refuse(ErrorCode::FENCED_LEADER_EPOCH, "a later leader epoch has begun");
+        return refuse(ErrorCode::FENCED_LEADER_EPOCH, "a newer leader epoch has started");
     }
     if broker != partition.leader {
         return refuse(ErrorCode::INVALID_REQUEST, "only the leader can propose an ISR");
@@ -185,7 +186,7 @@ fn check_members(
     let refuse = |message: &str| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
     let ids: BTreeSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
     if ids.len() != wanted.isr.len() || !ids.iter().all(|id| partition.replicas.contains(id)) {
-        return refuse("the ISR names a node twice, or a node without a replica");
+        return refuse("the ISR contains a duplicate node or a node without a replica");
     }
     if !ids.contains(&broker) {
         return refuse("the ISR must contain the leader");
@@ -226,7 +227,8 @@ fn altered(
         _ => partition.clone(),
     };
     if after.leader != broker {
-        let message = "the partition's reassignment is complete, and another broker leads it now";
+        let message =
+            "the partition's reassignment is complete, and another broker is now the leader";
         return Err(ControllerError::new(ErrorCode::NEW_LEADER_ELECTED, message));
     }
     Ok(LeaderAndIsr {

@@ -124,7 +124,7 @@ impl Controller {
         }
         let first = self.image.next_producer_id().0;
         let Some(end) = first.checked_add(PRODUCER_ID_BLOCK) else {
-            let message = "all producer ids are used up";
+            let message = "producer ids are exhausted";
             let refused = ControllerError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message);
             return ControllerDecision { records: Vec::new(), answer: Err(refused) };
         };

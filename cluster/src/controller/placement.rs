@@ -36,7 +36,7 @@ impl Controller {
                 format!(
                     "The target replication factor of {factor} cannot be reached because only \
                      {registered} broker(s) are registered or some brokers have all their log \
-                     directories cordoned. Start more brokers, or ask for fewer replicas."
+                     directories cordoned. Start more brokers, or use a lower replication factor."
                 )
             };
             return Err(ControllerError::new(

@@ -164,7 +164,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), Contro
     };
     let Some((_, largest)) = known.iter().find(|(known, _)| *known == key) else {
         let keys = known.iter().map(|(key, _)| *key).collect::<Vec<_>>().join(", ");
-        return invalid(format!("Invalid configuration key {key}. There are: {keys}"));
+        return invalid(format!("Invalid configuration key {key}. Valid keys: {keys}"));
     };
     if !value.is_finite() || value <= 0.0 {
         return invalid(format!("Quota {key} must be greater than 0"));

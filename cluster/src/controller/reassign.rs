@@ -107,7 +107,7 @@ impl Controller {
             .iter()
             .map(|it| {
                 if counts.get(&(it.topic.as_str(), it.partition)).is_some_and(|count| *count > 1) {
-                    let message = "Duplicate partition. Name each partition once.";
+                    let message = "Duplicate partition. Specify each partition once.";
                     return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
                 }
                 records.extend(self.reassignment(it, may_change_factor)?);
@@ -182,8 +182,8 @@ impl Controller {
         if (isr.len() < least || loses_eligible) && !is_unclean_allowed {
             return Err(invalid(format!(
                 "Unable to revert partition assignment for {} because it would require an unclean \
-                 leader election. Of the replicas before the move {} are in sync, not {least}: \
-                 wait until more of them are, or for the move to end.",
+                 leader election. Only {} of the original replicas are in sync, and {least} are \
+                 required: wait for more of them to catch up, or for the reassignment to complete.",
                 topic.name(),
                 isr.len()
             )));
@@ -198,8 +198,8 @@ impl Controller {
             let leader = replicas.iter().copied().find(may_lead);
             let leader = leader.ok_or_else(|| {
                 invalid(format!(
-                    "Unable to revert partition assignment for {}: none of the replicas before the \
-                     move is active. Start one of them.",
+                    "Unable to revert partition assignment for {}: none of the original replicas \
+                     is active. Start one of them.",
                     topic.name()
                 ))
             })?;

@@ -135,7 +135,7 @@ impl Controller {
             CredentialChange::Remove(record) => record.mechanism,
         };
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
-            let message = "The current metadata.version does not support SCRAM. Raise it first.";
+            let message = "The current metadata.version does not support SCRAM. Upgrade it first.";
             return refuse(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         if change.user().is_empty() {
@@ -146,7 +146,8 @@ impl Controller {
         }
         match change {
             CredentialChange::Set(_) if is_reserved => {
-                let message = "This user logs in by certificate only. Choose another name.";
+                let message =
+                    "This user can only authenticate with a certificate. Choose another name.";
                 refuse(ErrorCode::UNACCEPTABLE_CREDENTIAL, message)
             }
             CredentialChange::Set(record) if !ITERATIONS.contains(&record.iterations) => {

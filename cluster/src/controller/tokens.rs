@@ -86,8 +86,8 @@ impl Controller {
     #[must_use]
     pub fn create_token(&self, now: Timestamp, token: NewToken) -> TokenDecision {
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
-            let message =
-                "The current metadata.version does not support delegation tokens. Raise it first.";
+            let message = "The current metadata.version does not support delegation tokens. \
+                Upgrade it first.";
             return refuse(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         let longest = self.resolver().broker(broker_keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);

@@ -76,7 +76,10 @@ fn check_new_name(name: &str) -> Result<(), ControllerError> {
 }
 
 fn named_twice() -> ControllerError {
-    ControllerError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name. Name each topic once.")
+    ControllerError::new(
+        ErrorCode::INVALID_REQUEST,
+        "Duplicate topic name. Specify each topic once.",
+    )
 }
 
 /// Counts how often each name occurs.
@@ -284,8 +287,8 @@ impl Controller {
         }
         if wanted.count < current {
             return invalid(format!(
-                "The topic {} currently has {current} partition(s); {} would not be an increase. A \
-                 topic can only grow.",
+                "The topic {} currently has {current} partition(s); {} would not be an increase. \
+                 The partition count cannot be reduced.",
                 wanted.name, wanted.count
             ));
         }
@@ -333,7 +336,7 @@ impl Controller {
         self.check_open_directories(replicas)?;
         if !replicas.iter().any(|id| self.is_active(*id)) {
             let message = "All brokers specified in the manual partition assignment are fenced or \
-                           in controlled shutdown. Name one that runs.";
+                in controlled shutdown. Specify a live broker.";
             return Err(ControllerError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         Ok(())
@@ -348,7 +351,7 @@ impl Controller {
             if self.image.broker(*id).is_some_and(|broker| !broker.takes_new_replicas()) {
                 let message = format!(
                     "The manual partition assignment includes broker {id}, but all its log \
-                     directories are cordoned. Name another broker, or change cordoned.log.dirs."
+                     directories are cordoned. Specify another broker, or change cordoned.log.dirs."
                 );
                 return Err(ControllerError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
             }
@@ -434,8 +437,8 @@ impl TopicCreation<'_> {
         let metric_name = ambiguous_metric_name(&topic.name);
         if let Some(other) = metric_name.as_ref().and_then(|name| self.collision(name)) {
             let message = format!(
-                "Topic '{}' collides with existing topic: {other}. In the names of metrics '.' and \
-                 '_' are the same.",
+                "Topic '{}' collides with existing topic: {other}. Metric names do not distinguish \
+                 '.' from '_'.",
                 topic.name
             );
             return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
@@ -466,8 +469,8 @@ impl TopicCreation<'_> {
         let partitions = match topic.partitions {
             -1 => resolver.broker(broker_keys::NUM_PARTITIONS),
             0 | ..-1 => {
-                let message = "Number of partitions was set to an invalid non-positive value. Ask \
-                               for one at least, or for -1 to use the default value.";
+                let message = "Number of partitions was set to an invalid non-positive value. \
+                    Specify at least 1, or -1 to use the default value.";
                 return Err(ControllerError::new(ErrorCode::INVALID_PARTITIONS, message));
             }
             partitions => partitions,

@@ -176,7 +176,7 @@ impl GroupCoordinator {
         match self.groups.get(id) {
             Some(HostedGroup::Share(_)) => Ok(()),
             None if id.is_empty() => {
-                let message = "The name of the group is missing.".to_owned();
+                let message = "The group id is missing.".to_owned();
                 Err(GroupError::new(ErrorCode::INVALID_GROUP_ID, message))
             }
             None if begins && !self.offsets.has_any(id) => {

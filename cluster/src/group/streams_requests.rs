@@ -97,7 +97,7 @@ impl GroupCoordinator {
         let id = &request.group_id;
         let told = match id.is_empty() || request.member_id.is_empty() {
             true => {
-                let message = "The group and the member must be named.";
+                let message = "The group id and the member id are required.";
                 Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
             }
             false => self

@@ -28,7 +28,7 @@ pub enum ReplayError {
     #[error("no topic has the id {0}")]
     UnknownTopic(Uuid),
     /// The record creates a topic whose name or id exists.
-    #[error("topic {0} exists already")]
+    #[error("topic {0} already exists")]
     DuplicateTopic(Text),
     /// The record names a partition that does not exist.
     #[error("topic {0} has no partition {1}")]

@@ -42,14 +42,17 @@ impl fmt::Display for DeadLetterRouteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing(topic) => write!(f, "topic {topic} does not exist"),
-            Self::BadName(topic) => write!(f, "no topic can be called {topic:?}"),
+            Self::BadName(topic) => write!(f, "{topic:?} is not a valid topic name"),
             Self::NotEnabled(topic) => {
                 let name = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name();
                 write!(f, "topic {topic} does not have {name}=true")
             }
             Self::WrongPrefix { topic, prefix } => {
                 let name = broker_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX.name();
-                write!(f, "{topic} does not begin with {prefix}, which is the brokers' {name}")
+                write!(
+                    f,
+                    "{topic} does not start with {prefix}, as the broker setting {name} requires"
+                )
             }
         }
     }

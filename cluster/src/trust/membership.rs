@@ -43,15 +43,19 @@ pub enum JoinRejection {
     Expired,
     /// Another key was certified with the token.
     #[error(
-        "the token is used up: each one is for one node; create another one with `milena cluster \
-         token`"
+        "the token has already been used, and each one is valid for one node; create another one \
+         with `milena cluster token`"
     )]
     Used,
     /// The key is or was another node's.
-    #[error("the key of this node was registered before; delete next-node.key and start again")]
+    #[error(
+        "this node's key has been registered before; delete next-node.key and restart the node"
+    )]
     KeyInUse,
     /// A node with the requested id is running. The token is not used up.
-    #[error("another node with node.id={0} is alive; stop it, or give this one another node.id")]
+    #[error(
+        "another node with node.id={0} is running; stop it, or give this one a different node.id"
+    )]
     NodeIsAlive(i32),
 }
 

@@ -129,21 +129,19 @@ impl WireMessage for RemoveVoterRequest {
 /// Explains to an administrator why the voters were not changed.
 fn explained(error: ErrorCode) -> Option<Text> {
     let sentence = match error {
-        ErrorCode::DUPLICATE_VOTER => "a node with this id is a voter already",
+        ErrorCode::DUPLICATE_VOTER => "a node with this id is already a voter",
         ErrorCode::VOTER_NOT_FOUND => {
             "no voter has this id and directory id, or it is the only voter"
         }
         ErrorCode::REQUEST_TIMED_OUT => {
-            "another change of the voters is not committed yet, or too few of the new voters have \
-             caught up with the metadata log"
+            "another voter change is not committed yet, or too few of the new voters have caught \
+             up with the metadata log"
         }
         ErrorCode::UNSUPPORTED_VERSION => {
-            "the voters are set in the configuration; raise kraft.version to 1 to change them"
+            "the voters are configured statically; upgrade kraft.version to 1 to change them"
         }
-        ErrorCode::INVALID_REQUEST => {
-            "the request names no valid node id, directory id or listener"
-        }
-        ErrorCode::INCONSISTENT_CLUSTER_ID => "the request names another cluster id",
+        ErrorCode::INVALID_REQUEST => "the request has no valid node id, directory id or listener",
+        ErrorCode::INCONSISTENT_CLUSTER_ID => "the request has a different cluster id",
         _ => return None,
     };
     Some(error.explained(sentence).into())

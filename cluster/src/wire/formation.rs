@@ -25,7 +25,7 @@ pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> Describe
     let partition = DescribeQuorumPartitionResponse {
         partition_index: PARTITION,
         error_code: HAS_NO_CLUSTER,
-        error_message: Some("this node waits for a cluster to be formed".into()),
+        error_message: Some("this node is waiting for a cluster to be formed".into()),
         leader_id: NodeId::NONE,
         current_voters: vec![replica(NodeId::NONE, vote.candidate)],
         observers: vec![replica(node_id, vote.voter)],

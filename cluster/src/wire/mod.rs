@@ -126,7 +126,7 @@ fn is_metadata_log(topic: &str, partition: PartitionIndex) -> bool {
 }
 
 fn other_topic() -> BadQuorumResponse {
-    BadQuorumResponse(format!("the answer is not about {TOPIC} alone"))
+    BadQuorumResponse(format!("the response is not for {TOPIC} alone"))
 }
 
 /// Builds a response that carries only an error for the whole request.

@@ -84,7 +84,8 @@ pub async fn collect(
     match tokio::time::timeout(RECEIVE_TIMEOUT, arrived).await {
         Ok(arrived) => arrived,
         Err(_) => {
-            let message = format!("the body took longer than {} s", RECEIVE_TIMEOUT.as_secs());
+            let message =
+                format!("the request body was not received within {} s", RECEIVE_TIMEOUT.as_secs());
             Err(Failure::plain(StatusCode::REQUEST_TIMEOUT, message))
         }
     }
@@ -101,7 +102,7 @@ pub async fn reserve_budget(
     if share.resize(bytes).await {
         return Ok(());
     }
-    let message = "the memory for requests is used up (queued.max.request.bytes); try again";
+    let message = "the request memory is exhausted (queued.max.request.bytes); try again";
     Err(Failure::plain(StatusCode::SERVICE_UNAVAILABLE, message))
 }
 

@@ -77,7 +77,7 @@ impl Failure {
     pub fn bad_query(rejection: QueryRejection) -> Self {
         let text = rejection.body_text();
         let reason = text.strip_prefix("Failed to deserialize query string: ");
-        Self::bad_request(format!("the query: {}", reason.unwrap_or(&text)))
+        Self::bad_request(format!("invalid query string: {}", reason.unwrap_or(&text)))
     }
 
     /// 422: valid JSON that requests something impossible.
@@ -97,7 +97,7 @@ impl Failure {
 
     /// 500: the request has no connection attached, which is a bug.
     pub fn without_connection() -> Self {
-        let message = "the request came over no connection";
+        let message = "the request has no associated connection";
         Self::plain(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
@@ -114,7 +114,7 @@ impl Failure {
 
     /// 421: the `Host` header does not name this node.
     pub fn foreign_host(name: &str) -> Self {
-        let message = format!("this node does not answer to the name {name}; use its address");
+        let message = format!("this node does not accept the host name {name}; use its address");
         Self::new(StatusCode::MISDIRECTED_REQUEST, code::FOREIGN_HOST, message)
     }
 
@@ -216,7 +216,7 @@ fn default_message(error_code: ErrorCode) -> String {
             "there is no such topic or partition".into()
         }
         ErrorCode::INVALID_TOPIC_EXCEPTION => {
-            "a topic's name has up to 249 letters, digits, '.', '_' or '-'".into()
+            "a topic name may have up to 249 letters, digits, '.', '_' or '-'".into()
         }
         ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => "the partition is not being reassigned".into(),
         ErrorCode::GROUP_ID_NOT_FOUND => "there is no such consumer group".into(),
@@ -225,9 +225,10 @@ fn default_message(error_code: ErrorCode) -> String {
             "the group has members; its consumers must leave first".into()
         }
         ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC => {
-            "a member of the group reads the topic; its consumers must leave first".into()
+            "a member of the group is subscribed to the topic; its consumers must leave first"
+                .into()
         }
-        other => format!("refused with {other}"),
+        other => format!("the request failed with {other}"),
     }
 }
 
@@ -247,8 +248,14 @@ impl IntoResponses for Failure {
                 .content("application/json", Content::new(Some(schema)))
         };
         ResponsesBuilder::new()
-            .response("4XX", answer("The request is invalid or refused; `message` says why."))
-            .response("5XX", answer("The node failed. After 50003 a retry may succeed."))
+            .response(
+                "4XX",
+                answer("The request is invalid or was rejected; `message` gives the reason."),
+            )
+            .response(
+                "5XX",
+                answer("The node failed. A request that fails with 50003 can be retried."),
+            )
             .build()
             .into()
     }
@@ -262,6 +269,6 @@ pub async fn no_such_route(OriginalUri(uri): OriginalUri) -> Failure {
 
 /// Handles requests with a method that the route does not support. The router adds `Allow`.
 pub async fn no_such_method(method: Method, OriginalUri(uri): OriginalUri) -> Failure {
-    let message = format!("{} does not support {method}; see the header Allow", uri.path());
+    let message = format!("{} does not support {method}; see the Allow header", uri.path());
     Failure::plain(StatusCode::METHOD_NOT_ALLOWED, message)
 }

@@ -66,7 +66,7 @@ impl HttpRequestContext {
         let missed = known.into_iter().find(|ids| !ids.is_empty()).unwrap_or(&partition.replicas);
         let missed: Vec<String> = missed.iter().map(ToString::to_string).collect();
         let message = format!(
-            "{topic}-{index} has no leader until broker {} is back, which has its records",
+            "{topic}-{index} has no leader until broker {}, which has its records, is back",
             missed.join(" or ")
         );
         Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message.into())))
@@ -94,6 +94,6 @@ impl HttpRequestContext {
 /// Returns the failure for a broker that does not respond.
 #[must_use]
 pub fn no_response(broker: NodeId) -> Failure {
-    let message = Text::from(format!("broker {broker} does not answer"));
+    let message = Text::from(format!("broker {broker} does not respond"));
     Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))
 }

@@ -122,7 +122,7 @@ impl HttpRequestContext {
     fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {
         let user = &self.requester().principal;
         let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
-        Failure::forbidden(format!("{kind}:{name} lacks the right {operation} on {resource}"))
+        Failure::forbidden(format!("{kind}:{name} lacks the permission {operation} on {resource}"))
     }
 }
 

@@ -70,10 +70,10 @@ impl NodeMetric {
             Self::RecordsWritten => "Records written per second",
             Self::BytesWritten => "Bytes written per second",
             Self::BytesRead => "Bytes read per second",
-            Self::WriteTime => "Milliseconds until a write is answered",
+            Self::WriteTime => "Produce latency in milliseconds",
             Self::FailedRequests => "Failed requests per second",
             Self::Connections => "Open connections",
-            Self::MissingReplicas => "Partitions that lack replicas",
+            Self::MissingReplicas => "Under-replicated partitions",
             Self::LoggedProblems => "Warnings and errors logged per minute",
         }
     }

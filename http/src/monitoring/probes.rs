@@ -58,7 +58,7 @@ impl HttpRequestContext {
             return Err("this node is not registered yet".to_owned());
         }
         if is_broker && !broker.metadata.image().is_live(broker.node_id) {
-            return Err("this broker is fenced; its log says why its heartbeats fail".to_owned());
+            return Err("this broker is fenced; see its log for why its heartbeats fail".to_owned());
         }
         if broker.readiness.is_cut_off()
             || !is_broker && !broker.controller.quorum().has_leader_contact
@@ -67,9 +67,11 @@ impl HttpRequestContext {
         }
         let is_checked = reachability::is_checked(&broker.metadata.image(), broker.node_id);
         if is_checked && !broker.readiness.is_reached().await {
-            return Err("no other broker reaches this one; check its advertised.listeners, name \
-                        resolution and firewalls"
-                .to_owned());
+            return Err(
+                "no other broker can reach this one; check its advertised.listeners, name \
+                 resolution and firewalls"
+                    .to_owned(),
+            );
         }
         let mut examination = ClusterHealthCheck::default();
         self.examine_disks(&mut examination);
@@ -114,7 +116,9 @@ pub async fn readyz(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
         (Ok(findings), true) => Ok(Json(Ready { status, findings })),
         (Ok(_), false) => Ok(Json(Ready { status, findings: Vec::new() })),
         (Err(reason), true) => Err(Failure::not_ready(reason)),
-        (Err(_), false) => Err(Failure::not_ready("this node is not ready; log in to see why")),
+        (Err(_), false) => {
+            Err(Failure::not_ready("this node is not ready; authenticate to see why"))
+        }
     }
 }
 

@@ -225,7 +225,8 @@ impl Migrations {
             let mut all = self.all.lock();
             if all.len() == MAX_KEPT {
                 let ended = all.iter().rposition(|one| !one.is_running());
-                let message = || format!("{MAX_KEPT} migrations are running: wait for one to end");
+                let message =
+                    || format!("{MAX_KEPT} reassignments are running: wait for one to finish");
                 all.remove(ended.ok_or_else(message)?);
             }
             all.push_front(migration.clone());
@@ -242,7 +243,7 @@ impl Migrations {
                 (Err(error), _) | (_, Err(error)) => Err(MigrationError::Client(error)),
             };
             if let Err(error) = &ended {
-                tracing::warn!(migration = migration.title, %error, "a migration has ended early");
+                tracing::warn!(migration = migration.title, %error, "a reassignment ended early");
             }
             migration.progress.lock().outcome = Some(ended.map_err(|error| error.to_string()));
         });
@@ -338,7 +339,7 @@ impl Migrations {
                     return;
                 }
                 Err(error) if failures.is_news() => {
-                    tracing::warn!(%error, "the limit of moves is not removed yet");
+                    tracing::warn!(%error, "cannot remove the reassignment throttle yet");
                 }
                 Err(_) => {}
             }

@@ -85,8 +85,8 @@ impl Entry {
                 Ok((text, NewRecord { partition_id, headers, key, value, timestamp }))
             }
             _ => Err(Failure::unprocessable(format!(
-                "{:.200} cannot be the id of an entry: it must be a string of 1 to \
-                 {MAX_ID_LENGTH} letters, digits, '-' and '_'",
+                "{:.200} is not a valid entry id: it must be a string of 1 to {MAX_ID_LENGTH} \
+                 letters, digits, '-' and '_'",
                 id.get()
             ))),
         }
@@ -135,7 +135,7 @@ pub async fn produce(
         return Err(Failure::unprocessable("the batch is empty"));
     }
     if batch.entries.len() > MAX_ENTRIES {
-        let message = format!("a batch may have {MAX_ENTRIES} entries, and this one has more");
+        let message = format!("a batch may have at most {MAX_ENTRIES} entries");
         return Err(Failure::unprocessable(message));
     }
     let entries: Vec<(String, NewRecord)> =

@@ -114,7 +114,7 @@ impl Data {
                 Err(Failure::unprocessable(NO_REGISTRY))
             }
             Some(other) => Err(Failure::bad_request(format!(
-                "there is no type {other}; use BINARY, JSON or STRING"
+                "unknown type {other}; use BINARY, JSON or STRING"
             ))),
         }
     }

@@ -265,8 +265,8 @@ fn delivery_failure(leader: NodeId, topic: &str, index: i32, error: &ClientError
         );
     }
     let message = format!(
-        "broker {leader}, which leads {topic}-{index}, does not answer, and the record may be \
-         written all the same: {error}"
+        "broker {leader}, the leader of {topic}-{index}, does not respond; the record may still \
+         have been written: {error}"
     );
     Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message.into()))
 }

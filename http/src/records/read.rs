@@ -255,8 +255,8 @@ impl HttpRequestContext {
             && let Ok(latest) = self.latest_offset(topic, *index).await
         {
             message = format!(
-                "{topic}-{index} cannot be read at offset {offset}: its records begin at \
-                 {earliest} and the next one gets {latest}"
+                "{topic}-{index} cannot be read at offset {offset}: its log start offset is \
+                 {earliest} and its end offset is {latest}"
             );
         }
         Failure::from_error_code(code, Some(&Text::from(message)))
@@ -283,7 +283,7 @@ async fn reserve_memory(bytes: usize) -> Result<SemaphorePermit<'static>, Failur
     match tokio::time::timeout(MEMORY_WAIT_TIMEOUT, LARGE_RECORD_BUDGET.acquire_many(units)).await {
         Ok(Ok(permit)) => Ok(permit),
         _ => {
-            let message = "other large records being read use up the memory; try again";
+            let message = "the memory for reading large records is exhausted; try again";
             Err(Failure::plain(StatusCode::SERVICE_UNAVAILABLE, message))
         }
     }
@@ -354,13 +354,13 @@ impl PageBuilder {
             }
             StopReason::Large(bytes) => {
                 let why = format!(
-                    "the record has {bytes} bytes, and no more than {MAX_RECORD_BYTES} are shown"
+                    "the record has {bytes} bytes, and at most {MAX_RECORD_BYTES} can be displayed"
                 );
                 (why, Offset(next + 1))
             }
             StopReason::ManyHeaders(count) => {
                 let why = format!(
-                    "the record has {count} headers, and no more than {MAX_HEADERS} are shown"
+                    "the record has {count} headers, and at most {MAX_HEADERS} can be displayed"
                 );
                 (why, Offset(next + 1))
             }
@@ -492,6 +492,6 @@ mod tests {
             said.starts_with("t-0 cannot be read at offset 3: the record has 17825801"),
             "{said}"
         );
-        assert!(said.ends_with("no more than 16777216 are shown; continue at 4"), "{said}");
+        assert!(said.ends_with("at most 16777216 can be displayed; continue at 4"), "{said}");
     }
 }

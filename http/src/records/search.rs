@@ -214,7 +214,7 @@ impl HttpRequestContext {
             return read;
         }
         silent.insert(leader);
-        Err(Failure::not_ready(format!("its leader, node {leader}, does not answer")))
+        Err(Failure::not_ready(format!("its leader, node {leader}, does not respond")))
     }
 }
 

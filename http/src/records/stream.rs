@@ -112,7 +112,7 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
 }
 
 fn no_record() -> Failure {
-    Failure::unprocessable("the body is empty; it must hold at least one record")
+    Failure::unprocessable("the body is empty; it must contain at least one record")
 }
 
 /// The state of one request.
@@ -193,7 +193,7 @@ impl ProduceStream {
         let idle_timeout = self.broker.limits.idle_timeout();
         let next = tokio::time::timeout(idle_timeout, self.chunks.next()).await;
         let chunk = next.map_err(|_| {
-            let message = format!("no record came for {} s", idle_timeout.as_secs());
+            let message = format!("no record was received for {} s", idle_timeout.as_secs());
             Failure::plain(StatusCode::REQUEST_TIMEOUT, message)
         })?;
         match chunk {

@@ -66,7 +66,7 @@ pub enum AclPreset {
 /// `--consumer` do.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/acls:grant",
     operation_id = "grantAcls", tag = "ACLs", params(ClusterPath), request_body = AclGrant,
-    responses((status = 200, description = "The entries.", body = List<KafkaAcl>), Failure))]
+    responses((status = 200, description = "The matching ACLs.", body = List<KafkaAcl>), Failure))]
 pub async fn grant(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<AclGrant>,

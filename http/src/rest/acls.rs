@@ -242,7 +242,7 @@ impl HttpRequestContext {
 /// Lists the ACLs that match a filter.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "listAcls", tag = "ACLs", params(ClusterPath, AclQuery),
-    responses((status = 200, description = "The entries.", body = List<KafkaAcl>), Failure))]
+    responses((status = 200, description = "The matching ACLs.", body = List<KafkaAcl>), Failure))]
 pub async fn list(
     at: ClusterRequest<ClusterPath>,
     query: Result<Query<AclQuery>, QueryRejection>,
@@ -258,7 +258,7 @@ pub async fn list(
 /// Creates an ACL. Succeeds if it already exists.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "createAcl", tag = "ACLs", params(ClusterPath), request_body = AclFields,
-    responses((status = 201, description = "Created; `Location` names it."), Failure))]
+    responses((status = 201, description = "Created; `Location` has its URL."), Failure))]
 pub async fn create(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<AclFields>,
@@ -285,7 +285,7 @@ pub async fn create_many(
 /// `permission` are required, but may be `ANY`.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/acls",
     operation_id = "deleteAcls", tag = "ACLs", params(ClusterPath, AclQuery),
-    responses((status = 200, description = "The deleted entries.", body = DeletedAcls), Failure))]
+    responses((status = 200, description = "The deleted ACLs.", body = DeletedAcls), Failure))]
 pub async fn delete(
     at: ClusterRequest<ClusterPath>,
     query: Result<Query<AclQuery>, QueryRejection>,

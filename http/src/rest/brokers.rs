@@ -191,6 +191,7 @@ fn check_fenced(broker: &BrokerImage) -> Result<(), Failure> {
     if broker.fenced {
         return Ok(());
     }
-    let message = format!("broker {} is running: move its replicas and stop it first", broker.id);
+    let message =
+        format!("broker {} is running: reassign its replicas and stop it first", broker.id);
     Err(Failure::bad_request(message))
 }

@@ -140,7 +140,8 @@ impl HttpRequestContext {
 }
 
 fn no_leader() -> Failure {
-    let message = Text::from("no leader of the metadata quorum answers; start a majority");
+    let message =
+        Text::from("no leader of the metadata quorum responds; start a majority of the voters");
     Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))
 }
 
@@ -179,7 +180,7 @@ pub async fn add(
     at.check(ApiKey::AddRaftVoter, ALTER_CLUSTER)?;
     let node = NodeId(new.node_id);
     let place = new.address.as_deref().map(|text| {
-        let bad = || Failure::bad_request(format!("{text:?} is not an address HOST:PORT"));
+        let bad = || Failure::bad_request(format!("{text:?} is not an address; use HOST:PORT"));
         HostPort::parse(text).ok_or_else(bad)
     });
     let place = place.transpose()?;
@@ -192,7 +193,7 @@ pub async fn add(
     let HostPort { host, port } =
         place.or_else(|| at.registered_address(node)).ok_or_else(|| {
             Failure::bad_request(format!(
-                "no address is known for node {node}: set the field address"
+                "no address is known for node {node}: set the address field"
             ))
         })?;
     let listener = Listener { name: at.broker.quorum_link.listener.to_string(), host, port };

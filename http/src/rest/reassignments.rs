@@ -66,7 +66,8 @@ async fn reassignments(
 /// Lists all reassignments in progress.
 #[utoipa::path(get, path = "/v3/clusters/{cluster_id}/topics/-/partitions/-/reassignment",
     operation_id = "listReassignments", tag = "Reassignments", params(ClusterPath),
-    responses((status = 200, description = "The moves.", body = List<Reassignment>), Failure))]
+    responses((status = 200, description = "The \
+        reassignments.", body = List<Reassignment>), Failure))]
 pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Reassignment>>, Failure> {
     let data = reassignments(&at, None).await?;
     let path = "/topics/-/partitions/-/reassignment";
@@ -77,7 +78,8 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Reassignm
 #[utoipa::path(get,
     path = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/-/reassignment",
     operation_id = "listTopicReassignments", tag = "Reassignments", params(TopicPath),
-    responses((status = 200, description = "The moves.", body = List<Reassignment>), Failure))]
+    responses((status = 200, description = "The \
+        reassignments.", body = List<Reassignment>), Failure))]
 pub async fn of_topic(at: ClusterRequest<TopicPath>) -> Result<Json<List<Reassignment>>, Failure> {
     let name = at.path.topic_name.as_str();
     let data = reassignments(&at, Some(name)).await?;
@@ -156,7 +158,7 @@ pub async fn cancel(at: ClusterRequest<PartitionPath>) -> Result<StatusCode, Fai
 #[utoipa::path(get,
     path = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/reassignment",
     operation_id = "getReassignment", tag = "Reassignments", params(PartitionPath),
-    responses((status = 200, description = "The moves.", body = Reassignment), Failure))]
+    responses((status = 200, description = "The reassignments.", body = Reassignment), Failure))]
 pub async fn of_partition(
     at: ClusterRequest<PartitionPath>,
 ) -> Result<Json<Reassignment>, Failure> {

@@ -260,7 +260,7 @@ pub async fn list(
     tag = "Topics", params(ClusterPath), request_body = NewTopic,
     responses(
         (status = 201, description = "The topic.", body = Topic,
-            headers(("Location" = String, description = "Its address."))),
+            headers(("Location" = String, description = "The URL of the topic."))),
         (status = 200, description = "The topic, if `validate_only` is set.", body = Topic),
         Failure,
     ))]

@@ -148,7 +148,7 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<User>>, F
 /// Creates a user with a password. Send it over HTTPS only.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/users", operation_id = "createUser",
     tag = "Users", params(ClusterPath), request_body = NewUser,
-    responses((status = 201, description = "Created; `Location` names it."), Failure))]
+    responses((status = 201, description = "Created; `Location` has its URL."), Failure))]
 pub async fn create(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<NewUser>,

@@ -44,11 +44,11 @@ const BY_PASSWORD_OR_TOKEN: &str =
 #[derive(Debug, thiserror::Error)]
 enum LoginRefusal {
     /// The header is repeated or is not text.
-    #[error("the header Authorization is there twice, or is no text")]
+    #[error("the Authorization header is duplicated or is not valid text")]
     Header,
     /// The client used an unsupported authentication scheme.
     #[error(
-        "the header Authorization needs Basic with user and password or, where OAUTHBEARER is \
+        "the Authorization header must be Basic with a user and password or, where OAUTHBEARER is \
          enabled, Bearer with a token"
     )]
     Scheme,
@@ -179,7 +179,7 @@ pub async fn check(
         Err(LoginRefusal::Credentials(SaslError::InvalidCredentials))
             if !logins.passwords.knows_users() =>
         {
-            let message = "this node has just started and does not know its users yet; try again";
+            let message = "this node has just started and has not loaded its users yet; try again";
             return Failure::not_ready(message).into_response();
         }
         Err(refusal) => {
@@ -188,7 +188,7 @@ pub async fn check(
             logins.refused.log(client.ends.remote, LISTENER, &refusal);
             // Measure the delay from the start, so that it does not reveal how long the check took.
             tokio::time::sleep_until(began_at + logins.pause_after_failure).await;
-            return logins.authentication_challenge(format!("the log-in failed: {refusal}"));
+            return logins.authentication_challenge(format!("authentication failed: {refusal}"));
         }
     };
     if let Some(permit) = permit {
@@ -196,7 +196,7 @@ pub async fn check(
     }
     let is_admitted = user.is_some() || !client.requires_login;
     if !is_admitted && !READINESS.contains(&request.uri().path()) {
-        let message = "log in with a user and a password, as curl does with -u USER";
+        let message = "authenticate with a user and a password, for example with curl -u USER";
         return logins.authentication_challenge(message.to_owned());
     }
     let RequestUser { principal, credential } =

@@ -24,7 +24,7 @@ const MAX_HOST_BYTES: usize = 255 + ":65535".len();
 /// page's host name.
 pub async fn check(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
     if request.headers().get(HOST).is_some_and(|host| host.len() > MAX_HOST_BYTES) {
-        let message = format!("the header Host has more than {MAX_HOST_BYTES} bytes");
+        let message = format!("the Host header has more than {MAX_HOST_BYTES} bytes");
         return Failure::bad_request(message).into_response();
     }
     let client = request.extensions().get::<Arc<ClientConnection>>();

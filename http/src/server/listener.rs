@@ -131,7 +131,7 @@ fn limits() -> ConnectionLimits {
     let count = DescriptorAllocation::with_logs(0).http;
     ConnectionLimits {
         all: ConnectionCap { count, ..ConnectionCap::UNLIMITED },
-        count_is_set_by: "the process's limit of open files (ulimit -n)",
+        count_is_set_by: "the open file limit (ulimit -n)",
         by_listener: HashMap::new(),
         per_address: usize::MAX,
         by_address: HashMap::new(),
@@ -265,7 +265,7 @@ impl ListenerContext {
         };
         match served {
             Err(error) if error.is_parse() && !error.is_parse_too_large() => {
-                let error = format!("{error}; a client with TLS needs an address with https://");
+                let error = format!("{error}; a TLS client needs an https:// listener");
                 self.refused.log(client.ends.remote, LISTENER, &error);
             }
             Err(error) => {

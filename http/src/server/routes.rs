@@ -50,8 +50,8 @@ macro_rules! routes {
 #[openapi(
     info(
         title = "Milena",
-        description = "Administration and records over HTTP, in the shapes of Confluent's REST \
-                       API v3. All paths below /v3 stand below /kafka/v3 too.",
+        description = "Administration and records over HTTP, compatible with Confluent's REST API \
+            v3. All paths under /v3 are also available under /kafka/v3.",
     ),
     components(schemas(ErrorBody)),
     modifiers(&SecuritySchemes),
@@ -66,14 +66,16 @@ struct SecuritySchemes;
 
 impl Modify for SecuritySchemes {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
-        let description = "A user of Kafka's protocol, by PLAIN or SCRAM.".to_owned();
+        let description = "The credentials of a SASL PLAIN or SCRAM user.".to_owned();
         let password =
             HttpBuilder::new().scheme(HttpAuthScheme::Basic).description(Some(description));
-        let description = "A token of the identity provider for OAUTHBEARER.".to_owned();
+        let description =
+            "A bearer token from the identity provider that is configured for OAUTHBEARER."
+                .to_owned();
         let token =
             HttpBuilder::new().scheme(HttpAuthScheme::Bearer).description(Some(description));
         let certificate = SecurityScheme::MutualTls {
-            description: Some("A certificate of a trusted authority.".to_owned()),
+            description: Some("A client certificate issued by a trusted CA (mTLS).".to_owned()),
             deprecated: None,
             extensions: None,
         };

@@ -97,7 +97,7 @@ async fn serve(stream: TcpStream, security: Option<ListenerSecurity>) {
             Ok::<_, Infallible>(if is_liveness_probe {
                 probes::healthz().await.into_response()
             } else {
-                Failure::not_ready("this node is starting; its log says what it waits for")
+                Failure::not_ready("this node is starting; its log shows what it is waiting for")
                     .into_response()
             })
         }

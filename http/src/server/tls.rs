@@ -51,17 +51,17 @@ impl fmt::Display for OpenError {
         match self {
             Self::Closed => f.write_str("the client closed the connection"),
             Self::WithoutTls(_) => {
-                f.write_str("this address speaks HTTPS, not plain HTTP: use https://")
+                f.write_str("this address uses HTTPS, not plain HTTP: use https://")
             }
             Self::NoPrincipal(_, subject) => write!(
                 f,
-                "no rule of ssl.principal.mapping.rules fits the certificate of {subject:?}"
+                "no rule of ssl.principal.mapping.rules matches the certificate of {subject:?}"
             ),
             Self::Failed(error) if error.kind() == io::ErrorKind::UnexpectedEof => f.write_str(
                 "the client closed the connection during the TLS handshake; it may not trust this \
                  certificate",
             ),
-            Self::Failed(error) => write!(f, "no TLS handshake: {error}"),
+            Self::Failed(error) => write!(f, "the TLS handshake failed: {error}"),
         }
     }
 }

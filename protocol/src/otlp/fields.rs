@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtlpError {
     /// The message is truncated or has a field with an unknown wire type.
-    #[error("the bytes are no metrics of OpenTelemetry in Protobuf")]
+    #[error("the payload is not valid OTLP metrics in Protobuf")]
     Malformed,
     /// The result would exceed its limit.
     #[error("the metrics are too large")]

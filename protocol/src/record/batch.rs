@@ -46,7 +46,7 @@ pub const MAX_TIMESTAMP_POSITION: usize = 35;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.
-    #[error("a record batch of {needed_bytes} bytes ends after {found_bytes}")]
+    #[error("a record batch of {needed_bytes} bytes is truncated after {found_bytes}")]
     Truncated {
         /// The size of the batch in bytes, as far as known.
         needed_bytes: usize,

@@ -34,7 +34,7 @@ pub enum RebuildError {
     #[error(transparent)]
     Compression(CompressionError),
     /// The result would exceed the maximum batch size.
-    #[error("the batch would be larger than a batch can be")]
+    #[error("the batch would exceed the maximum batch size")]
     TooLarge,
 }
 

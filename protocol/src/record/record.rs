@@ -17,7 +17,7 @@ pub enum RecordError {
     #[error("a variable-length integer in a record is too long")]
     BadVarint,
     /// A length is negative or does not fit.
-    #[error("a length in a record is negative or does not fit")]
+    #[error("a length in a record is negative or out of bounds")]
     BadLength,
 }
 

@@ -105,20 +105,20 @@ pub fn validate_header(batch: &Batch<'_>, rules: &Rules) -> Result<(), Invalid> 
         ));
     }
     if batch.producer_id().0 >= 0 && batch.base_sequence() < Sequence(0) {
-        return invalid("a batch with a producer id needs a sequence");
+        return invalid("a batch with a producer id must have a sequence number");
     }
     if attributes.has_delete_horizon() {
         return invalid("clients may not set a delete horizon");
     }
     if attributes.codec().is_none() {
-        return invalid("the batch names a codec that does not exist");
+        return invalid("the batch uses an unknown compression codec");
     }
     if attributes.timestamp_type() == TimestampType::LogAppendTime
         && rules.timestamp_type == TimestampType::CreateTime
     {
         return Err(Invalid::batch(
             ErrorCode::INVALID_TIMESTAMP,
-            "the batch claims log append time, which only the broker may set",
+            "the batch uses log append time, which only the broker may set",
         ));
     }
     Ok(())
@@ -158,7 +158,7 @@ pub fn validate(
         outlines.has_rest().map_err(Invalid::unreadable)?
     };
     if has_rest {
-        let message = "the batch holds more records than it claims";
+        let message = "the batch has more records than its header declares";
         return Err(Invalid::batch(ErrorCode::INVALID_RECORD, message));
     }
     walk.finish(batch)
@@ -228,7 +228,7 @@ impl<'a> Walk<'a> {
         let timestamp = self.base.wrapping_add(record.timestamp_delta);
         if record.offset_delta != index {
             self.faults.add(index, ErrorCode::INVALID_RECORD, || {
-                format!("offset delta {} where {index} belongs", record.offset_delta)
+                format!("found offset delta {}, expected {index}", record.offset_delta)
             });
         }
         if self.rules.is_compacted && !record.has_key {

@@ -13,7 +13,7 @@ use crate::{calendar, decimal};
 
 /// The maximum nesting depth of groups.
 const MAX_GROUPS: usize = 64;
-const OTHER_TYPE: &str = "a field has another type than in the schema";
+const OTHER_TYPE: &str = "a field's type does not match the schema";
 
 /// A wire value, before its schema type is known.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
                     return Ok(whole.get(..length).unwrap_or_default());
                 }
             }
-            (_, 4) => return Err("a group ends that did not begin".into()),
+            (_, 4) => return Err("a group end has no matching start".into()),
             _ => {
                 *input = before;
                 field(input)?;
@@ -456,7 +456,7 @@ mod tests {
             Err("its JSON has more than 1000 bytes, in \"n\"".to_owned())
         );
         let long = [0x12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-        assert_eq!(shown(text, &[], &long), Err("it ends too early".into()));
+        assert_eq!(shown(text, &[], &long), Err("it is truncated".into()));
         let groups = [0x0b].repeat(1_000);
         assert_eq!(shown(text, &[], &groups), Err("its groups are nested too deeply".into()));
         let nested = "message M {".repeat(10_000);

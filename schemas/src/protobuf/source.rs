@@ -82,7 +82,7 @@ pub fn parse(text: &str) -> Result<SourceFile<'_>, Misfit> {
             }
             Token::Word("enum") => file.enumeration(&mut tokens, package)?,
             Token::Word("service" | "extend") => tokens.skip_block()?,
-            _ => return Err("the schema is no Protobuf file".into()),
+            _ => return Err("the schema is not a Protobuf file".into()),
         }
     }
     Ok(file)
@@ -109,7 +109,7 @@ impl<'a> SourceFile<'a> {
         // A oneof has braces of its own around its fields.
         let mut is_in_oneof = false;
         loop {
-            let token = tokens.next()?.ok_or("a message of the schema does not end")?;
+            let token = tokens.next()?.ok_or("a message in the schema is not closed")?;
             let word = match token {
                 Token::Sign(';') => continue,
                 Token::Sign('}') if is_in_oneof => {
@@ -210,7 +210,7 @@ impl<'a> SourceFile<'a> {
 
 fn skip_options(tokens: &mut Tokens<'_>) -> Result<(), Misfit> {
     while !tokens.skips(']')? {
-        tokens.next()?.ok_or("the options of a group do not end")?;
+        tokens.next()?.ok_or("the options of a group are not closed")?;
     }
     Ok(())
 }

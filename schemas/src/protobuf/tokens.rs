@@ -30,7 +30,7 @@ impl<'a> Tokens<'a> {
                     is_escaped = *letter == '\\' && !is_escaped;
                     is_end
                 });
-                let (end, _) = end.ok_or("a string in the schema does not end")?;
+                let (end, _) = end.ok_or("a string in the schema is not closed")?;
                 (Token::Text(&self.0[1..end]), end + 1)
             }
             letter if is_word(letter) => {
@@ -49,7 +49,7 @@ impl<'a> Tokens<'a> {
             if let Some(comment) = self.0.strip_prefix("//") {
                 self.0 = comment.find('\n').map_or("", |end| &comment[end..]);
             } else if let Some(comment) = self.0.strip_prefix("/*") {
-                let end = comment.find("*/").ok_or("a comment in the schema does not end")?;
+                let end = comment.find("*/").ok_or("a comment in the schema is not closed")?;
                 self.0 = &comment[end + 2..];
             } else {
                 return Ok(());
@@ -98,7 +98,7 @@ impl<'a> Tokens<'a> {
                 _ => {}
             }
         }
-        Err("a statement of the schema does not end".into())
+        Err("a statement in the schema is not terminated".into())
     }
 
     /// Skips everything up to the end of the next block in braces.
@@ -112,6 +112,6 @@ impl<'a> Tokens<'a> {
                 _ => {}
             }
         }
-        Err("a block of the schema does not end".into())
+        Err("a block in the schema is not closed".into())
     }
 }

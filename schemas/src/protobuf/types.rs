@@ -149,7 +149,7 @@ impl ProtobufSchema {
                     None => value,
                     Some(key) => {
                         let key = Scalar::from_name(key);
-                        Kind::Map(key.ok_or("the key of a map is no scalar")?, Box::new(value))
+                        Kind::Map(key.ok_or("the key of a map is not a scalar")?, Box::new(value))
                     }
                 };
                 let place = u32::try_from(message.fields.len()).unwrap_or(u32::MAX);

@@ -64,7 +64,8 @@ impl LogDirectory {
     pub fn forget_move(&self, topic: &str, partition: PartitionIndex) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let path = self.log_path(topic, partition);
-        environment.check_io("end a move", move_progress::remove_marks(&*environment.disk, &path))
+        environment
+            .check_io("finish a move", move_progress::remove_marks(&*environment.disk, &path))
     }
 
     /// Syncs the directory, so that the names of its logs are durable.
@@ -159,7 +160,7 @@ impl LogDirectory {
     ) -> Result<PathBuf, StorageError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
-        debug_assert!(is_valid_name(topic), "{topic} has a log");
+        debug_assert!(is_valid_name(topic), "{topic} already has a log");
         self.forget_checkpoints(topic, partition)?;
         let path = self.new_future_path(topic, partition);
         environment.check_io("create a copy", environment.disk.create_directory(&path))?;

@@ -42,7 +42,7 @@ impl MetaProperties {
             .map(|(key, value)| (key.trim(), value.trim()))
             .collect();
         if properties.get("version").is_some_and(|version| *version != "1") {
-            let reason = "only version 1 is understood".to_owned();
+            let reason = "only version 1 is supported".to_owned();
             return Err(OpenDirectoryError::Malformed { path, reason });
         }
         let node_id = node_id.to_string();
@@ -66,7 +66,7 @@ impl MetaProperties {
             None => new_uuid(),
             Some(text) => Uuid::parse(text).ok_or_else(|| OpenDirectoryError::Malformed {
                 path: path.clone(),
-                reason: format!("directory.id {text} is no id"),
+                reason: format!("directory.id {text} is not a valid id"),
             })?,
         };
         let keys: BTreeSet<&str> = properties.keys().copied().collect();

@@ -168,7 +168,10 @@ impl LogDirectory {
         if ReachedOffset::topic_id(directory) == Some(expected) {
             self.write_topic_id(directory, expected)?;
             let path = directory.join(PARTITION_METADATA);
-            return Ok(Some(format!("{} had lost the topic id; it is restored", path.display())));
+            return Ok(Some(format!(
+                "{} was missing the topic id, which has been restored",
+                path.display()
+            )));
         }
         if let Some(found) = found {
             return Err(OpenLogError::TopicIdMismatch { found, expected });

@@ -65,7 +65,7 @@ fn check_written(file: &File, content: &[u8]) -> io::Result<()> {
         file.read_exact_at(found, (index * 4096) as u64)?;
         is_same = found == expected;
     }
-    let error = || io::Error::other("a small file does not read back as it was written");
+    let error = || io::Error::other("a checkpoint file does not read back as it was written");
     is_same.then_some(()).ok_or_else(error)
 }
 

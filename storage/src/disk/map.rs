@@ -98,7 +98,10 @@ impl SegmentMap {
     pub(crate) fn read_only(file: &File, len: usize) -> io::Result<Arc<Self>> {
         let file_len = file.metadata()?.len();
         if len == 0 || u64::try_from(len).is_ok_and(|len| len > file_len) {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "file is shorter than told"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the file is shorter than expected",
+            ));
         }
         let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
         Ok(Self::new(raw, len, false))
@@ -298,7 +301,10 @@ impl MapWriter {
     pub(crate) fn open(file: &File, capacity: usize, published: usize) -> io::Result<Self> {
         let len = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
         if published > len || published > capacity {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "file is shorter than told"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the file is shorter than expected",
+            ));
         }
         let raw = MmapOptions::new().len(capacity.max(1)).map_raw(file)?;
         let map = SegmentMap::new(raw, published, true);
@@ -386,7 +392,7 @@ impl MapWriter {
             std::ptr::copy_nonoverlapping(parts[1].as_ptr(), target.add(first), second);
         }
         if first + second < len {
-            return Err(MapError::Io(io::Error::other("the copy was cut short")));
+            return Err(MapError::Io(io::Error::other("the copy is incomplete")));
         }
         if !self.map.is_intact() {
             return Err(MapError::Faulted);

@@ -65,11 +65,11 @@ impl IncomingBatch<'_> {
         } else if self.last_offset < self.base_offset || self.last_offset.0 == i64::MAX {
             Some("it ends before it begins")
         } else if header_base != Some(self.base_offset) {
-            Some("its header has another base offset")
+            Some("its header has a different base offset")
         } else if header_length.and_then(length)
             != self.total_bytes().checked_sub(LOG_OVERHEAD_BYTES)
         {
-            Some("its header has another length")
+            Some("its header has a different length")
         } else {
             None
         }
@@ -117,7 +117,7 @@ impl LogState {
         self.store(tail, &segment, incoming, position)?;
         debug_assert!(
             reads_back(tail, incoming, position),
-            "what was written at byte {position} of segment {} reads differently",
+            "the data at byte {position} of segment {} does not read back as it was written",
             segment.base_offset,
         );
 
@@ -233,7 +233,7 @@ impl LogState {
             // The file of an older segment would be emptied.
             let old = old.base_offset;
             let what = format_args!("a segment at {base_offset} cannot follow one at {old}");
-            return Err(self.fail_inconsistent_write("begin a segment", what));
+            return Err(self.fail_inconsistent_write("roll a segment", what));
         }
         let sealed = self.manifest_entry(&old, self.log_end());
         self.manifest.append(&self.environment, &self.directory, sealed.as_slice())?;
@@ -395,9 +395,12 @@ mod tests {
         };
         let (next, behind) = (Offset(1), Offset(5));
         let bad = [
-            ("another base offset", IncomingBatch { base_offset: next, last_offset: next, ..good }),
+            (
+                "different base offset",
+                IncomingBatch { base_offset: next, last_offset: next, ..good },
+            ),
             ("ends before it begins", IncomingBatch { base_offset: behind, ..good }),
-            ("another length", IncomingBatch { body: b"more", ..good }),
+            ("different length", IncomingBatch { body: b"more", ..good }),
             ("before the log ends", good),
         ];
         for (why, incoming) in bad {

@@ -42,8 +42,8 @@ impl fmt::Display for LogDamage {
         if end > from {
             write!(f, "offsets {from} to {end}")?;
         } else {
-            write!(f, "what began at offset {from}")?;
+            write!(f, "the records from offset {from}")?;
         }
-        write!(f, " and {later_segments} later segments are put aside as .quarantined")
+        write!(f, " and {later_segments} later segments were renamed to .quarantined")
     }
 }

@@ -44,7 +44,7 @@ impl fmt::Display for IncompleteLog {
         match (self.expected_end, self.gap) {
             (Some(end), _) => write!(f, "it had reached offset {end}"),
             (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
-            (None, None) => f.write_str("its files or checkpoints are missing or were cut"),
+            (None, None) => f.write_str("its files or checkpoints are missing or truncated"),
         }
     }
 }

@@ -185,7 +185,7 @@ impl LogState {
     fn share_of_space(&self, bytes: usize) -> Result<usize, StorageError> {
         let environment = &self.environment;
         let space = environment.disk.space(&environment.root);
-        let space = environment.check_io("ask for space", space)?;
+        let space = environment.check_io("query the free space", space)?;
         let share = space.map_or(u64::MAX, |space| space.usable_bytes / SHARE_OF_SPACE);
         Ok(bytes.min(usize::try_from(share).unwrap_or(usize::MAX)))
     }

@@ -254,7 +254,7 @@ impl LogState {
         self.ensure_available()?;
         while let [oldest, _, ..] = saving.windows[..] {
             let removed = self.remove_file(SegmentFileKind::Producers, oldest);
-            self.environment.check_io("remove a file of producers", removed)?;
+            self.environment.check_io("remove a producer state file", removed)?;
             saving.windows.remove(0);
         }
         Ok(())

@@ -165,7 +165,7 @@ impl LogFiles {
         for offset in self.windows.extract_if(.., |offset| Some(*offset) != mark) {
             let removed =
                 environment.disk.remove_file(&SegmentFileKind::Producers.path(directory, offset));
-            environment.check_io("remove a file of producers", removed)?;
+            environment.check_io("remove a producer state file", removed)?;
         }
         Ok(())
     }

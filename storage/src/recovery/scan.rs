@@ -240,7 +240,7 @@ impl LogRecovery<'_> {
             drop(map);
             disk.set_len(&file, end)
         };
-        self.environment.check_io("cut a torn log", cut())?;
+        self.environment.check_io("truncate a torn log", cut())?;
         self.damage = self.damage.take().or(damage);
         self.trimmed.push(segment.base_offset);
         Ok(())
@@ -275,7 +275,7 @@ impl LogRecovery<'_> {
                 let aside = unused_name(&path, QUARANTINED_SUFFIX);
                 match self.environment.disk.rename(&path, &aside) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    renamed => self.environment.check_io("put a segment aside", renamed)?,
+                    renamed => self.environment.check_io("quarantine a segment", renamed)?,
                 }
             }
         }

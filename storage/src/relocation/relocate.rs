@@ -306,7 +306,7 @@ impl LogRelocation {
             }
             Ok(())
         });
-        self.target_io("remove a part of a copy", removed)
+        self.target_io("remove a partial copy", removed)
     }
 
     fn copy_segment(&mut self, max_bytes: usize) -> Result<u64, MoveError> {

@@ -52,7 +52,7 @@ impl LogRelocation {
     pub fn take_over(&mut self, log: &mut Log, now: Timestamp) -> Result<bool, MoveError> {
         let source = Arc::clone(&self.source);
         if !Arc::ptr_eq(&log.state, &source) {
-            return Err(MoveError::Copy("it is of another log".to_owned()));
+            return Err(MoveError::Copy("it belongs to another log".to_owned()));
         }
         let CopyForm::Log(copy) = &mut self.form else { return Ok(false) };
         let behind = source.bytes_between(copy.log_end_offset(), source.log_end());

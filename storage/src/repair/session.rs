@@ -186,7 +186,7 @@ impl<R: RepairRules> LogRepair<R> {
         let (base, end) = (batch.base_offset(), self.rules.offsets.end);
         batch.verify_crc().map_err(|_| RepairError::Rejected("its copy is damaged too"))?;
         if base < self.next || base < end && batch.next_offset() > end {
-            return Err(RepairError::Rejected("its batches have other boundaries"));
+            return Err(RepairError::Rejected("its batches have different boundaries"));
         }
         if base < end && !R::is_copy(self.rules.has_expected_epoch(batch)) {
             return Err(RepairError::Rejected("it has records of another leader epoch"));

@@ -160,7 +160,7 @@ impl SegmentManifest {
         directory: &Path,
         change: impl FnOnce(&mut ManifestEntries),
     ) -> Result<(), StorageError> {
-        const OPERATION: &str = "write the list of segments";
+        const OPERATION: &str = "write the segment list";
         let entries = {
             let mut content = self.content.lock();
             let before = content.entries.clone();

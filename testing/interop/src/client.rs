@@ -188,7 +188,7 @@ impl CliSession<'_> {
         let records = (0..60).map(|number| "x".repeat(if number % 3 == 0 { 2000 } else { 5 }));
         let input: String = records.map(|record| record + "\n").collect();
         let said = self.run_expecting_error("topic produce narrow", &input)?;
-        let expected = ["milena: record 1: ", "40 written, 20 refused"];
+        let expected = ["milena: record 1: ", "40 written, 20 rejected"];
         self.checks.expect_contains("only the record that is too large fails", &expected, &said)?;
         let said = self.run_ok("topic consume narrow -e")?;
         self.checks.expect_equal("all others were written", 40, said.lines().count())?;
@@ -206,7 +206,7 @@ impl CliSession<'_> {
         let said = self.run_ok("group describe readers")?;
         self.checks.expect_contains(
             "it is described",
-            &["readers: Empty", "0 records behind"],
+            &["readers: Empty", "lag 0 records"],
             &said,
         )?;
         self.run_ok("group seek readers --topic grouped --to 1")?;
@@ -226,7 +226,7 @@ impl CliSession<'_> {
             &said,
         )?;
         let said = self.run_ok("txn list --hanging --open-for 0")?;
-        self.checks.expect_contains("no transaction hangs", &["no transaction hangs"], &said)
+        self.checks.expect_contains("no transaction hangs", &["no hanging transactions"], &said)
     }
 
     fn cluster(&mut self) -> TaskResult {

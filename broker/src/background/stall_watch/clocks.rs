@@ -84,8 +84,8 @@ impl ClockWatch {
             count => format!("{count} times"),
         };
         let what = format!(
-            "this process did not run, {often} in the last minute, {:.1} s in all: it was stopped \
-             (SIGSTOP, a debugger), or the machine gave it no time",
+            "this process was paused {often} in the last minute, for {:.1} s in total: it was \
+             stopped (SIGSTOP, a debugger) or starved of CPU time",
             all.as_secs_f64()
         );
         let since = first.checked_sub(*late).unwrap_or(*first);
@@ -100,20 +100,21 @@ fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
         Ok(ahead) => (
             "forward",
             ahead,
-            "retention may delete records too soon, and certificates and tokens may count as \
+            "retention may delete records too early, and certificates and tokens may appear \
              expired",
         ),
         Err(behind) => (
             "back",
             behind.duration(),
-            "new records may be older than those before them, so that searches by time miss them \
-             and retention keeps them for longer",
+            "new records may get older timestamps than earlier ones, so searches by time can miss \
+             them and retention keeps them longer",
         ),
     };
     let shown = format_duration(by + Duration::from_millis(500));
     (by > JUMP).then(|| {
         format!(
-            "the clock of this machine jumped {word} by {shown}, so look at its time sync: {means}"
+            "the clock of this machine jumped {word} by {shown}; check its time synchronisation: \
+             {means}"
         )
     })
 }
@@ -157,8 +158,8 @@ mod tests {
         let after = |passed| Clocks { wall: start.wall + passed, steady: start.steady + passed };
         let mut watch = ClockWatch::new(start);
         let said = texts(&watch.look(after(TURN * 2), TURN));
-        assert!(said.contains("once in the last minute, 2.0 s in all"), "{said}");
+        assert!(said.contains("once in the last minute, for 2.0 s in total"), "{said}");
         let said = texts(&watch.look(after(TURN * 5), TURN));
-        assert!(said.contains("2 times in the last minute, 6.0 s in all"), "{said}");
+        assert!(said.contains("2 times in the last minute, for 6.0 s in total"), "{said}");
     }
 }

@@ -69,16 +69,18 @@ pub fn stalls(
         let count = counted(requests.len(), &format!("{api:?} request"));
         let client = match &*oldest.client {
             "" => String::new(),
-            id => format!(" (such as of {})", Name(NameKind::Client, id)),
+            id => format!(" (for example from {})", Name(NameKind::Client, id)),
         };
         let why = match stage {
-            Stage::Running => "a thread works on it and does not come back".to_owned(),
+            Stage::Running => "a thread is stuck processing it".to_owned(),
             Stage::Waiting if api == ApiKey::Produce => awaited(replicas),
-            Stage::Waiting | Stage::Sending => "what it waits for does not come".to_owned(),
+            Stage::Waiting | Stage::Sending => {
+                "it is waiting for an event that has not occurred".to_owned()
+            }
         };
         Some(Stall {
             key: format!("{api:?} {stage:?}"),
-            what: format!("{count}{client} not answered: {why}"),
+            what: format!("{count}{client} without a response: {why}"),
             since: now.checked_sub(oldest.age).unwrap_or(now),
             lasts: true,
         })
@@ -100,11 +102,11 @@ fn awaited(replicas: &ReplicaManager) -> String {
     let mut nodes: Vec<_> = nodes.into_iter().collect();
     nodes.sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
     let told = nodes.iter().map(|(node, (count, _))| {
-        format!("node {node} lacks records of {}", counted(*count, "partition"))
+        format!("node {node} has not replicated {}", counted(*count, "partition"))
     });
     match told.collect::<Vec<_>>().join("; ") {
         none if none.is_empty() => "the records are not on stable storage yet".to_owned(),
-        told => format!("{told}, and they wait for it"),
+        told => format!("waiting for replication: {told}"),
     }
 }
 

@@ -83,7 +83,7 @@ pub fn locked(work: &ThreadWork, waiting: usize, replicas: &ReplicaManager) -> S
     );
     let thread = thread_name(work.thread);
     if work.work == Work::Wait {
-        return format!("{thread} waits for the lock of {partition}");
+        return format!("{thread} is waiting for the lock of {partition}");
     }
     let others = match waiting {
         0 => String::new(),
@@ -101,7 +101,7 @@ pub fn locked(work: &ThreadWork, waiting: usize, replicas: &ReplicaManager) -> S
     let of = directory.map_or_else(String::new, |directory| {
         format!(" of {}", Name(NameKind::Path, &directory.path().to_string_lossy()))
     });
-    format!("{THE_DISK}{of} does not answer: {thread} waits for it and {held}")
+    format!("{THE_DISK}{of} does not respond: {thread} is blocked on it and {held}")
 }
 
 fn waits(count: usize) -> String {
@@ -114,7 +114,7 @@ pub fn on_disk(work: &ThreadWork) -> String {
     let file = std::fs::read_link(format!("/proc/self/fd/{}", work.subject));
     let file = file.map_or_else(|_| " a file".to_owned(), |p| format!(" {}", marked_path(&p)));
     let (thread, what) = (thread_name(work.thread), work.work.words());
-    format!("{THE_DISK} does not answer: {thread} waits for it to {what}{file}")
+    format!("{THE_DISK} does not respond: {thread} is waiting to {what}{file}")
 }
 
 /// Formats a file path with its directory and topic marked as names.

@@ -30,21 +30,21 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub enum TokenJoinError {
     /// The node already belongs to a cluster.
     #[error(
-        "cannot join: {} has the data of a cluster already; set log.dirs to an empty directory",
+        "cannot join: {} already has the data of a cluster; set log.dirs to an empty directory",
         .0.directory().display()
     )]
     HasCluster(SecureFiles),
     /// The node belongs to a different cluster than the token.
     #[error(
-        "cannot join: {} belongs to another cluster than the token; set log.dirs to an empty \
-         directory, or leave --join out to continue with that cluster",
+        "cannot join: {} belongs to a different cluster than the token; set log.dirs to an empty \
+         directory, or omit --join to stay in that cluster",
         .0.directory().display()
     )]
     OtherCluster(SecureFiles),
     /// The node in the token cannot be reached.
     #[error(
-        "cannot join: no response from {server} ({error}); check that the node runs and that no \
-         firewall blocks this port, or name another address of it with `milena cluster token \
+        "cannot join: no response from {server} ({error}); check that the node is running and that \
+         no firewall blocks this port, or specify another address with `milena cluster token \
          --address HOST:PORT`"
     )]
     Unreachable {
@@ -62,8 +62,8 @@ pub enum TokenJoinError {
     ForeignServer(String),
     /// The server's certificate is not valid according to this machine's clock.
     #[error(
-        "cannot join: by the clock of this machine the certificate of {0} is not valid; correct \
-         the clocks of both machines (`timedatectl` shows them)"
+        "cannot join: the certificate of {0} is not valid according to this machine's clock; \
+         correct the clocks of both machines (`timedatectl` shows them)"
     )]
     Clock(String),
     /// The cluster rejects the token.

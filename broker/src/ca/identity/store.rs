@@ -159,8 +159,7 @@ pub fn write_client_files(
     }
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
     let mut local = format!(
-        "# The node writes this file at each start: commands of `milena` on this machine log in \
-         with it.\n\
+        "# Written at each start. `milena` commands on this machine authenticate with this file.\n\
          bootstrap.servers={nodes}\n\
          clients.bootstrap.servers={clients}\n\
          security.protocol=SSL\n\

@@ -50,7 +50,7 @@ fn custom_security_classes_stop_the_start_with_any_prefix() {
         "ssl.trustmanager.algorithm",
     ] {
         let error = error(&[&format!("{key}=com.example.Custom")]);
-        assert!(error.starts_with(key) && error.contains("leave the key out"), "{error}");
+        assert!(error.starts_with(key) && error.contains("remove the key"), "{error}");
     }
 }
 

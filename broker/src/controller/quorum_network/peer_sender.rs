@@ -57,7 +57,7 @@ impl PeerSender {
                     let (error, epoch) = (response.error, response.epoch.0);
                     let node = outbound.to.0;
                     tracing::trace!(
-                        target: LOGGER, node, %error, epoch, "a quorum member answered"
+                        target: LOGGER, node, %error, epoch, "a quorum member responded"
                     );
                     // A bootstrap server may be any node, so it cannot be verified: its name may
                     // lead to another cluster, or to this node itself.
@@ -78,7 +78,7 @@ impl PeerSender {
                         target: LOGGER,
                         node = outbound.to.0,
                         %error,
-                        "a quorum member did not answer"
+                        "a quorum member did not respond"
                     );
                     self.connection = None;
                     self.context.inbox.unanswered(outbound.to, outbound.correlation);

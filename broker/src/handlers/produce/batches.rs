@@ -14,9 +14,9 @@ use milena_storage::AppendError;
 use crate::replicas::error_codes::{AppendFault, append_fault};
 use crate::request::rejected_batches::BatchSequences;
 
-const NO_RECORDS: &str = "the partition's data holds no record batch";
-const ONE_BATCH: &str = "a produce request must hold exactly one record batch per partition";
-const ZSTD_TOO_EARLY: &str = "zstd needs Produce version 7 or later";
+const NO_RECORDS: &str = "the partition's data contains no record batch";
+const ONE_BATCH: &str = "a produce request must contain exactly one record batch per partition";
+const ZSTD_TOO_EARLY: &str = "zstd requires Produce version 7 or later";
 
 /// The first version of Produce that has topics by id.
 pub(super) const FIRST_BY_ID: i16 = 13;

@@ -81,7 +81,7 @@ impl ClientMeter {
             user = ?self.user.as_deref().unwrap_or_default(),
             client_id = ?self.client_id.as_deref().unwrap_or_default(),
             wait_ms,
-            "a client has exceeded its quota and is slowed down"
+            "a client has exceeded its quota and is throttled"
         );
     }
 

@@ -25,9 +25,9 @@ pub enum JoinError {
 /// every start makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "broker {id} is forgotten: its registration {epoch} does not count any more. Start it again, \
-     and it registers anew; if another process has registered with node.id {id}, give one of them \
-     another"
+    "broker {id} was unregistered: its registration {epoch} is no longer valid. Restart it to \
+     register again; if another process has registered with node.id {id}, change the node.id of \
+     one of them"
 )]
 pub struct StaleRegistration {
     pub id: NodeId,
@@ -45,14 +45,14 @@ pub enum EndOfLife {
     #[error("{0}")]
     Removed(RemovalNotice),
     /// It was removed from the cluster, and the notice cannot be written to its disk.
-    #[error("this node was removed from its cluster, which cannot be noted on its disk: {0}")]
+    #[error("this node was removed from its cluster, but cannot record that on its disk: {0}")]
     NotNoted(String),
     /// A data directory failed, and the controller could not be notified within
     /// `log.dir.failure.timeout.ms`. It still relies on the replicas there.
     #[error(
-        "data directories failed ({0:?}), and no controller could be told within \
-         log.dir.failure.timeout.ms. The broker ends so that other replicas take over. Repair the \
-         disk, or take it out of log.dirs, and start the broker again"
+        "data directories failed ({0:?}), and no controller could be notified within \
+         log.dir.failure.timeout.ms. The broker exits so that other replicas take over. Repair the \
+         disk or remove it from log.dirs, and restart the broker"
     )]
     UnreportedFailure(Vec<PathBuf>),
 }
@@ -62,19 +62,19 @@ impl std::fmt::Display for JoinError {
         match self {
             Self::Refused(code) if *code == ErrorCode::DUPLICATE_BROKER_REGISTRATION => write!(
                 f,
-                "another broker with this node.id is alive in the cluster; give this one another \
-                 node.id"
+                "another broker with this node.id is running in the cluster; give this one a \
+                 different node.id"
             ),
             Self::Refused(code) if *code == ErrorCode::INCONSISTENT_CLUSTER_ID => write!(
                 f,
-                "the controllers are of another cluster; set cluster.id to theirs, and begin with \
-                 empty log.dirs"
+                "the controllers belong to another cluster; set cluster.id to theirs, and start \
+                 with empty log.dirs"
             ),
-            Self::Refused(code) => write!(f, "the controller refuses this broker: {code}"),
+            Self::Refused(code) => write!(f, "the controller rejected this broker: {code}"),
             Self::NoController(code) => write!(
                 f,
-                "no active controller answers ({code}); look whether a majority of \
-                 controller.quorum.voters runs and can be reached from here"
+                "no active controller responds ({code}); check that a majority of \
+                 controller.quorum.voters is running and reachable from this node"
             ),
             Self::Storage(path, error) => write!(
                 f,

@@ -71,7 +71,7 @@ impl NodeReport {
                 "Requests that failed or took longer than a second",
                 broker.requests.notable(),
             ),
-            answered("The last requests", broker.requests.last()),
+            answered("Recent requests", broker.requests.last()),
             running_tasks(&tasks, &broker.tasks.states()),
             configuration(broker),
         ];
@@ -85,7 +85,7 @@ fn stalls(broker: &Broker) -> Section {
     let now = stalls.now().into_iter().map(|what| ["now".to_owned(), what]);
     let past = stalls.past().into_iter();
     let past = past.map(|(what, ended)| [format!("until {} ago", format_duration(ended)), what]);
-    Section::new("What stands still, or did", ["WHEN", "WHAT"], now.chain(past))
+    Section::new("Current and past stalls", ["WHEN", "WHAT"], now.chain(past))
 }
 
 fn node(broker: &Broker) -> Section {
@@ -95,13 +95,13 @@ fn node(broker: &Broker) -> Section {
         ("node", broker.node_id.to_string()),
         ("serves clients", broker.readiness.is_ready().to_string()),
         ("leader of the metadata quorum", quorum.leader.to_string()),
-        ("its epoch", quorum.epoch.to_string()),
+        ("quorum epoch", quorum.epoch.to_string()),
         ("role in the quorum", quorum.role.to_owned()),
         ("committed metadata", quorum.high_watermark.to_string()),
         ("registered brokers", image.brokers().count().to_string()),
-        ("partitions here", broker.replicas.count().to_string()),
+        ("partitions on this node", broker.replicas.count().to_string()),
         ("partitions not opened yet", broker.replicas.waiting_count().to_string()),
-        ("bytes of requests in memory", broker.request_budget.held_bytes().to_string()),
+        ("request bytes in memory", broker.request_budget.held_bytes().to_string()),
     ];
     Section::new("Node", ["WHAT", "VALUE"], rows.map(|(what, value)| [what.to_owned(), value]))
 }
@@ -114,7 +114,7 @@ fn held(broker: &Broker, before: &[ThreadWork]) -> Section {
         WorkKind::Lock => ["lock".to_owned(), locked(work, 0, &broker.replicas)],
         WorkKind::Disk => ["disk".to_owned(), on_disk(work)],
     });
-    let title = "Locks and calls to the disk that have lasted for a quarter of a second";
+    let title = "Locks and disk operations that have taken more than 250 ms";
     Section::new(title, ["KIND", "WHAT"], rows)
 }
 
@@ -123,12 +123,12 @@ fn open_requests(broker: &Broker) -> Section {
         let stage = match request.stage {
             Stage::Running => "runs",
             Stage::Waiting => "waits",
-            Stage::Sending => "the client takes the answer",
+            Stage::Sending => "sending the response",
         };
         let client = Name(NameKind::Client, &request.client).to_string();
         [format!("{:?}", request.api), client, stage.to_owned(), millis(request.age)]
     });
-    Section::new("Requests without an answer", ["API", "CLIENT", "STAGE", ">MS"], rows)
+    Section::new("Requests in progress", ["API", "CLIENT", "STAGE", ">MS"], rows)
 }
 
 fn awaited(broker: &Broker) -> Section {
@@ -138,8 +138,8 @@ fn awaited(broker: &Broker) -> Section {
         let followers = partition.awaited_followers().into_iter();
         followers.map(move |(node, time)| [name.clone(), node.to_string(), millis(time)])
     });
-    let columns = ["PARTITION", ">NODE", ">LACKS RECORDS FOR MS"];
-    Section::new("Followers that records wait for", columns, lacking)
+    let columns = ["PARTITION", ">NODE", ">LAG MS"];
+    Section::new("Followers that delay acknowledgements", columns, lacking)
 }
 
 fn answered(title: &str, requests: Vec<RecordedRequest>) -> Section {
@@ -166,7 +166,7 @@ fn running_tasks(before: &[TaskState], now: &[TaskState]) -> Section {
         let state = match task.thread {
             _ if task.has_ended => "has ended".to_owned(),
             None => "waits".to_owned(),
-            Some(thread) if stands => format!("stands on {}", thread_name(thread)),
+            Some(thread) if stands => format!("blocked on {}", thread_name(thread)),
             Some(thread) => format!("runs on {}", thread_name(thread)),
         };
         [task.name.to_owned(), state, task.runs.to_string()]
@@ -185,8 +185,8 @@ fn configuration(broker: &Broker) -> Section {
     let set = all.iter().filter(|it| it.source != ConfigValueSource::Default);
     let rows = set.map(|setting| {
         let source = match setting.source {
-            ConfigValueSource::DynamicBroker => "this broker, while it runs",
-            ConfigValueSource::DynamicDefaultBroker => "all brokers, while they run",
+            ConfigValueSource::DynamicBroker => "this broker, dynamically",
+            ConfigValueSource::DynamicDefaultBroker => "all brokers, dynamically",
             _ => "at start",
         };
         // The key of an unknown setting may have a name in it, such as that of a listener.
@@ -196,7 +196,7 @@ fn configuration(broker: &Broker) -> Section {
         };
         [key, shown_value(setting), source.to_owned()]
     });
-    Section::new("Settings that are not at their defaults", ["KEY", "VALUE", "SET FOR"], rows)
+    Section::new("Non-default settings", ["KEY", "VALUE", "SET FOR"], rows)
 }
 
 /// Formats a setting's value: numbers and known keywords verbatim, other text marked as a name.

@@ -81,7 +81,7 @@ fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
     while let Ok((stream, _)) = listener.accept() {
         let Some(broker) = broker.upgrade() else { return };
         if let Err(error) = answer(stream, &NodeReport::of(&broker)) {
-            tracing::debug!(target: LOGGER, %error, "`milena debug` did not take its report");
+            tracing::debug!(target: LOGGER, %error, "`milena debug` did not read its report");
         }
     }
 }

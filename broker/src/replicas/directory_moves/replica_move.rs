@@ -153,7 +153,10 @@ impl ReplicaMove {
             && let Err(error) = relocation.finish()
         {
             let partition = &*self.partition;
-            tracing::warn!(%partition, %error, "the next start deletes the old log of a replica");
+            tracing::warn!(
+                %partition, %error,
+                "a replica's old log will be deleted at the next start"
+            );
         }
         Ok(true)
     }

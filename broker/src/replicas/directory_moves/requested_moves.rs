@@ -75,7 +75,10 @@ impl RequestedDirectories {
         let disk = &**directory.disk();
         let survives = DurabilityLevel::PowerLoss;
         if let Err(error) = checkpoint::replace_atomically(disk, path, text.as_bytes(), survives) {
-            tracing::warn!(%error, "a restart would forget where replicas are to go");
+            tracing::warn!(
+                %error,
+                "cannot persist the pending log directory moves; they are lost on restart"
+            );
         }
     }
 }

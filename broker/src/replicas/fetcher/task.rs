@@ -204,7 +204,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
         let code = response.error_code;
         if !self.session.answered(&response) {
-            tracing::debug!(leader = self.leader().0, %code, "a leader refuses a fetch");
+            tracing::debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
             return;
         }
         due.unsent.clear();

@@ -127,7 +127,10 @@ impl Partition {
         });
         let advanced = advanced.await;
         if let Ok(Err(error)) = advanced {
-            tracing::warn!(partition = %self, %error, "a follower cannot move its log's start");
+            tracing::warn!(
+                partition = %self, %error,
+                "a follower cannot advance its log start offset"
+            );
         }
         self.progress.wake();
     }
@@ -140,7 +143,10 @@ impl Partition {
             // The log was truncated for a new leader, which is being fetched from now.
             Ok(()) | Err(NotSynced::Cut { .. }) => {}
             Err(NotSynced::Storage(error)) if error.is_transient() => {
-                tracing::warn!(partition = %self, %error, "a follower waits until it can sync");
+                tracing::warn!(
+                    partition = %self, %error,
+                    "a follower is waiting until it can sync"
+                );
             }
             Err(NotSynced::Storage(error)) => {
                 if !error.is_offline() {

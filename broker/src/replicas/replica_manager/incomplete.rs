@@ -194,13 +194,13 @@ fn log_action(partition: &Partition, action: &IncompleteAction) {
             tracing::warn!(
                 %partition, %cause, ?brokers,
                 "the log may lack records: the partition is unavailable until these brokers have \
-                 reported theirs. If one is gone for good, set unclean.leader.election.enable=true \
-                 on the topic"
+                 reported their logs. If one is permanently lost, set \
+                 unclean.leader.election.enable=true on the topic"
             );
         }
         IncompleteAction::HandOver { successor, end_offset, .. } => tracing::warn!(
             %partition, %cause, successor = successor.0, end_offset = end_offset.0,
-            "the log may lack records: the replica with the best log takes over"
+            "the log may lack records: the replica with the most complete log takes over"
         ),
         IncompleteAction::Complete => tracing::debug!(%partition, "the log has caught up"),
     }

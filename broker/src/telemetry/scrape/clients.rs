@@ -10,19 +10,23 @@ impl MetricsCollector {
     pub(super) fn clients(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let series = self.metrics.observed.clients.series(self.state.client_series);
         let name = "kafka_server_client_metrics_instance_count";
-        page.gauge(name, "Clients that ask for their subscription to metrics", series.clients)?;
+        page.gauge(name, "Client requests for a metrics subscription", series.clients)?;
         for (name, help, count) in [
-            ("pushes", "Messages with metrics that clients have sent", series.taken),
-            ("pushes_refused", "Messages with metrics that were refused", series.refused),
-            ("pushes_lost", "Messages that a collector or a topic did not get", series.lost),
+            ("pushes", "Metrics pushes received from clients", series.taken),
+            ("pushes_refused", "Metrics pushes that were rejected", series.refused),
+            (
+                "pushes_lost",
+                "Metrics pushes that did not reach a collector or a topic",
+                series.lost,
+            ),
         ] {
             page.counter(&format!("milena_client_metrics_{name}"), help, count)?;
         }
-        let help = "Figures of clients beyond the limit of this page";
+        let help = "Client metrics omitted because of the series limit";
         page.gauge("milena_client_metrics_left_out", help, series.left_out)?;
         for (name, metric) in &series.families {
             let kind = if metric.is_total { MetricType::Counter } else { MetricType::Gauge };
-            let help = format!("{} of clients", metric.metric.escape_default());
+            let help = format!("{}, as reported by clients", metric.metric.escape_default());
             let mut family = page.family(name, &help, kind)?;
             for (labels, value) in &metric.rows {
                 let labels: Vec<_> = labels.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();

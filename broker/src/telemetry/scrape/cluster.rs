@@ -17,10 +17,10 @@ impl MetricsCollector {
                 "1 on the active controller, 0 elsewhere",
                 usize::from(state.is_active_controller),
             ),
-            ("activebrokercount", "Brokers in service", state.active_brokers),
-            ("fencedbrokercount", "Brokers that are fenced", state.fenced_brokers),
-            ("globaltopiccount", "Topics of the cluster", state.topics.len()),
-            ("globalpartitioncount", "Partitions of the cluster", partitions),
+            ("activebrokercount", "Active (unfenced) brokers", state.active_brokers),
+            ("fencedbrokercount", "Fenced brokers", state.fenced_brokers),
+            ("globaltopiccount", "Topics in the cluster", state.topics.len()),
+            ("globalpartitioncount", "Partitions in the cluster", partitions),
             ("offlinepartitionscount", "Partitions without a leader", state.offline_partitions),
             (
                 "preferredreplicaimbalancecount",
@@ -33,7 +33,7 @@ impl MetricsCollector {
         }
         page.counter(
             "kafka_controller_controllerstats_uncleanleaderelections",
-            "Elections of a replica that was not in sync",
+            "Unclean leader elections",
             state.unclean_leader_elections,
         )
     }
@@ -45,8 +45,8 @@ impl MetricsCollector {
             ("current_leader", "Leader of the metadata quorum, -1 if none", quorum.leader.0.into()),
             ("current_epoch", "Epoch of the metadata quorum", quorum.epoch.0.into()),
             ("current_vote", "Node that this one voted for, -1 if none", quorum.voted_for.0.into()),
-            ("high_watermark", "End of the committed metadata", quorum.high_watermark.0),
-            ("log_end_offset", "End of the metadata log", quorum.log_end_offset.0),
+            ("high_watermark", "High watermark of the metadata log", quorum.high_watermark.0),
+            ("log_end_offset", "End offset of the metadata log", quorum.log_end_offset.0),
         ];
         for (name, help, value) in figures {
             page.gauge(&format!("{prefix}_{name}"), help, value)?;
@@ -61,7 +61,7 @@ impl MetricsCollector {
         let observers = quorum.replicas.iter().filter(|replica| !replica.is_voter).count();
         let name = format!("{prefix}_number_of_observers");
         page.gauge(&name, "Observers of the metadata quorum, known to the leader", observers)?;
-        let help = "Metadata records that a node is behind, known to the leader, -1 if unknown";
+        let help = "Metadata lag of a node in records, as known to the leader, -1 if unknown";
         let mut family = page.family("milena_quorum_replica_lag", help, MetricType::Gauge)?;
         for replica in &quorum.replicas {
             let node = replica.node.to_string();
@@ -82,14 +82,14 @@ impl MetricsCollector {
                 pace.append_records_rate,
             ),
             ("fetch_records_rate", "Metadata records fetched per second", pace.fetch_records_rate),
-            ("commit_latency_avg", "Milliseconds from append to commit", commit.avg_ms),
-            ("commit_latency_max", "Milliseconds from append to commit, at most", commit.max_ms),
-            ("election_latency_avg", "Milliseconds from candidacy to a leader", election.avg_ms),
+            ("commit_latency_avg", "Mean metadata commit latency, in milliseconds", commit.avg_ms),
             (
-                "election_latency_max",
-                "Milliseconds from candidacy to a leader, at most",
-                election.max_ms,
+                "commit_latency_max",
+                "Maximum metadata commit latency, in milliseconds",
+                commit.max_ms,
             ),
+            ("election_latency_avg", "Mean election latency, in milliseconds", election.avg_ms),
+            ("election_latency_max", "Maximum election latency, in milliseconds", election.max_ms),
         ] {
             page.gauge(&format!("kafka_server_raftmetrics_{name}"), help, value)?;
         }

@@ -17,7 +17,7 @@ impl MetricsCollector {
             let rows = state.groups.iter().map(|group| (GroupLabels::of(group), group.members));
             page.rows(name, "Members of a group", rows)?;
             let name = "kafka_consumergroup_max_lag_seconds";
-            let help = "Greatest age of a record that a group has not read";
+            let help = "Maximum consumer lag of a group, as the age of the oldest unread record";
             let rows = state.groups.iter().filter_map(|group| {
                 let seconds = group.partitions.iter().filter_map(|one| one.lag_seconds);
                 Some((GroupLabels::of(group), seconds.reduce(f64::max)?))
@@ -37,13 +37,21 @@ impl MetricsCollector {
         self.sums_of_groups(page)?;
         self.partitions_of_groups(page)?;
         for (name, help, value) in [
-            ("rows", "Groups and partitions beyond the limit of this page", state.rows_left_out),
+            (
+                "rows",
+                "Groups and partitions omitted because of the series limit",
+                state.rows_left_out,
+            ),
             (
                 "coordinators",
-                "Coordinators that did not answer in time",
+                "Coordinators that did not respond in time",
                 state.coordinators_left_out,
             ),
-            ("lag_seconds", "Lags without seconds", state.ages_left_out),
+            (
+                "lag_seconds",
+                "Partitions whose consumer lag in seconds is unknown",
+                state.ages_left_out,
+            ),
         ] {
             page.gauge(&format!("milena_consumergroup_{name}_left_out"), help, value)?;
         }
@@ -74,10 +82,10 @@ impl MetricsCollector {
     fn sums_of_groups(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type GroupGauge = fn(&GroupPartitionState) -> i64;
         let families: [(&str, &str, GroupGauge); 2] = [
-            ("current_offset_sum", "Next offsets of a group in a topic", |one| {
+            ("current_offset_sum", "Sum of a group's committed offsets in a topic", |one| {
                 one.current_offset.0
             }),
-            ("lag_sum", "Offsets that a group has not read in a topic", |one| one.lag),
+            ("lag_sum", "Consumer lag of a group in a topic, in offsets", |one| one.lag),
         ];
         for (name, help, figure) in families {
             let rows = self.state.groups.groups.iter().flat_map(|group| {
@@ -102,17 +110,17 @@ impl MetricsCollector {
         };
         page.rows(
             "kafka_consumergroup_current_offset",
-            "The offset that a group reads next",
+            "Committed offset of a group",
             partitions().map(|(labels, one)| (labels, one.current_offset.0)),
         )?;
         page.rows(
             "kafka_consumergroup_lag",
-            "Offsets up to the high watermark that a group has not read",
+            "Consumer lag of a group in offsets, up to the high watermark",
             partitions().map(|(labels, one)| (labels, one.lag)),
         )?;
         page.rows(
             "kafka_consumergroup_lag_seconds",
-            "Age of the oldest record that a group has not read, by its timestamp",
+            "Consumer lag of a group, as the age of the oldest unread record by its timestamp",
             partitions().filter_map(|(labels, one)| Some((labels, one.lag_seconds?))),
         )
     }

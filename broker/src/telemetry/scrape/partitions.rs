@@ -26,32 +26,32 @@ impl MetricsCollector {
         let families: [(&str, &str, PartitionGauge); 10] = [
             (
                 "milena_partition_eligible_leaders",
-                "Replicas out of sync that have every acknowledged record",
+                "Eligible leader replicas: out of sync, but with every acknowledged record",
                 |p| p.eligible_leaders as i64,
             ),
             (
                 "milena_partition_leader_epoch",
-                "Epoch of the leader, which grows with every election",
+                "Leader epoch, which increases with every election",
                 |p| p.leader_epoch.0.into(),
             ),
-            ("milena_partition_reassigning", "Whether replicas are being moved", |p| {
+            ("milena_partition_reassigning", "Whether the partition is being reassigned", |p| {
                 p.standing.is_moving.into()
             }),
             ("kafka_log_log_size", "Bytes on disk", |p| p.log_bytes as i64),
             (
                 "kafka_topic_partition_current_offset",
-                "End of the records that consumers may read",
+                "High watermark: the end of the records that consumers may read",
                 |p| p.high_watermark.0,
             ),
-            ("kafka_topic_partition_oldest_offset", "First readable offset", |p| {
-                p.log_start_offset.0
-            }),
+            ("kafka_topic_partition_oldest_offset", "Log start offset", |p| p.log_start_offset.0),
             ("kafka_topic_partition_leader", "Leader, -1 if none", |p| p.leader.0.into()),
-            ("kafka_topic_partition_leader_is_preferred", "Whether the first replica leads", |p| {
-                p.leader_is_preferred.into()
-            }),
+            (
+                "kafka_topic_partition_leader_is_preferred",
+                "Whether the preferred replica is the leader",
+                |p| p.leader_is_preferred.into(),
+            ),
             ("kafka_topic_partition_replicas", "Replicas", |p| p.standing.replicas as i64),
-            ("kafka_topic_partition_in_sync_replica", "Replicas in sync", |p| {
+            ("kafka_topic_partition_in_sync_replica", "In-sync replicas", |p| {
                 p.standing.in_sync as i64
             }),
         ];
@@ -63,7 +63,7 @@ impl MetricsCollector {
         }
         let name = "kafka_topic_partition_under_replicated_partition";
         let mut family =
-            page.family(name, "Whether replicas are out of sync", MetricType::Gauge)?;
+            page.family(name, "Whether the partition is under-replicated", MetricType::Gauge)?;
         for state in told {
             partition_gauge(&mut family, state, state.standing.is_under_replicated().into())?;
         }
@@ -71,7 +71,7 @@ impl MetricsCollector {
         let left_out = self.state.partitions.len().saturating_sub(MAX_PARTITIONS);
         page.gauge(
             "milena_partitions_left_out",
-            "Partitions beyond the limit of this page",
+            "Partitions omitted because of the series limit",
             left_out,
         )
     }
@@ -81,17 +81,27 @@ impl MetricsCollector {
     fn leader_metrics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type HealthGauge = fn(&PartitionHealth) -> i64;
         let led: [(&str, &str, HealthGauge); 5] = [
-            ("replicascount", "Replicas, at the leader", |it| it.expected_in_sync() as i64),
-            ("insyncreplicascount", "Replicas in sync, at the leader", |it| it.in_sync as i64),
-            ("underreplicated", "Replicas are out of sync, at the leader", |it| {
-                it.is_under_replicated().into()
+            ("replicascount", "Replicas, reported by the leader", |it| {
+                it.expected_in_sync() as i64
             }),
-            ("underminisr", "Too few replicas in sync, at the leader", |it| {
-                it.is_under_min_isr().into()
+            ("insyncreplicascount", "In-sync replicas, reported by the leader", |it| {
+                it.in_sync as i64
             }),
-            ("atminisr", "Just enough replicas in sync, at the leader", |it| {
-                it.is_at_min_isr().into()
-            }),
+            (
+                "underreplicated",
+                "Whether the partition is under-replicated, reported by the leader",
+                |it| it.is_under_replicated().into(),
+            ),
+            (
+                "underminisr",
+                "Whether the ISR is below min.insync.replicas, reported by the leader",
+                |it| it.is_under_min_isr().into(),
+            ),
+            (
+                "atminisr",
+                "Whether the ISR is exactly at min.insync.replicas, reported by the leader",
+                |it| it.is_at_min_isr().into(),
+            ),
         ];
         let told = self.state.partitions.iter().take(MAX_PARTITIONS);
         for (name, help, figure) in led {
@@ -108,8 +118,11 @@ impl MetricsCollector {
     fn lags(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let told = self.state.partitions.iter().take(MAX_PARTITIONS);
         let name = "kafka_server_fetcherlagmetrics_consumerlag";
-        let mut family =
-            page.family(name, "Records that this node is behind the leader", MetricType::Gauge)?;
+        let mut family = page.family(
+            name,
+            "Lag of this node's follower replica, in records",
+            MetricType::Gauge,
+        )?;
         for state in told.clone() {
             if let Some(lag) = state.fetch_lag {
                 partition_gauge(&mut family, state, lag)?;
@@ -117,7 +130,7 @@ impl MetricsCollector {
         }
         let name = "milena_partition_replica_lag";
         let mut family =
-            page.family(name, "Records that a replica is behind this leader", MetricType::Gauge)?;
+            page.family(name, "Lag of a follower of this leader, in records", MetricType::Gauge)?;
         for state in told {
             for (replica, lag) in &state.replica_lags {
                 let partition = state.partition.to_string();

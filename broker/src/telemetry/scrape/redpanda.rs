@@ -48,33 +48,33 @@ impl RedpandaCollector {
     fn node(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let MetricsCollector { metrics, state, process, .. } = &self.0;
         let uptime = unix_seconds() - metrics.started_at_unix_seconds();
-        page.gauge("redpanda_application_uptime_seconds_total", "Time since the start", uptime)?;
+        page.gauge("redpanda_application_uptime_seconds_total", "Uptime", uptime)?;
         let version = [("redpanda_version", env!("CARGO_PKG_VERSION"))];
         let build = [(version, 1_i64)].into_iter();
         page.rows("redpanda_application_build", "The version of this node", build)?;
         let busy = process.cpu.as_secs_f64();
-        page.gauge("redpanda_cpu_busy_seconds_total", "Processor time of all threads", busy)?;
+        page.gauge("redpanda_cpu_busy_seconds_total", "CPU time of all threads", busy)?;
         for (name, help, bytes) in [
-            ("available_memory", "Memory that can still be used", process.available_bytes),
-            ("free_memory", "Memory that nothing uses", process.free_bytes),
-            ("allocated_memory", "Memory that this process uses", process.resident_bytes),
+            ("available_memory", "Available memory", process.available_bytes),
+            ("free_memory", "Free memory", process.free_bytes),
+            ("allocated_memory", "Memory used by this process", process.resident_bytes),
         ] {
             page.gauge(&format!("redpanda_memory_{name}"), help, bytes.unwrap_or(0))?;
         }
         for (name, help, count) in [
-            ("read", "Reads of files and sockets", process.reads),
-            ("write", "Writes to files and sockets", process.writes),
+            ("read", "Read operations on files and sockets", process.reads),
+            ("write", "Write operations on files and sockets", process.writes),
         ] {
             page.gauge(&format!("redpanda_io_queue_total_{name}_ops"), help, count.unwrap_or(0))?;
         }
         let moving = state.partitions.iter().filter(|one| one.standing.is_moving).count();
         let name = "redpanda_cluster_partition_moving_to_node";
-        page.gauge(name, "Partitions on this node whose replicas are being moved", moving)?;
+        page.gauge(name, "Partitions on this node that are being reassigned", moving)?;
         let partitions: usize = state.topics.iter().map(|(_, partitions)| partitions).sum();
         for (name, help, count) in [
-            ("brokers", "Brokers of the cluster", state.active_brokers + state.fenced_brokers),
-            ("topics", "Topics of the cluster", state.topics.len()),
-            ("partitions", "Partitions of the cluster", partitions),
+            ("brokers", "Brokers in the cluster", state.active_brokers + state.fenced_brokers),
+            ("topics", "Topics in the cluster", state.topics.len()),
+            ("partitions", "Partitions in the cluster", partitions),
             ("unavailable_partitions", "Partitions without a leader", state.offline_partitions),
         ] {
             page.gauge(&format!("redpanda_cluster_{name}"), help, count)?;
@@ -92,7 +92,7 @@ impl RedpandaCollector {
             ("free_bytes", "Free space on the disks", sum(|one| one.free_bytes)),
             (
                 "free_space_alert",
-                "1 if a disk has little free space, else 0",
+                "1 if a disk is low on free space, 0 otherwise",
                 u64::from(directories.iter().any(is_low)),
             ),
         ] {
@@ -102,7 +102,8 @@ impl RedpandaCollector {
     }
 
     fn requests(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let help = "From the complete request to the complete answer, waiting included";
+        let help =
+            "Request latency, from the complete request to the complete response, including waits";
         for (name, label, values) in [
             (
                 "redpanda_kafka_request_latency_seconds",
@@ -129,7 +130,7 @@ impl RedpandaCollector {
         let MetricsCollector { metrics, state, .. } = &self.0;
         let name = "redpanda_kafka_request_bytes";
         let mut family =
-            page.family(name, "Bytes that clients wrote and read", MetricType::Counter)?;
+            page.family(name, "Bytes produced and fetched by clients", MetricType::Counter)?;
         for (topic, counts) in metrics.topics() {
             let requests: [(&str, &MonotonicCounter); 2] =
                 [("produce", &counts.bytes_in), ("consume", &counts.bytes_out)];
@@ -147,20 +148,18 @@ impl RedpandaCollector {
         let rows = state.topics.iter().map(|(name, count)| (topic(name.as_str()), *count));
         page.rows("redpanda_kafka_partitions", "Partitions of a topic", rows)?;
         let rows = replicas.into_iter().map(|(name, count)| (topic(name), count));
-        page.rows("redpanda_kafka_replicas", "Replicas of each partition of a topic", rows)
+        page.rows("redpanda_kafka_replicas", "Replication factor of a topic", rows)
     }
 
     fn partitions(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type PartitionGauge = fn(&PartitionState) -> i64;
         let families: [(&str, &str, PartitionGauge); 3] = [
-            ("redpanda_kafka_max_offset", "The end of the readable records", |one| {
-                one.high_watermark.0
-            }),
-            ("redpanda_kafka_under_replicated_replicas", "Replicas out of sync", |one| {
+            ("redpanda_kafka_max_offset", "High watermark", |one| one.high_watermark.0),
+            ("redpanda_kafka_under_replicated_replicas", "Out-of-sync replicas", |one| {
                 let missing = one.standing.expected_in_sync().saturating_sub(one.standing.in_sync);
                 i64::try_from(missing).unwrap_or(i64::MAX)
             }),
-            ("redpanda_raft_leadership_changes", "Changes of the leader", |one| {
+            ("redpanda_raft_leadership_changes", "Leader changes", |one| {
                 i64::from(one.leader_epoch.0)
             }),
         ];
@@ -191,7 +190,7 @@ impl RedpandaCollector {
             topics.dedup();
             (of(&group.group), topics.len())
         });
-        page.rows("redpanda_kafka_consumer_group_topics", "Topics that a group reads", topics)?;
+        page.rows("redpanda_kafka_consumer_group_topics", "Topics that a group consumes", topics)?;
         let offsets = groups.iter().flat_map(|group| {
             group.partitions.iter().map(|one| {
                 let labels = [
@@ -202,7 +201,7 @@ impl RedpandaCollector {
                 (labels, one.current_offset.0)
             })
         });
-        let help = "The offset that a group reads next";
+        let help = "Committed offset of a group";
         page.rows("redpanda_kafka_consumer_group_committed_offset", help, offsets)
     }
 }

@@ -68,7 +68,10 @@ impl Balance {
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         if planned.is_empty() {
-            return Ok(writeln!(out, "nothing to move: the disks are as even as replicas allow")?);
+            return Ok(writeln!(
+                out,
+                "nothing to move: the disks are as balanced as the replica sizes allow"
+            )?);
         }
         let mut table = Table::new(&[">BROKER", "PARTITION", ">SIZE", "FROM", "TO"]);
         for (broker, one) in planned {
@@ -85,8 +88,8 @@ impl Balance {
         let bytes = format_bytes(planned.iter().map(|(_, one)| one.bytes).sum());
         let count = counted(planned.len(), "replica");
         let next = match self.dry_run {
-            true => ": leave out --dry-run to move them",
-            false => ", on the way; `milena cluster disks` shows how far they are",
+            true => ": omit --dry-run to move them",
+            false => ", now moving; `milena cluster disks` shows the progress",
         };
         Ok(writeln!(out, "\n{count}, {bytes}{next}")?)
     }

@@ -33,7 +33,7 @@ impl MoveReplicas {
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         let Some(broker) = brokers.one() else {
-            let why = "say whose directory it is: --broker ID".to_owned();
+            let why = "specify the directory's broker with --broker ID".to_owned();
             return Err(CliError::Usage(why));
         };
         let directories = admin.all_log_dirs(broker).await?;
@@ -49,7 +49,7 @@ impl MoveReplicas {
             let needed = all - bytes(&target.replicas) - bytes(&target.future_replicas);
             if (0..needed).contains(&target.usable_bytes) {
                 return Err(CliError::Cannot(format!(
-                    "the replicas need {}, and {} has {} free: move fewer with --partition",
+                    "the replicas need {}, but {} has {} free: move fewer with --partition",
                     format_bytes(needed),
                     self.to,
                     format_bytes(target.usable_bytes)
@@ -77,8 +77,8 @@ impl MoveReplicas {
             return Ok(write_json(&json!({ "broker": broker.0, "begun": moves.len() }), out)?);
         }
         let count = counted(moves.len(), "replica");
-        writeln!(out, "{count} of {} on the way to {}", self.topic, self.to)?;
-        Ok(writeln!(out, "`milena cluster disks` shows how far they are")?)
+        writeln!(out, "moving {count} of {} to {}", self.topic, self.to)?;
+        Ok(writeln!(out, "`milena cluster disks` shows the progress")?)
     }
 }
 
@@ -91,11 +91,11 @@ pub async fn begin(admin: &Admin, broker: NodeId, moves: &[DirectoryMove]) -> Re
         let Err(refused) = outcome else { continue };
         return Err(match refused.code {
             ErrorCode::LOG_DIR_NOT_FOUND => CliError::Cannot(format!(
-                "broker {broker} has no such directory; `milena cluster disks` shows those that it \
-                 has"
+                "broker {broker} has no such directory; `milena cluster disks` lists its \
+                 directories"
             )),
             ErrorCode::INVALID_REPLICA_ASSIGNMENT => CliError::Cannot(format!(
-                "the directory is cordoned on broker {broker}: it gets no replicas"
+                "the directory is cordoned on broker {broker}, so it accepts no new replicas"
             )),
             _ => refused.of(format!("{topic}-{partition}")).into(),
         });

@@ -146,7 +146,7 @@ fn write(
     if moves.is_empty() {
         return Ok(());
     }
-    writeln!(out, "\non the way to another disk:")?;
+    writeln!(out, "\nmoving to another disk:")?;
     let titles = [">BROKER", "PARTITION", "FROM", "TO", ">COPIED", ">OF", ">TIME LEFT"];
     let mut table = Table::new(&titles);
     for one in moves {

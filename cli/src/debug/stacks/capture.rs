@@ -62,12 +62,12 @@ impl fmt::Display for NoStacks {
         let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
         let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));
         if let Some(tracer) = tracer.map(str::trim).filter(|tracer| *tracer != "0") {
-            return write!(f, "process {tracer}, such as a debugger, uses ptrace on it already");
+            return write!(f, "process {tracer}, such as a debugger, is already tracing it");
         }
         write!(f, "the kernel does not permit it (ptrace: {error}). ")?;
         let scope = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
         match scope.trim() {
-            "3" => f.write_str("kernel.yama.ptrace_scope is 3, which forbids it until a restart"),
+            "3" => f.write_str("kernel.yama.ptrace_scope is 3, which forbids it until a reboot"),
             "1" | "2" => write!(
                 f,
                 "Run `milena debug` as root, since kernel.yama.ptrace_scope is {}; in a container, \
@@ -76,7 +76,7 @@ impl fmt::Display for NoStacks {
             ),
             _ => f.write_str(
                 "Run `milena debug` as the broker's user or as root; in a container, give it the \
-                 capability SYS_PTRACE, such as with `docker run --cap-add SYS_PTRACE`",
+                 capability SYS_PTRACE, for example with `docker run --cap-add SYS_PTRACE`",
             ),
         }
     }

@@ -50,7 +50,7 @@ fn a_broker_is_ready_only_once_a_peer_reaches_it() {
         format!("advertised.listeners=PLAINTEXT://{}", name.address),
         "process.roles=broker".to_owned(),
     ]);
-    assert!(second.get("/readyz").contains("no other broker reaches this one"));
+    assert!(second.get("/readyz").contains("no other broker can reach this one"));
     first.until_status("/readyz", 200);
     name.resolve_to(second.port);
     second.until_status("/readyz", 200);

@@ -54,7 +54,7 @@ fn a_record_with_too_many_headers_is_not_shown() {
     let path = node.rest.at("/topics/read/partitions/0/records");
     let (status, failure) = node.cheaply(|node| node.rest.get(&path));
     assert_eq!(status, 500);
-    assert!(failure["message"].as_str().unwrap().ends_with("are shown; continue at 1"));
+    assert!(failure["message"].as_str().unwrap().ends_with("can be displayed; continue at 1"));
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn assert_is_used_up_and_audited(node: &SecureNode, token: &JoinToken) {
     let mut second = SecureNode::new();
     second.spawn(&["--join", &token.to_string()]);
     let output = second.await_exit();
-    assert!(output.contains("the token is used up"), "{output}");
+    assert!(output.contains("the token has already been used"), "{output}");
     let (log, id) = (node.log(), &token.secret.hash()[..16]);
     let has_event = |text: &str| log.lines().any(|line| line.contains(id) && line.contains(text));
     assert!(has_event("change=\"used") && has_event("authentication failed"), "{log}");

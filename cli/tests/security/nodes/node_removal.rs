@@ -53,7 +53,7 @@ fn a_removed_node_returns_only_with_a_new_token() {
     controller.run("cluster remove 2");
     assert!(node.await_exit().contains("was removed"));
     std::fs::remove_file(node.file("removed")).unwrap();
-    for (token, reason) in [(token, "used up"), (own_token, "not valid")] {
+    for (token, reason) in [(token, "already been used"), (own_token, "not valid")] {
         node.spawn(&[&["--join", &token], &BROKER[..]].concat());
         let output = node.await_exit();
         assert!(output.contains(reason), "{output}");

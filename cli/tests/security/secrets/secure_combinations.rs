@@ -198,7 +198,7 @@ fn client_certificates_need_a_listener_and_a_ca() {
         (WITH_CERTIFICATES, "set ssl.truststore.location"),
         ("listener.name.http.ssl.client.auth=requested", "set ssl.truststore.location"),
         ("ssl.client.auth=required", "add SSL://"),
-        ("listener.name.ssl.ssl.client.auth=none", "leave it out"),
+        ("listener.name.ssl.ssl.client.auth=none", "remove it"),
     ] {
         let output = machine.serve(&[setting]).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);

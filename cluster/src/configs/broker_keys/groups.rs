@@ -54,7 +54,7 @@ keys! { GROUPS_KEYS =>
     /// topics.
     GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS: Duration =
         int("group.consumer.regex.refresh.interval.ms").default("600000").at_least(10_000)
-        .internal().without_effect("expressions are looked up when topics change");
+        .internal().without_effect("regular expressions are resolved whenever topics change");
     /// A member of a consumer group that sends no heartbeat for this long is removed.
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: Duration = int("group.consumer.session.timeout.ms")
         .default("45000").at_least(1);

@@ -83,5 +83,5 @@ keys! { REPLICATION_KEYS =>
     /// How often to check for partitions without a leader.
     UNCLEAN_LEADER_ELECTION_INTERVAL_MS: Duration = long("unclean.leader.election.interval.ms")
         .default("300000").at_least(1).internal()
-        .without_effect("looked at together with the balance of leaders");
+        .without_effect("checked together with the leader balance");
 }

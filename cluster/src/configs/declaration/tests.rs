@@ -98,7 +98,7 @@ fn protection_that_there_is_not_is_refused() {
         ("client.quota.callback.class", "com.example.Quotas"),
     ] {
         let message = canonical(broker(name), value).unwrap_err();
-        assert!(message.contains("leave the key out"), "{message}");
+        assert!(message.contains("remove the key"), "{message}");
     }
 }
 

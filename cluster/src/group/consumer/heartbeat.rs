@@ -432,7 +432,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && self.subscription_counts.after(&[before], None).1.len() >= MAX_GROUP_EXPRESSIONS
         {
             return invalid(format!(
-                "the members of a group may use {MAX_GROUP_EXPRESSIONS} different ones"
+                "a group may use at most {MAX_GROUP_EXPRESSIONS} different regular expressions"
             ));
         }
         let matching = topics::matching(expression, context.topics, &caller.visible_topics);

@@ -84,7 +84,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         };
         if !settings.migration.upgrades() {
             return Err(refuse(
-                "group.consumer.migration.policy does not let classic groups become one",
+                "group.consumer.migration.policy does not allow upgrading classic groups",
             ));
         }
         if classic.members.len() > settings.membership.max_size {
@@ -97,7 +97,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         for member in &classic.members {
             let member = upgraded(member, classic.protocol.as_ref(), epoch, topics, &mut taken);
             members.push(member.ok_or_else(|| {
-                refuse("its members are not consumers, or need their own assignor")
+                refuse("its members are not consumers, or use a custom assignor")
             })?);
         }
         if members.iter().map(ConsumerGroupMember::metadata_bytes).sum::<usize>()

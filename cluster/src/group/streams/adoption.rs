@@ -71,7 +71,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             }
             if is_run {
                 let message = format!(
-                    "Group {} runs another topology. Stop all its members before you start the \
+                    "Group {} runs a different topology. Stop all its members before you start the \
                      new one, or use another application id.",
                     self.group.id
                 );

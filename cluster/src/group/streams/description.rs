@@ -64,7 +64,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         let epoch = self.topology.as_ref().map(|topology| topology.epoch);
         if epoch != Some(request.topology_epoch) {
             let message = format!(
-                "The description is of topology epoch {}, and group {} runs {}.",
+                "The description is for topology epoch {}, but group {} is at epoch {}.",
                 request.topology_epoch,
                 self.id,
                 epoch.map_or("none".to_owned(), |epoch| epoch.to_string())
@@ -75,7 +75,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         if size > MAX_BYTES {
             self.volatile_state.description = DescribedTopology::Refused;
             let code = ErrorCode::STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED;
-            let message = format!("The description has {size} bytes; {MAX_BYTES} are kept.");
+            let message =
+                format!("The description has {size} bytes, and the limit is {MAX_BYTES}.");
             return Err(GroupError::new(code, message));
         }
         self.volatile_state.description = DescribedTopology::Known(Arc::new(kept(request)));

@@ -78,7 +78,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
             tell(StatusCode::ShutdownApplication, detail);
         }
         if state.gathers_until.is_some() {
-            let detail = "The group waits for more members before it assigns tasks.".to_owned();
+            let detail =
+                "The group is waiting for more members before it assigns tasks.".to_owned();
             tell(StatusCode::AssignmentDelayed, detail);
         }
         status.lacks_sources =

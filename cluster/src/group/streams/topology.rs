@@ -45,9 +45,7 @@ pub(super) fn read(
     let invalid = |message| Err(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message));
     for name in topics(&topology) {
         if INTERNAL_TOPICS.contains(&&**name) {
-            return invalid(format!(
-                "Topic {name} belongs to the brokers: no topology can use it."
-            ));
+            return invalid(format!("Topic {name} is internal, so a topology cannot use it."));
         }
         if let Err(why) = topic_names::check_name(name) {
             return invalid(format!("Topic {name:?} of the topology has an invalid name: {why}"));
@@ -75,8 +73,8 @@ pub(super) fn check_size(topology: &StreamsGroupTopologyValue) -> Result<(), Gro
     let longest_id = parts.iter().map(|it| it.subtopology_id.len()).max().unwrap_or(0);
     for (count, limit, what) in [
         (parts.len(), MAX_SUBTOPOLOGIES, "subtopologies"),
-        (references.sum(), MAX_TOPIC_REFERENCES, "references to topics"),
-        (longest_id, MAX_SUBTOPOLOGY_ID_BYTES, "bytes in the id of a subtopology"),
+        (references.sum(), MAX_TOPIC_REFERENCES, "topic references"),
+        (longest_id, MAX_SUBTOPOLOGY_ID_BYTES, "bytes in a subtopology id"),
     ] {
         if count > limit {
             let message = format!("The topology has {count} {what}, and the limit is {limit}.");

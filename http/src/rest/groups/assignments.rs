@@ -92,7 +92,7 @@ pub async fn one(at: ClusterRequest<AssignmentPath>) -> Result<Json<ConsumerAssi
     let place = (topic.clone(), PartitionIndex(*index));
     if !member(&group, consumer)?.assigned.contains(&place) {
         return Err(Failure::not_found(format!(
-            "consumer {consumer} does not read {topic}-{index}"
+            "consumer {consumer} is not assigned {topic}-{index}"
         )));
     }
     Ok(Json(ConsumerAssignment::of(&at, id, consumer, &place)))

@@ -248,7 +248,7 @@ fn largest(
 
 /// 404, as in Confluent's API.
 fn no_offset(group: &str) -> Failure {
-    Failure::not_found(format!("group {group} has committed no such offset"))
+    Failure::not_found(format!("group {group} has no such committed offset"))
 }
 
 fn shutting_down() -> Failure {

@@ -25,7 +25,7 @@ async fn delete_offsets(
         .map(|(_, index)| index)
         .collect();
     if partitions.is_empty() {
-        return Err(Failure::not_found(format!("group {group} has committed no such offset")));
+        return Err(Failure::not_found(format!("group {group} has no such committed offset")));
     }
     at.check(ApiKey::OffsetDelete, (AclOperation::Read, AclResource::Topic(topic)))?;
     let deleted = admin.delete_group_offsets(group, topic, &partitions).await;
