@@ -1,0 +1,7 @@
+//! Damage in one replica's segments is never served, is found, and is repaired from another.
+
+mod compaction;
+mod damage;
+mod fixture;
+mod missing_files;
+mod transactions;
