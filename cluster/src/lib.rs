@@ -28,6 +28,7 @@ pub mod liveness;
 pub mod machine;
 pub mod metadata;
 pub mod pattern;
+pub mod placement;
 pub mod quorum;
 pub mod quota;
 pub mod reachability;

@@ -17,6 +17,7 @@ pub mod ids;
 pub mod message;
 pub mod metadata_record;
 pub mod otlp;
+pub mod partition;
 pub mod record;
 mod schema;
 mod struct_codec;

@@ -5,9 +5,7 @@ mod plan;
 mod run;
 mod throttle;
 
-pub use plan::{
-    ClusterSnapshot, PartitionId, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
-    reassignment,
-};
+pub use milena_cluster::placement::{ClusterSnapshot, PlacementGoal, PlannedMove};
+pub use plan::{build_snapshot, move_goal, reassignment};
 pub use run::{MigrationError, MigrationObserver, ReplicaMigration};
 pub use throttle::{RATE_KEYS, REPLICA_LIST_KEYS, ReplicationThrottle, remove_limits, set_rates};

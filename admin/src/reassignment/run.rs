@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Move, Reassignment};
-use milena_protocol::ids::NodeId;
-
-use super::plan::{
-    ClusterSnapshot, PartitionId, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
+use milena_cluster::placement::{
+    ClusterSnapshot, PartitionPlacement, PlacementGoal, PlannedMove, ReassignmentPlan,
 };
+use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
+
+use super::plan::build_snapshot;
 use super::throttle::ReplicationThrottle;
 use crate::format::counts::counted;
 use crate::format::node_ids::join_ids;
@@ -66,7 +68,7 @@ pub trait MigrationObserver {
     }
 
     /// Whether a partition should stay where it is.
-    fn gives_up(&self, _place: &PartitionId) -> bool {
+    fn gives_up(&self, _place: &TopicPartition) -> bool {
         false
     }
 
@@ -141,14 +143,14 @@ impl ReplicaMigration {
         observer: &mut impl MigrationObserver,
     ) -> Result<(), MigrationError> {
         loop {
-            let seen = take_snapshot(admin).await?;
-            let mut left = seen.pending_partitions(&self.goal);
-            left.retain(|found| !observer.gives_up(&found.place()));
+            let (seen, moving) = take_snapshot(admin).await?;
+            let left = seen.partitions.iter().filter(|found| self.goal.is_pending(found));
+            let left: Vec<_> = left.filter(|found| !observer.gives_up(&found.id)).collect();
             if left.is_empty() {
                 return Ok(());
             }
             course.check_leaders(&left)?;
-            let under_way = course.under_way(&seen);
+            let under_way = course.under_way(moving);
             if observer.is_stopped() {
                 for moves in under_way.chunks(MOVES_AT_ONCE) {
                     let cancelled = admin.cancel_reassignments(moves);
@@ -184,7 +186,7 @@ impl ReplicaMigration {
         let why_not = match &self.goal {
             PlacementGoal::DrainBroker(node) => self.why_not_empty(*node, seen, plan),
             PlacementGoal::ReplicationFactor(topic, count) => (!plan.shrinking.is_empty()).then(|| {
-                let live = seen.brokers.iter().filter(|broker| !broker.is_fenced).count();
+                let live = seen.live_brokers().count();
                 format!(
                     "topic {topic} cannot have {} with {}: start another broker, or use a lower \
                      replication factor",
@@ -217,7 +219,7 @@ impl ReplicaMigration {
                 counted(plan.unplaceable.len(), "partition")
             ));
         }
-        let first = &plan.shrinking.first()?.wanted;
+        let first = &plan.shrinking.first()?.id;
         // Another fenced broker may just be restarting and keeps its replicas. If the broker to
         // drain is fenced as well, waiting would not help: neither could be removed before the
         // other.
@@ -239,8 +241,7 @@ impl ReplicaMigration {
             ),
         };
         let count = counted(plan.shrinking.len(), "partition");
-        let (topic, partition) = (&first.topic, first.partition);
-        Some(format!("{count}, such as {topic}-{partition}, would have fewer replicas: {why}"))
+        Some(format!("{count}, such as {first}, would have fewer replicas: {why}"))
     }
 }
 
@@ -248,7 +249,7 @@ impl ReplicaMigration {
 #[derive(Default)]
 struct MigrationState {
     /// Partitions whose move has started, perhaps in an interrupted run.
-    begun: BTreeSet<PartitionId>,
+    begun: BTreeSet<TopicPartition>,
     idle_looks: usize,
     leaderless_looks: usize,
     /// The fenced brokers that the reassignment waits for.
@@ -259,8 +260,8 @@ struct MigrationState {
 
 impl MigrationState {
     /// Fails if a partition has no leader: it could not be copied, however long this waits.
-    fn check_leaders(&mut self, left: &[PartitionPlacement<'_>]) -> Result<(), MigrationError> {
-        let mut lost = left.iter().filter(|found| found.is_leaderless());
+    fn check_leaders(&mut self, left: &[&PartitionPlacement]) -> Result<(), MigrationError> {
+        let mut lost = left.iter().filter(|found| found.leader.is_none()).map(|found| &found.id);
         let Some(first) = lost.next() else {
             self.leaderless_looks = 0;
             return Ok(());
@@ -277,11 +278,10 @@ impl MigrationState {
         )))
     }
 
-    /// The moves in progress.
-    fn under_way(&self, seen: &ClusterSnapshot) -> Vec<Reassignment> {
-        let has_begun =
-            |one: &&Reassignment| self.begun.contains(&(one.topic.clone(), one.partition));
-        seen.moving.iter().filter(has_begun).cloned().collect()
+    /// Selects the moves of this reassignment from all that are in progress.
+    fn under_way(&self, mut moving: Vec<Reassignment>) -> Vec<Reassignment> {
+        moving.retain(|one| self.begun.contains(&TopicPartition::new(&*one.topic, one.partition)));
+        moving
     }
 
     /// Reports each fenced broker that the reassignment waits for, once.
@@ -308,7 +308,7 @@ impl MigrationState {
         goal: &PlacementGoal,
         seen: &ClusterSnapshot,
         is_moving: bool,
-        is_given_up: impl Fn(&PartitionId) -> bool,
+        is_given_up: impl Fn(&TopicPartition) -> bool,
     ) -> ReassignmentPlan {
         self.idle_looks = if is_moving { 0 } else { self.idle_looks + 1 };
         let is_patient = self.idle_looks < MAX_IDLE_POLLS;
@@ -329,12 +329,17 @@ impl MigrationState {
             return Ok(());
         }
         if let Some(throttle) = throttle {
-            throttle.apply(admin, &steps, &seen.brokers).await?;
+            throttle.apply(admin, &steps, seen).await?;
         }
         observer.begins(admin, seen, &steps).await?;
-        self.begun.extend(steps.iter().map(PlannedMove::place));
+        self.begun.extend(steps.iter().map(|step| step.id.clone()));
         self.idle_looks = 0;
-        let moves: Vec<Move> = steps.into_iter().map(|step| step.wanted).collect();
+        let moves = steps.into_iter().map(|PlannedMove { id, after, .. }| Move {
+            topic: id.topic.to_string(),
+            partition: id.partition,
+            replicas: after,
+        });
+        let moves: Vec<Move> = moves.collect();
         for moves in moves.chunks(MOVES_AT_ONCE) {
             let begun: Vec<_> =
                 await_controller::<_, _, MigrationError>(admin, admin.reassign(moves)).await?;
@@ -348,7 +353,9 @@ impl MigrationState {
 }
 
 /// Fetches the state of the cluster, trying another broker if one fails.
-async fn take_snapshot(admin: &Admin) -> Result<ClusterSnapshot, MigrationError> {
+async fn take_snapshot(
+    admin: &Admin,
+) -> Result<(ClusterSnapshot, Vec<Reassignment>), MigrationError> {
     let began_at = Instant::now();
     loop {
         let seen = await_controller(admin, fetch_snapshot(admin)).await;
@@ -363,12 +370,14 @@ async fn take_snapshot(admin: &Admin) -> Result<ClusterSnapshot, MigrationError>
 
 /// Fetches the state of the cluster. Queries the controller for the reassignments first, then waits
 /// briefly, because brokers learn of completed moves slightly later.
-async fn fetch_snapshot(admin: &Admin) -> Result<ClusterSnapshot, ClientError> {
+async fn fetch_snapshot(
+    admin: &Admin,
+) -> Result<(ClusterSnapshot, Vec<Reassignment>), ClientError> {
     let moving = admin.reassignments().await?;
     tokio::time::sleep(POLL_INTERVAL).await;
     let topics = admin.list_topics().await?;
     let brokers = admin.describe_cluster().await?.brokers;
-    Ok(ClusterSnapshot { brokers, topics, moving })
+    Ok((build_snapshot(&brokers, &topics, &moving), moving))
 }
 
 fn are_fenced(ids: &BTreeSet<NodeId>) -> String {

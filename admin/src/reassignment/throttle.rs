@@ -7,13 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::ClientError;
-use milena_client::admin::{
-    Admin, ConfigChange, ConfigEntry, ConfigSource, DescribedBroker, Resource,
-};
+use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
+use milena_cluster::placement::{ClusterSnapshot, PlannedMove};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use super::plan::PlannedMove;
 use crate::format::counts::counted;
 use crate::format::node_ids::join_ids;
 
@@ -64,15 +62,15 @@ impl ReplicationThrottle {
         &mut self,
         admin: &Admin,
         steps: &[PlannedMove],
-        brokers: &[DescribedBroker],
+        snapshot: &ClusterSnapshot,
     ) -> Result<(), ClientError> {
-        let changed = steps.iter().map(|step| step.wanted.topic.as_str());
+        let changed = steps.iter().map(|step| step.id.topic.as_str());
         let changed: BTreeSet<&str> = changed.collect();
         for name in &changed {
             self.record_topic(admin, name).await?;
         }
         for step in steps {
-            if let Some(on_topic) = self.topics.get_mut(&step.wanted.topic) {
+            if let Some(on_topic) = self.topics.get_mut(step.id.topic.as_str()) {
                 record_move(&mut on_topic.sides, step);
             }
         }
@@ -82,8 +80,8 @@ impl ReplicationThrottle {
             admin.alter_configs(&topic, &on_topic.lists(), false).await?;
         }
         // A fenced broker sends and receives nothing, and cannot report its previous settings.
-        for broker in brokers.iter().filter(|broker| !broker.is_fenced) {
-            self.limit_broker(admin, broker.node_id).await?;
+        for id in snapshot.live_brokers() {
+            self.limit_broker(admin, id).await?;
         }
         Ok(())
     }
@@ -255,10 +253,10 @@ fn restoring_changes(names: [&str; 2], before: &PreviousSettings) -> [ConfigChan
 
 /// Adds the sending and receiving replicas of a reassignment.
 fn record_move(sides: &mut ThrottledSides, step: &PlannedMove) {
-    let replica = |id: &NodeId| (step.wanted.partition, *id);
+    let replica = |id: &NodeId| (step.id.partition, *id);
     sides.leaders.extend(step.before.iter().map(replica));
     let is_new = |id: &&NodeId| !step.before.contains(id);
-    sides.followers.extend(step.wanted.replicas.iter().filter(is_new).map(replica));
+    sides.followers.extend(step.after.iter().filter(is_new).map(replica));
 }
 
 /// Adds replicas to the end of a list.
@@ -277,15 +275,15 @@ fn merge_replicas(before: Option<&str>, more: &ThrottledReplicas) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_client::admin::Move;
+    use milena_protocol::partition::TopicPartition;
 
     #[test]
     fn senders_and_receivers_are_throttled() {
         let mut sides = ThrottledSides::default();
         for (index, replicas) in [(0, [3, 2]), (2, [1, 4])] {
-            let (topic, partition) = ("t".to_owned(), PartitionIndex(index));
-            let wanted = Move { topic, partition, replicas: replicas.map(NodeId).to_vec() };
-            record_move(&mut sides, &PlannedMove { wanted, before: [1, 2].map(NodeId).to_vec() });
+            let id = TopicPartition::new("t", PartitionIndex(index));
+            let (before, after) = ([1, 2].map(NodeId).to_vec(), replicas.map(NodeId).to_vec());
+            record_move(&mut sides, &PlannedMove { id, before, after });
         }
         assert_eq!(merge_replicas(None, &sides.leaders), "0:1,0:2,2:1,2:2");
         assert_eq!(merge_replicas(None, &sides.followers), "0:3,2:4");

@@ -5,7 +5,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, Election, Move, TopicPartition};
+use milena_client::admin::{Admin, Election, Move};
 use milena_client::metadata::Partition;
 use milena_client::settings::ProfileName;
 use milena_protocol::ids::NodeId;
@@ -16,7 +16,8 @@ use crate::connect::used_file;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted};
 use crate::table::Table;
-use milena_admin::reassignment::ClusterSnapshot;
+use milena_admin::reassignment::{ClusterSnapshot, build_snapshot};
+use milena_protocol::partition::TopicPartition;
 
 /// The flag that replaces the confirmation phrase.
 const CONFIRMATION_ARGUMENT: &str = "--i-accept-that-records-may-be-lost";
@@ -64,11 +65,11 @@ pub async fn elect(
     json: bool,
     out: &mut impl Write,
 ) -> Result<(), CliError> {
-    let seen = ClusterSnapshot {
-        brokers: admin.describe_cluster().await?.brokers,
-        topics: admin.list_topics().await?,
-        moving: await_controller(admin, admin.reassignments()).await?,
-    };
+    let seen = build_snapshot(
+        &admin.describe_cluster().await?.brokers,
+        &admin.list_topics().await?,
+        &await_controller(admin, admin.reassignments()).await?,
+    );
     let lost = lost(selected, &seen)?;
     if lost.is_empty() {
         return report_elections(&Vec::new(), "a leader", json, out);
@@ -89,7 +90,7 @@ pub async fn elect(
         confirmation::confirm(&confirmation_phrase(profile), CONFIRMATION_ARGUMENT, out)?;
     }
     let moved = lost.iter().filter_map(|one| {
-        let (topic, partition) = one.place.clone();
+        let (topic, partition) = (one.place.topic.to_string(), one.place.partition);
         Some(Move { topic, partition, replicas: one.moves_to.clone()? })
     });
     let moves: Vec<Move> = moved.collect();
@@ -98,7 +99,8 @@ pub async fn elect(
             outcome.map_err(|refused| refused.of(format!("{topic}-{partition}")))?;
         }
     }
-    let places: Vec<TopicPartition> = lost.into_iter().map(|one| one.place).collect();
+    let places: Vec<_> =
+        lost.iter().map(|one| (one.place.topic.to_string(), one.place.partition)).collect();
     let elected = admin.elect_leaders(Election::Unclean, Some(&places));
     report_elections(&await_controller(admin, elected).await?, "a leader", json, out)
 }
@@ -122,14 +124,9 @@ fn lost(
     let mut found = Vec::new();
     for (topic, partitions) in selected {
         let lost = partitions.iter().filter(is_lost);
-        found.extend(lost.map(|one| ((topic.name.to_string(), one.index), live_of(one))));
+        found.extend(lost.map(|one| (TopicPartition::new(&*topic.name, one.index), live_of(one))));
     }
-    let is_copying = |place: &TopicPartition, leader: &NodeId| {
-        let mut moving = seen.moving.iter();
-        moving.any(|one| {
-            (&one.topic, one.partition) == (&place.0, place.1) && one.adding.contains(leader)
-        })
-    };
+    let moving: Vec<_> = seen.partitions.iter().filter(|one| one.reassignment.is_some()).collect();
     let gone = found.iter().filter(|(_, live)| live.is_none()).map(|(place, _)| place);
     let mut heirs = seen.replacement_replicas(gone);
     let lost = found.into_iter().map(|(place, live)| {
@@ -138,7 +135,7 @@ fn lost(
         let leader = leader.ok_or_else(|| {
             CliError::Cannot("no live broker can become the leader: start one first".to_owned())
         })?;
-        let is_copying = is_copying(&place, &leader);
+        let is_copying = moving.iter().any(|one| one.id == place && one.is_adding(leader));
         Ok(LeaderlessPartition { place, leader, is_copying, moves_to })
     });
     lost.collect()
@@ -146,7 +143,7 @@ fn lost(
 
 fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliError> {
     let mut table = Table::new(&["PARTITION", ">NEW LEADER", "WHAT IS LOST"]);
-    for LeaderlessPartition { place: (topic, partition), leader, is_copying, moves_to } in lost {
+    for LeaderlessPartition { place, leader, is_copying, moves_to } in lost {
         let what = match moves_to {
             None if *is_copying => {
                 format!("all records that broker {leader} has not replicated yet")
@@ -154,7 +151,7 @@ fn show(lost: &[LeaderlessPartition], out: &mut impl Write) -> Result<(), CliErr
             None => format!("acknowledged records that broker {leader} does not have"),
             Some(_) => "all records: no live broker has a replica".to_owned(),
         };
-        table.row([format!("{topic}-{partition}"), leader.to_string(), what]);
+        table.row([place.to_string(), leader.to_string(), what]);
     }
     table.write("", out)?;
     writeln!(

@@ -11,7 +11,9 @@ use crate::cluster::drain::ProgressReporter;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, ReplicationThrottle};
+use milena_admin::reassignment::{
+    ReplicaMigration, ReplicationThrottle, build_snapshot, move_goal,
+};
 
 /// The arguments of `milena topic move`.
 #[derive(Args, Clone, Debug)]
@@ -41,14 +43,14 @@ pub fn run(arguments: &Relocate, out: &mut impl Write) -> Result<(), CliError> {
     let Relocate { name, json, .. } = arguments;
     let moved = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        let seen = ClusterSnapshot {
-            brokers: admin.describe_cluster().await?.brokers,
-            topics: vec![admin.describe_topic(name).await?],
-            moving: await_controller(&admin, admin.reassignments()).await?,
-        };
+        let seen = build_snapshot(
+            &admin.describe_cluster().await?.brokers,
+            &[admin.describe_topic(name).await?],
+            &await_controller(&admin, admin.reassignments()).await?,
+        );
         let nodes: Vec<NodeId> = arguments.to.iter().copied().map(NodeId).collect();
         let partition = arguments.partition.map(PartitionIndex);
-        let goal = seen.move_to(name, partition, &nodes).map_err(CliError::Cannot)?;
+        let goal = move_goal(&seen, name, partition, &nodes).map_err(CliError::Cannot)?;
         let throttle = arguments.throttle.map(ReplicationThrottle::new);
         let migration = ReplicaMigration { goal, may_shrink: false };
         let mut progress = ProgressReporter::new(*json, out);

@@ -106,7 +106,7 @@ pub async fn preview(
     let steps: Vec<&PlannedMove> = plan.moves.iter().chain(&plan.shrinking).collect();
     let mut gains: BTreeMap<NodeId, usize> = BTreeMap::new();
     for step in &steps {
-        for id in step.wanted.replicas.iter().filter(|id| !step.before.contains(id)) {
+        for id in step.after.iter().filter(|id| !step.before.contains(id)) {
             *gains.entry(*id).or_default() += 1;
         }
     }
@@ -117,7 +117,7 @@ pub async fn preview(
         command: format!("milena cluster drain {node}{option}"),
         is_live: false,
     };
-    let visible = steps.iter().filter(|step| at.may_see(AclResource::Topic(&step.wanted.topic)));
+    let visible = steps.iter().filter(|step| at.may_see(AclResource::Topic(&step.id.topic)));
     Ok(frame.with(&html! {
         p { a href=(node_path(node)) { "← Node " (node) } }
         @match &checked {
@@ -166,11 +166,11 @@ fn planned<'a>(steps: impl Iterator<Item = &'a PlannedMove>) -> Markup {
             tbody {
                 @for step in steps.take(ROWS) {
                     tr {
-                        td { a href=(path_of("/console/topics", &step.wanted.topic)) {
-                            (step.wanted.topic) "-" (step.wanted.partition)
+                        td { a href=(path_of("/console/topics", &step.id.topic)) {
+                            (step.id)
                         } }
                         td { (join_ids(&step.before)) }
-                        td { (join_ids(&step.wanted.replicas)) }
+                        td { (join_ids(&step.after)) }
                     }
                 }
             }

@@ -8,12 +8,13 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::format::node_ids::join_ids;
-use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration};
+use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
 use milena_broker::security::{AclResource, RequestedApi};
 use milena_client::ClientError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::partition::TopicPartition;
 use serde::Deserialize;
 
 use super::fields::{ConsoleQuery, read_count};
@@ -300,7 +301,7 @@ pub async fn start(
     let nodes = read_nodes(&fields.nodes)?;
     let limit = read_limit(&at, &fields.rate)?;
     let seen = ClusterSnapshot::of(&at.broker.metadata.image_owned());
-    let goal = seen.move_to(topic, partition, &nodes).map_err(Failure::bad_request)?;
+    let goal = move_goal(&seen, topic, partition, &nodes).map_err(Failure::bad_request)?;
     let what = partition.map_or_else(|| topic.to_owned(), |index| format!("{topic}-{index}"));
     let new = NewMigration {
         title: format!("Move {what} to {}", join_ids(&nodes)),
@@ -348,16 +349,16 @@ pub async fn cancel(
     ConsoleForm(fields): ConsoleForm<CancelFields>,
 ) -> PageResult {
     at.check(ApiKey::AlterPartitionReassignments, ALTER)?;
-    let moving = ClusterSnapshot::of(&at.broker.metadata.image_owned()).moving;
+    let moving = ClusterSnapshot::of(&at.broker.metadata.image_owned()).ongoing_moves();
     let chosen: Vec<(String, PartitionIndex)> = if fields.all.is_some() {
         history.migrations.stop_all();
-        moving.into_iter().map(|one| (one.topic, one.partition)).collect()
+        moving.into_iter().map(|one| (one.id.topic.to_string(), one.id.partition)).collect()
     } else {
         let place = (fields.topic, PartitionIndex(fields.partition));
         // Migrations remember the partition, so it must not be any text.
         let image = at.broker.metadata.image_owned();
         if image.topic(&place.0).is_some_and(|topic| topic.partition(place.1).is_some()) {
-            history.migrations.give_up(&place);
+            history.migrations.give_up(&TopicPartition::new(&*place.0, place.1));
         }
         vec![place]
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_admin::reassignment::PartitionId;
+use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
 /// The minimum interval over which a speed is measured.
@@ -11,7 +11,7 @@ const WINDOW: Duration = Duration::from_secs(15);
 
 /// Earlier samples of the bytes that each partition's new replicas still lacked.
 #[derive(Debug, Default)]
-pub struct MoveSpeeds(Mutex<BTreeMap<PartitionId, SpeedSamples>>);
+pub struct MoveSpeeds(Mutex<BTreeMap<TopicPartition, SpeedSamples>>);
 
 /// Two earlier samples, each with its time and the bytes remaining.
 #[derive(Clone, Copy, Debug)]
@@ -25,9 +25,9 @@ impl MoveSpeeds {
     /// that are no longer being reassigned are dropped.
     pub fn update(
         &self,
-        missing: &BTreeMap<PartitionId, i64>,
+        missing: &BTreeMap<TopicPartition, i64>,
         now: Instant,
-    ) -> BTreeMap<PartitionId, f64> {
+    ) -> BTreeMap<TopicPartition, f64> {
         let mut known = self.0.lock();
         known.retain(|partition, _| missing.contains_key(partition));
         let mut speeds = BTreeMap::new();
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn a_speed_is_that_of_the_last_seconds() {
         let speeds = MoveSpeeds::default();
-        let place = ("t".to_owned(), PartitionIndex(0));
+        let place = TopicPartition::new("t", PartitionIndex(0));
         let start = Instant::now();
         let look = |second: u64, missing: i64| {
             let missing = BTreeMap::from([(place.clone(), missing)]);

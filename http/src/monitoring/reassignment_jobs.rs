@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_admin::reassignment::{
-    ClusterSnapshot, MigrationError, MigrationObserver, PartitionId, PlacementGoal, PlannedMove,
-    RATE_KEYS, REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
+    ClusterSnapshot, MigrationError, MigrationObserver, PlacementGoal, PlannedMove, RATE_KEYS,
+    REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
 use milena_broker::broker::Broker;
 use milena_broker::peers::PeerPurpose;
@@ -23,6 +23,7 @@ use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
 use crate::context::request_context::HttpRequestContext;
@@ -65,13 +66,13 @@ impl ConsoleThrottle {
     ) -> Result<(), ClientError> {
         // A throttle that has recorded a denied topic could never be removed from it.
         for step in steps {
-            let permission = (AclOperation::AlterConfigs, AclResource::Topic(&step.wanted.topic));
+            let permission = (AclOperation::AlterConfigs, AclResource::Topic(&step.id.topic));
             self.owner.check(ApiKey::IncrementalAlterConfigs, permission).map_err(|failure| {
                 let message = Some(failure.into_body().message);
                 Refused { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, message }.of("the throttle")
             })?;
         }
-        self.throttle.apply(&self.admin, steps, &seen.brokers).await
+        self.throttle.apply(&self.admin, steps, seen).await
     }
 }
 
@@ -89,7 +90,7 @@ pub struct Migration {
     pub began_at: Instant,
     is_stopped: AtomicBool,
     /// Partitions that must stay where they are.
-    given_up: Mutex<BTreeSet<PartitionId>>,
+    given_up: Mutex<BTreeSet<TopicPartition>>,
     progress: Mutex<MigrationProgress>,
 }
 
@@ -101,7 +102,7 @@ pub struct MigrationProgress {
     /// Warnings for the operator.
     pub warnings: Vec<String>,
     /// The previous replicas of each partition that it moves.
-    before: Arc<BTreeMap<PartitionId, Vec<NodeId>>>,
+    before: Arc<BTreeMap<TopicPartition, Vec<NodeId>>>,
     /// The number of partitions moved, or the reason why it ended early; `None` while it runs.
     pub outcome: Option<Result<usize, String>>,
 }
@@ -168,7 +169,7 @@ impl MigrationObserver for PageObserver {
             let mut progress = self.migration.progress.lock();
             let before = Arc::make_mut(&mut progress.before);
             for step in steps {
-                before.entry(step.place()).or_insert_with(|| step.before.clone());
+                before.entry(step.id.clone()).or_insert_with(|| step.before.clone());
             }
         }
         match &mut *self.migrations.limit.lock().await {
@@ -177,7 +178,7 @@ impl MigrationObserver for PageObserver {
         }
     }
 
-    fn gives_up(&self, place: &PartitionId) -> bool {
+    fn gives_up(&self, place: &TopicPartition) -> bool {
         self.migration.given_up.lock().contains(place)
     }
 
@@ -258,7 +259,7 @@ impl Migrations {
     }
 
     /// Makes all reassignments leave a partition where it is.
-    pub fn give_up(&self, place: &PartitionId) {
+    pub fn give_up(&self, place: &TopicPartition) {
         for one in self.all() {
             one.given_up.lock().insert(place.clone());
         }
@@ -312,7 +313,7 @@ impl Migrations {
         let seen = ClusterSnapshot::of(&image);
         let throttle = ReplicationThrottle::new(rate);
         let mut new = ConsoleThrottle { throttle, owner: caller.clone(), admin };
-        if let Err(error) = new.extend(&seen.steps_under_way(), &seen).await {
+        if let Err(error) = new.extend(&seen.ongoing_moves(), &seen).await {
             // What was set before the failure would stay.
             let _ = new.throttle.restore(&new.admin).await;
             return Err(error);

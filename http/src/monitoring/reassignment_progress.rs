@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use milena_admin::reassignment::{PartitionId, reassignment};
-use milena_client::admin::{Reassignment, TopicPartition};
+use milena_admin::reassignment::reassignment;
+use milena_client::admin::Reassignment;
 use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
 
 use crate::context::known_nodes::ReplicaSizes;
 use crate::context::request_context::HttpRequestContext;
@@ -78,7 +79,7 @@ impl HttpRequestContext {
         let asked: BTreeSet<NodeId> =
             adding.chain(leaders.iter().copied().take(MAX_MEASURED)).collect();
         let sizes = self.replica_sizes(asked, measured().map(|(one, _)| &one.moved)).await;
-        let mut copied: BTreeMap<PartitionId, CopiedBytes> = BTreeMap::new();
+        let mut copied: BTreeMap<TopicPartition, CopiedBytes> = BTreeMap::new();
         let mut missing = BTreeMap::new();
         for (one, leader) in measured() {
             let moved = &one.moved;
@@ -90,13 +91,13 @@ impl HttpRequestContext {
             };
             let all = size * moved.adding.len() as i64;
             let left = moved.missing_bytes(*leader, |id| bytes(id).unwrap_or(0));
-            let place = (moved.topic.clone(), moved.partition);
+            let place = TopicPartition::new(&*moved.topic, moved.partition);
             missing.insert(place.clone(), left);
             copied.insert(place, CopiedBytes { done: all - left, all, speed: None });
         }
         let speeds = self.nodes.speeds.update(&missing, Instant::now());
         for one in &mut moving {
-            let place = (one.moved.topic.clone(), one.moved.partition);
+            let place = TopicPartition::new(&*one.moved.topic, one.moved.partition);
             let speed = speeds.get(&place).copied();
             one.copied = copied.get(&place).map(|copied| CopiedBytes { speed, ..*copied });
         }
@@ -109,7 +110,7 @@ impl HttpRequestContext {
         brokers: BTreeSet<NodeId>,
         moving: impl Iterator<Item = &Reassignment>,
     ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
-        let partitions: Arc<[TopicPartition]> =
+        let partitions: Arc<[_]> =
             moving.map(|one| (one.topic.clone(), one.partition)).collect();
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
             let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());

@@ -3,12 +3,13 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, DirectoryMove};
+use milena_client::admin::{Admin, DirectoryMove, LogDirStatus, ReplicaSize};
+use milena_cluster::placement::{DiskMove, DiskState, balance_disks};
 use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicPartition;
 use serde_json::json;
 
 use super::super::arguments::SelectedBrokers;
-use super::plan::{PlannedMove, plan};
 use super::relocate::begin;
 use crate::output::{CliError, counted, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
@@ -30,14 +31,21 @@ impl Balance {
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         let told = brokers.ask(admin, async |id| admin.all_log_dirs(id).await).await?;
-        let mut planned: Vec<(NodeId, PlannedMove)> = Vec::new();
+        let mut planned: Vec<(NodeId, DiskMove)> = Vec::new();
         for (broker, directories) in &told.responses {
-            planned.extend(plan(directories).into_iter().map(|one| (*broker, one)));
+            let disks: Vec<DiskState> = directories.iter().map(disk_state).collect();
+            planned.extend(balance_disks(&disks).into_iter().map(|one| (*broker, one)));
         }
         if !self.dry_run {
             for (broker, _) in &told.responses {
                 let own = planned.iter().filter(|(of, _)| of == broker);
-                let moves: Vec<DirectoryMove> = own.map(|(_, one)| one.wanted.clone()).collect();
+                let moves: Vec<DirectoryMove> = own
+                    .map(|(_, one)| DirectoryMove {
+                        topic: one.id.topic.to_string(),
+                        partition: one.id.partition,
+                        path: one.to.clone(),
+                    })
+                    .collect();
                 if !moves.is_empty() {
                     begin(admin, *broker, &moves).await?;
                 }
@@ -47,10 +55,10 @@ impl Balance {
             let moves = planned.iter().map(|(broker, one)| {
                 json!({
                     "broker": broker.0,
-                    "topic": one.wanted.topic,
-                    "partition": one.wanted.partition.0,
+                    "topic": one.id.topic.as_str(),
+                    "partition": one.id.partition.0,
                     "from": one.from,
-                    "to": one.wanted.path,
+                    "to": one.to,
                     "bytes": one.bytes,
                 })
             });
@@ -62,11 +70,7 @@ impl Balance {
         ensure_complete(&told.failures, "its disks are missing")
     }
 
-    fn tell(
-        &self,
-        planned: &[(NodeId, PlannedMove)],
-        out: &mut impl Write,
-    ) -> Result<(), CliError> {
+    fn tell(&self, planned: &[(NodeId, DiskMove)], out: &mut impl Write) -> Result<(), CliError> {
         if planned.is_empty() {
             return Ok(writeln!(
                 out,
@@ -75,13 +79,12 @@ impl Balance {
         }
         let mut table = Table::new(&[">BROKER", "PARTITION", ">SIZE", "FROM", "TO"]);
         for (broker, one) in planned {
-            let DirectoryMove { topic, partition, path } = &one.wanted;
             table.row([
                 broker.to_string(),
-                format!("{topic}-{partition}"),
+                one.id.to_string(),
                 format_bytes(one.bytes),
                 one.from.clone(),
-                path.clone(),
+                one.to.clone(),
             ]);
         }
         table.write("", out)?;
@@ -92,5 +95,18 @@ impl Balance {
             false => ", now moving; `milena cluster disks` shows the progress",
         };
         Ok(writeln!(out, "\n{count}, {bytes}{next}")?)
+    }
+}
+
+fn disk_state(directory: &LogDirStatus) -> DiskState {
+    let sized = |one: &ReplicaSize| (TopicPartition::new(&*one.topic, one.partition), one.bytes);
+    DiskState {
+        path: directory.path.clone(),
+        is_offline: directory.is_offline,
+        is_cordoned: directory.is_cordoned,
+        total_bytes: directory.total_bytes,
+        usable_bytes: directory.usable_bytes,
+        replicas: directory.replicas.iter().map(sized).collect(),
+        future_replicas: directory.future_replicas.iter().map(sized).collect(),
     }
 }

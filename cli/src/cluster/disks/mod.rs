@@ -2,7 +2,6 @@
 //! directories of one broker.
 
 mod balance;
-mod plan;
 mod relocate;
 mod show;
 
