@@ -24,6 +24,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::directory::identity::{MetaProperties, lock, new_uuid};
@@ -106,11 +107,11 @@ pub struct LogDirectory {
     previous: Option<LossWitness>,
     witness: Mutex<LossWitness>,
     is_kernel_known: bool,
-    known: Mutex<BTreeMap<(String, PartitionIndex), Option<Uuid>>>,
+    known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
-    futures: Mutex<BTreeMap<(String, PartitionIndex), PathBuf>>,
+    futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
     /// The logs whose directories are symbolic links.
-    links: BTreeSet<(String, PartitionIndex)>,
+    links: BTreeSet<TopicPartition>,
     quarantined: Vec<String>,
     threads: Vec<JoinHandle<()>>,
     /// Declared last, so that it is released after all other fields are dropped.
@@ -208,8 +209,8 @@ impl LogDirectory {
             // Include dangling links, so that opening fails instead of creating an empty log.
             if let Some((topic, partition)) = parse_log_name(&entry.name).filter(|_| entry.is_link)
             {
-                known.insert((topic.to_owned(), partition), None);
-                self.links.insert((topic.to_owned(), partition));
+                known.insert(TopicPartition::new(topic, partition), None);
+                self.links.insert(TopicPartition::new(topic, partition));
                 continue;
             }
             if !entry.is_directory {
@@ -225,12 +226,12 @@ impl LogDirectory {
             let path = environment.root.join(&entry.name);
             if is_deleted_name(&entry.name) && holds_only_files(&*environment.disk, &path)? {
                 let log = entry.name.rsplit_once('.').and_then(|(log, _)| parse_log_name(log));
-                deleted.extend(log.map(|(topic, partition)| (topic.to_owned(), partition)));
+                deleted.extend(log.map(|(topic, partition)| TopicPartition::new(topic, partition)));
                 self.registry.unlink_directory(path, Duration::ZERO);
             } else if let Some((topic, partition)) = parse_log_name(&entry.name) {
-                known.insert((topic.to_owned(), partition), None);
+                known.insert(TopicPartition::new(topic, partition), None);
             } else if let Some((topic, partition)) = parse_future_name(&entry.name) {
-                futures.insert((topic.to_owned(), partition), path);
+                futures.insert(TopicPartition::new(topic, partition), path);
             } else {
                 self.quarantined.push(entry.name);
             }
@@ -238,16 +239,16 @@ impl LogDirectory {
         // The previous process exited before it removed their checkpoints.
         for key in deleted.iter().filter(|key| !known.contains_key(key)) {
             if !futures.contains_key(key) {
-                environment.checkpoints.remove(&key.0, key.1);
+                environment.checkpoints.remove(&key.topic, key.partition);
             }
         }
         // The target of a link is not a separate log, whatever its name.
         let root = environment.root.canonicalize()?;
-        for (topic, partition) in &self.links {
+        for TopicPartition { topic, partition } in &self.links {
             let target = root.join(format!("{topic}-{partition}")).canonicalize().ok();
             let name = target.as_deref().and_then(|path| path.strip_prefix(&root).ok()?.to_str());
             if let Some((topic, partition)) = name.and_then(parse_log_name) {
-                known.remove(&(topic.to_owned(), partition));
+                known.remove(&TopicPartition::new(topic, partition));
             }
         }
         self.quarantined.sort();
@@ -359,7 +360,7 @@ impl LogDirectory {
     /// The topic ids and partitions of the logs in which damage was found or suspected since the
     /// last call. [`inspect_damage`](crate::inspect_damage) gives the details.
     #[must_use]
-    pub fn take_suspected_logs(&self) -> Vec<(Uuid, PartitionIndex)> {
+    pub fn take_suspected_logs(&self) -> Vec<TopicIdPartition> {
         self.registry.environment.suspected_logs.take().into_iter().collect()
     }
 

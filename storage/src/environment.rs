@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex};
 
 use crate::disk::Disk;
 use crate::disk::descriptors::DescriptorCache;
 use crate::disk::map::SegmentMap;
-use crate::environment::checkpoint_store::{CheckpointKey, CheckpointStore};
+use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::health::DirectoryHealth;
 use crate::environment::suspected_logs::SuspectedLogs;
@@ -46,7 +47,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) reserve: EmergencyReserve,
     pub(crate) checkpoints: CheckpointStore,
     /// The logs that have a file `lost-records`.
-    pub(crate) loss_reports: Mutex<BTreeSet<CheckpointKey>>,
+    pub(crate) loss_reports: Mutex<BTreeSet<TopicPartition>>,
     pub(crate) suspected_logs: SuspectedLogs,
     started: Instant,
     next_log: AtomicU64,

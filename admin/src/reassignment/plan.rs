@@ -97,10 +97,19 @@ mod tests {
     #[test]
     fn an_impossible_move_is_explained() {
         let replicas = vec![NodeId(1), NodeId(2)];
-        let brokers = [1, 2, 3].map(|id| BrokerState { id: NodeId(id), rack: None, is_live: id < 3 });
-        let partition = PartitionPlacement { id: TopicPartition::new("t", PartitionIndex(0)), leader: Some(NodeId(1)), isr: replicas.clone(), replicas, reassignment: None };
+        let brokers =
+            [1, 2, 3].map(|id| BrokerState { id: NodeId(id), rack: None, is_live: id < 3 });
+        let partition = PartitionPlacement {
+            id: TopicPartition::new("t", PartitionIndex(0)),
+            leader: Some(NodeId(1)),
+            isr: replicas.clone(),
+            replicas,
+            reassignment: None,
+        };
         let snapshot = ClusterSnapshot { brokers: brokers.to_vec(), partitions: vec![partition] };
-        let error = |index, node| move_goal(&snapshot, "t", Some(PartitionIndex(index)), &[NodeId(node)]).unwrap_err();
+        let error = |index, node| {
+            move_goal(&snapshot, "t", Some(PartitionIndex(index)), &[NodeId(node)]).unwrap_err()
+        };
         assert!(error(0, 1).contains("t-0 has 2 replicas"));
         assert!(error(0, 3).contains("the live brokers are 1, 2"));
         assert!(error(7, 1).contains("no topic t with partition 7"));

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::replica::tombstones::{self, ReplicatedEnd, SafeTombstoneRules};
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{
     CompactError, CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats,
     IoThrottle, StorageError,
@@ -36,9 +37,6 @@ const MAX_THREADS: usize = 64;
 /// The shortest pause of a thread that found no log to compact.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
 
-/// Identifies the log of a partition.
-type PartitionLogKey = (Uuid, PartitionIndex);
-
 /// The state that all threads share.
 struct LogCleaner {
     pace: Mutex<IoThrottle>,
@@ -49,13 +47,13 @@ struct LogCleaner {
 #[derive(Default)]
 struct CleanerState {
     /// Logs that are being compacted.
-    taken: BTreeSet<PartitionLogKey>,
+    taken: BTreeSet<TopicIdPartition>,
     /// Logs that cannot be compacted. They are not retried until a repair or a restart.
-    uncleanable: BTreeSet<PartitionLogKey>,
+    uncleanable: BTreeSet<TopicIdPartition>,
     /// The expired tombstones and markers that the latest pass of a log kept, if any.
-    retained: BTreeMap<PartitionLogKey, u64>,
+    retained: BTreeMap<TopicIdPartition, u64>,
     /// Logs whose retained tombstones were logged.
-    warned: BTreeSet<PartitionLogKey>,
+    warned: BTreeSet<TopicIdPartition>,
     /// The number of repairs when the logs were last examined.
     repairs: u64,
 }
@@ -168,7 +166,7 @@ impl LogCleaner {
         compaction: CompactionHandle,
         replicated: &ReplicatedEnd,
     ) -> bool {
-        let key = (compaction.topic_id(), compaction.partition());
+        let key = TopicIdPartition::new(compaction.topic_id(), compaction.partition());
         let compaction = compaction.with_replicated_end(replicated.offset);
         self.pace.lock().set_limit(settings.bytes_per_second);
         let began = Instant::now();
@@ -209,7 +207,7 @@ impl LogCleaner {
             logs.uncleanable.clear();
         }
         for partition in broker.replicas.all() {
-            let key = (partition.topic_id(), partition.index());
+            let key = partition.key();
             there.insert(key);
             if logs.taken.contains(&key) || logs.uncleanable.contains(&key) {
                 continue;
@@ -238,11 +236,11 @@ impl LogCleaner {
         broker.metrics.set_uncleanable(logs.uncleanable.len());
         broker.metrics.set_dirtiest(dirtiest_ratio);
         let (partition, compaction, _) = dirtiest?;
-        logs.taken.insert((partition.topic_id(), partition.index()));
+        logs.taken.insert(partition.key());
         Some((partition, compaction))
     }
 
-    fn failed(&self, key: PartitionLogKey, compaction: &CompactionHandle, error: &CompactError) {
+    fn failed(&self, key: TopicIdPartition, compaction: &CompactionHandle, error: &CompactError) {
         self.logs.lock().failed(key, compaction, error);
     }
 }
@@ -251,7 +249,7 @@ impl CleanerState {
     /// Records the expired tombstones and markers that a pass kept, and warns once if it kept them
     /// for unavailable replicas.
     fn note_retained(&mut self, log: &CompactionHandle, records: u64, replicated: &ReplicatedEnd) {
-        let key = (log.topic_id(), log.partition());
+        let key = TopicIdPartition::new(log.topic_id(), log.partition());
         if records == 0 {
             self.retained.remove(&key);
             self.warned.remove(&key);
@@ -273,7 +271,7 @@ impl CleanerState {
     /// Logs why a log was not compacted, and remembers logs that never can be.
     fn failed(
         &mut self,
-        key: PartitionLogKey,
+        key: TopicIdPartition,
         compaction: &CompactionHandle,
         error: &CompactError,
     ) {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::broker::Broker;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
-use crate::telemetry::damage::LogKey;
+use milena_protocol::partition::TopicIdPartition;
 use sources::{RepairOutcome, RepairSources};
 
 /// The initial backoff after a failed attempt. It doubles with each further failure.
@@ -49,7 +49,7 @@ pub async fn repair_logs(broker: Arc<Broker>) {
         let metrics = broker.metrics.clone();
         directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
     }
-    let mut pending: BTreeMap<LogKey, PendingLog> = BTreeMap::new();
+    let mut pending: BTreeMap<TopicIdPartition, PendingLog> = BTreeMap::new();
     loop {
         let due_at = Instant::now();
         let new = || PendingLog { due_at, failures: 0, skip: None };
@@ -75,9 +75,9 @@ pub async fn repair_logs(broker: Arc<Broker>) {
 }
 
 /// Inspects a log and repairs one range. Returns whether the log needs another attempt.
-async fn attempt(broker: &Broker, key: LogKey, log: &mut PendingLog) -> bool {
+async fn attempt(broker: &Broker, key: TopicIdPartition, log: &mut PendingLog) -> bool {
     let (board, began) = (&broker.metrics.observed.damage, Instant::now());
-    let has_progressed = match broker.replicas.hosting(&key.0, key.1) {
+    let has_progressed = match broker.replicas.hosting(&key.topic_id, key.partition) {
         Ok(partition) => match repair_partition(broker, &partition, log).await {
             Some(has_progressed) => has_progressed,
             None => return false,
@@ -85,10 +85,11 @@ async fn attempt(broker: &Broker, key: LogKey, log: &mut PendingLog) -> bool {
         Err(_) => {
             // A log reports damage while it is opened, before its partition is hosted.
             let image = broker.replicas.image();
-            let replicas = image.partition(key.0, key.1).map(|partition| &partition.replicas);
+            let replicas =
+                image.partition(key.topic_id, key.partition).map(|partition| &partition.replicas);
             if !replicas.is_some_and(|replicas| replicas.contains(&broker.node_id)) {
                 // The scrubber owns the reports of the metadata log.
-                if key.0 != Uuid::METADATA_TOPIC {
+                if key.topic_id != Uuid::METADATA_TOPIC {
                     board.publish(key, Vec::new());
                 }
                 return false;
@@ -114,7 +115,7 @@ async fn repair_partition(
     partition: &Partition,
     log: &mut PendingLog,
 ) -> Option<bool> {
-    let (board, key) = (&broker.metrics.observed.damage, (partition.topic_id(), partition.index()));
+    let (board, key) = (&broker.metrics.observed.damage, partition.key());
     let (reader, now) = (Arc::clone(partition.reader()), broker.clock.now());
     let mut damage = match blocking::spawn(move || inspect_damage(&reader, now)).await.ok()? {
         Ok(damage) => damage,

@@ -12,6 +12,7 @@ use milena_admin::health::DamageReport;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::snapshot;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{DamagedRange, LogReader, SegmentScrub, StorageError, verify_snapshot};
 use tokio::time::{Instant, sleep};
 
@@ -128,7 +129,10 @@ async fn throttle(broker: &Broker, bytes: u64) {
 /// Verifies the metadata log and its snapshots, and requests their replacement if they are damaged.
 async fn scrub_metadata(broker: &Broker) {
     let Some(log) = broker.controller.metadata_log() else { return };
-    let (board, key) = (&broker.metrics.observed.damage, (Uuid::METADATA_TOPIC, PartitionIndex(0)));
+    let (board, key) = (
+        &broker.metrics.observed.damage,
+        TopicIdPartition::new(Uuid::METADATA_TOPIC, PartitionIndex(0)),
+    );
     for attempt in 0..METADATA_ATTEMPTS {
         let mut damage = scrub_log(broker, log).await.unwrap_or_default();
         damage.retain(|range| range.offsets.end > log.offsets().log_start_offset);

@@ -7,12 +7,12 @@ use std::sync::{Arc, Weak};
 use futures_util::future::join_all;
 use milena_cluster::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
-    StatePartition,
 };
 use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 
 use crate::broker::Broker;
 use crate::coordinators::CoordinatorShard;
@@ -46,7 +46,7 @@ async fn change(
     effect: ShareStatesEffect,
 ) {
     let ShareStatesEffect { group, change } = effect;
-    let changes: Vec<(StatePartition, StateChange)> = match change {
+    let changes: Vec<(TopicIdPartition, StateChange)> = match change {
         ShareStatesChange::Create { state_epoch, starts } => starts
             .into_iter()
             .map(|(partition, start)| (partition, StateChange::Create(state_epoch, start)))
@@ -81,7 +81,7 @@ async fn change(
 async fn change_one(
     broker: &Broker,
     group: &Text,
-    (topic_id, partition): StatePartition,
+    TopicIdPartition { topic_id, partition }: TopicIdPartition,
     change: StateChange,
 ) -> Result<(), ErrorCode> {
     let key = SharePartitionKey { group: group.clone(), topic_id, partition };

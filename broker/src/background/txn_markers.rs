@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::transaction::{
-    self, MarkerOutcome, MarkerReport, TopicPartition, TransactionMarkers, TransactionRequest,
+    self, MarkerOutcome, MarkerReport, TransactionMarkers, TransactionRequest,
 };
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersTopic, WriteTxnMarkersTopicResult,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_protocol::partition::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;

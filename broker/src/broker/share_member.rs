@@ -10,6 +10,7 @@ use milena_cluster::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::groups;
 use super::leader_hint::LeaderHints;
@@ -18,10 +19,10 @@ use crate::broker::Broker;
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
-use crate::share::sessions::{ShareMember, TopicPartition};
+use crate::share::sessions::ShareMember;
 
 /// The result for each partition that had acknowledgements.
-pub type AcknowledgeResults = BTreeMap<TopicPartition, Result<(), ErrorCode>>;
+pub type AcknowledgeResults = BTreeMap<TopicIdPartition, Result<(), ErrorCode>>;
 
 /// Validates and authorizes the member that sends a request.
 ///
@@ -55,7 +56,7 @@ pub fn connection(broker: &Broker, context: &RequestContext) -> u64 {
 pub fn partition(
     broker: &Broker,
     context: &RequestContext,
-    (topic_id, index): TopicPartition,
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
 ) -> Result<Arc<Partition>, ErrorCode> {
     let topic = resolve::topic(broker, context, AclOperation::Read, TopicKey::Id(topic_id))?;
     broker.replicas.leading(&topic.id, index)
@@ -63,13 +64,16 @@ pub fn partition(
 
 /// Builds the key of a share partition.
 #[must_use]
-pub fn key(member: &ShareMember, (topic_id, partition): TopicPartition) -> SharePartitionKey {
+pub fn key(
+    member: &ShareMember,
+    TopicIdPartition { topic_id, partition }: TopicIdPartition,
+) -> SharePartitionKey {
     SharePartitionKey { group: member.group.clone(), topic_id, partition }
 }
 
 /// Acknowledgements that await their results.
 pub struct PendingAcknowledgements(
-    Vec<(TopicPartition, tokio::sync::oneshot::Receiver<Result<(), ErrorCode>>)>,
+    Vec<(TopicIdPartition, tokio::sync::oneshot::Receiver<Result<(), ErrorCode>>)>,
     AcknowledgeResults,
 );
 
@@ -80,7 +84,7 @@ impl PendingAcknowledgements {
         broker: &Broker,
         context: &RequestContext,
         member: &ShareMember,
-        said: Vec<(TopicPartition, Result<Vec<Acknowledgement>, ErrorCode>)>,
+        said: Vec<(TopicIdPartition, Result<Vec<Acknowledgement>, ErrorCode>)>,
     ) -> Self {
         let (mut waiting, mut refused) = (Vec::new(), AcknowledgeResults::new());
         for (partition, acknowledgements) in said {
@@ -118,7 +122,7 @@ impl PendingAcknowledgements {
 /// leader id from 0 as a hint, so none is given in other cases.
 pub fn leader(
     hints: &mut LeaderHints<'_>,
-    (topic_id, index): TopicPartition,
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
     code: ErrorCode,
 ) -> (NodeId, LeaderEpoch) {
     let is_elsewhere =

@@ -20,6 +20,7 @@ use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchRequest, FetchRe
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
 use super::quorum;
@@ -352,9 +353,9 @@ impl FetchOperation {
             let known = last.take().filter(is_same).unwrap_or_else(|| (key.clone(), find()));
             let (_, topic) = last.insert(known);
             let partition = match topic {
-                Ok(topic) => self
-                    .partition(topic, key.partition)
-                    .inspect_err(|_| self.note_rejected((topic.id, key.partition), wanted)),
+                Ok(topic) => self.partition(topic, key.partition).inspect_err(|_| {
+                    self.note_rejected(TopicIdPartition::new(topic.id, key.partition), wanted)
+                }),
                 Err(code) => Err(*code),
             };
             FetchTarget { key, wanted, partition }
@@ -422,7 +423,7 @@ impl FetchOperation {
     }
 
     /// Reports a follower's log end to a replica that does not serve as the leader yet.
-    fn note_rejected(&self, partition: (Uuid, PartitionIndex), wanted: PartitionFetchParams) {
+    fn note_rejected(&self, partition: TopicIdPartition, wanted: PartitionFetchParams) {
         let FetcherKind::Follower(follower, broker_epoch) = self.fetcher else { return };
         let extent =
             LogExtent { last_epoch: wanted.last_fetched_epoch, end_offset: wanted.fetch_offset };

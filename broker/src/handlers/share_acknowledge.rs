@@ -13,6 +13,7 @@ use milena_protocol::api::share_acknowledge::{
     ShareAcknowledgeTopicResponse,
 };
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::partition::TopicIdPartition;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
@@ -58,7 +59,9 @@ async fn acknowledge(
     };
     let said = request.topics.iter().flat_map(|topic| {
         let of_topic = topic.partitions.iter();
-        of_topic.map(|partition| ((topic.topic_id, partition.partition_index), said(partition)))
+        of_topic.map(|partition| {
+            (TopicIdPartition::new(topic.topic_id, partition.partition_index), said(partition))
+        })
     });
     let pending = PendingAcknowledgements::begin(broker, context, &member, said.collect());
     if request.share_session_epoch == FINAL_EPOCH {
@@ -79,10 +82,10 @@ fn response(
 ) -> ShareAcknowledgeResponse {
     let mut hints = LeaderHints::new(broker, &context.peer);
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
-    for ((topic_id, partition_index), result) in results {
+    for (key, result) in results {
+        let TopicIdPartition { topic_id, partition: partition_index } = key;
         let error_code = result.err().unwrap_or(ErrorCode::NONE);
-        let (leader_id, leader_epoch) =
-            share_member::leader(&mut hints, (topic_id, partition_index), error_code);
+        let (leader_id, leader_epoch) = share_member::leader(&mut hints, key, error_code);
         let partition = ShareAcknowledgePartitionResponse {
             partition_index,
             error_code,

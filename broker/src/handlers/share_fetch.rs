@@ -23,6 +23,7 @@ use milena_protocol::api::share_fetch::{
 };
 use milena_protocol::codec::Records;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::partition::TopicIdPartition;
 use tokio::time::{Instant, sleep_until};
 
 use crate::broker::Broker;
@@ -35,7 +36,7 @@ use crate::request::RequestContext;
 use crate::security::AclOperation;
 use crate::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::share::sessions::{
-    FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest, TopicPartition,
+    FINAL_EPOCH, FIRST_EPOCH, SessionPartitions, ShareMember, ShareSessionRequest,
 };
 use crate::share::wait::ShareWaiterRegistration;
 
@@ -43,7 +44,7 @@ use crate::share::wait::ShareWaiterRegistration;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The acquired records or the error of each partition that has something to report.
-type FoundRecords = BTreeMap<TopicPartition, Result<AcquiredRecords, ErrorCode>>;
+type FoundRecords = BTreeMap<TopicIdPartition, Result<AcquiredRecords, ErrorCode>>;
 
 /// Responds with records for the member and the results of its acknowledgements.
 pub async fn handle(
@@ -133,7 +134,7 @@ async fn fetch(
 /// Extracts the member's acknowledgements for each partition.
 fn acknowledged(
     request: &ShareFetchRequest,
-) -> Vec<(TopicPartition, Result<Vec<Acknowledgement>, ErrorCode>)> {
+) -> Vec<(TopicIdPartition, Result<Vec<Acknowledgement>, ErrorCode>)> {
     let said = |partition: &ShareFetchPartition| {
         let batches = partition.acknowledgement_batches.iter();
         let ranges =
@@ -142,7 +143,9 @@ fn acknowledged(
     };
     let all = request.topics.iter().flat_map(|topic| {
         let of_topic = topic.partitions.iter().filter(|it| !it.acknowledgement_batches.is_empty());
-        of_topic.map(|partition| ((topic.topic_id, partition.partition_index), said(partition)))
+        of_topic.map(|partition| {
+            (TopicIdPartition::new(topic.topic_id, partition.partition_index), said(partition))
+        })
     });
     all.collect()
 }
@@ -153,12 +156,14 @@ fn session_request<'a>(
     connection: u64,
 ) -> ShareSessionRequest<'a> {
     let added = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
+        topic
+            .partitions
+            .iter()
+            .map(|partition| TopicIdPartition::new(topic.topic_id, partition.partition_index))
     });
-    let forgotten = request
-        .forgotten_topics_data
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)));
+    let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| TopicIdPartition::new(topic.topic_id, *partition))
+    });
     ShareSessionRequest {
         member,
         epoch: request.share_session_epoch,
@@ -195,7 +200,7 @@ impl ShareFetchOperation<'_> {
     /// Acquires records. If there are none, waits for them until the deadline.
     async fn acquire_or_wait(
         &self,
-        partitions: &[TopicPartition],
+        partitions: &[TopicIdPartition],
         deadline: Instant,
     ) -> Result<FoundRecords, ErrorCode> {
         let mut waiting = ShareWaiterRegistration::default();
@@ -231,7 +236,7 @@ impl ShareFetchOperation<'_> {
         }
     }
 
-    fn open(&self, partitions: &[TopicPartition]) -> OpenedPartitions {
+    fn open(&self, partitions: &[TopicIdPartition]) -> OpenedPartitions {
         let mut opened = OpenedPartitions::default();
         for partition in partitions {
             let found = share_member::partition(self.broker, self.context, *partition);
@@ -278,7 +283,7 @@ impl ShareFetchOperation<'_> {
             };
             wish.max_records = records;
             let acquired = live.acquire(&wish, limits).await;
-            let partition = (live.key().topic_id, live.key().partition);
+            let partition = TopicIdPartition::new(live.key().topic_id, live.key().partition);
             match acquired {
                 Ok(acquired) if acquired.ranges.is_empty() => continue,
                 Ok(acquired) => {
@@ -307,7 +312,7 @@ impl ShareFetchOperation<'_> {
         mut found: FoundRecords,
     ) -> ShareFetchResponse {
         let mut hints = LeaderHints::new(self.broker, &self.context.peer);
-        let mut partitions: Vec<TopicPartition> =
+        let mut partitions: Vec<TopicIdPartition> =
             session.new.iter().chain(acknowledged.keys()).chain(found.keys()).copied().collect();
         partitions.sort_unstable();
         partitions.dedup();
@@ -322,7 +327,7 @@ impl ShareFetchOperation<'_> {
             };
             let told = if error_code.is_none() { acknowledge_error_code } else { error_code };
             let (leader_id, leader_epoch) = share_member::leader(&mut hints, place, told);
-            let (topic_id, partition_index) = place;
+            let TopicIdPartition { topic_id, partition: partition_index } = place;
             let partition = ShareFetchPartitionResponse {
                 partition_index,
                 error_code,

@@ -7,6 +7,7 @@ use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::replica::IsrProposal;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -37,7 +38,7 @@ pub struct ReplicaContext {
     proposed: Notify,
     retry: Notify,
     /// Replicas whose directory differs from the metadata, with their actual directory.
-    unreported_directories: Mutex<BTreeMap<(Uuid, PartitionIndex), Uuid>>,
+    unreported_directories: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
     placed: Notify,
     leadership: watch::Sender<u64>,
     isr_changes: IsrChanges,
@@ -129,20 +130,25 @@ impl ReplicaContext {
     /// Queues a report of a replica's directory for the controller.
     pub fn report_directory(&self, placed: DirectoryAssignment) {
         let DirectoryAssignment { directory, topic_id, partition } = placed;
-        self.unreported_directories.lock().insert((topic_id, partition), directory);
+        self.unreported_directories
+            .lock()
+            .insert(TopicIdPartition::new(topic_id, partition), directory);
         self.placed.notify_one();
     }
 
     /// Requeues a failed report, unless there is a newer one.
     pub fn retry_report(&self, placed: DirectoryAssignment) {
         let DirectoryAssignment { directory, topic_id, partition } = placed;
-        self.unreported_directories.lock().entry((topic_id, partition)).or_insert(directory);
+        self.unreported_directories
+            .lock()
+            .entry(TopicIdPartition::new(topic_id, partition))
+            .or_insert(directory);
         self.placed.notify_one();
     }
 
     /// Records that the controller knows a replica's directory.
     pub(super) fn directory_reported(&self, topic_id: Uuid, partition: PartitionIndex) {
-        self.unreported_directories.lock().remove(&(topic_id, partition));
+        self.unreported_directories.lock().remove(&TopicIdPartition::new(topic_id, partition));
     }
 
     /// Takes up to `limit` reports for the controller, waiting for the first one.
@@ -160,7 +166,7 @@ impl ReplicaContext {
     fn take_directory_reports(&self, limit: usize) -> Vec<DirectoryAssignment> {
         let mut places = self.unreported_directories.lock();
         let next = std::iter::from_fn(|| places.pop_first()).take(limit);
-        next.map(|((topic_id, partition), directory)| DirectoryAssignment {
+        next.map(|(TopicIdPartition { topic_id, partition }, directory)| DirectoryAssignment {
             directory,
             topic_id,
             partition,

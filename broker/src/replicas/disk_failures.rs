@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{FailureScope, LogDirectory, StorageFailure};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use super::opening_queue::TopicIdPartition;
 
 /// The failures that the open data directories do not keep track of themselves.
 #[derive(Debug, Default)]

@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_cluster::replica::incomplete::{IncompleteAction, IncompleteReplica};
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use super::opening_queue::TopicIdPartition;
 
 /// An incomplete replica, and its last action.
 pub(super) struct TrackedReplica {

@@ -5,11 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
-
-/// A partition, by its topic's id.
-pub(super) type TopicIdPartition = (Uuid, PartitionIndex);
 
 /// The logs that are not open, and the order in which they are opened.
 #[derive(Debug, Default)]
@@ -76,7 +74,8 @@ impl UnopenedLogs {
 
     /// Removes the logs of a topic.
     pub(super) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
-        let all = (topic_id, PartitionIndex(i32::MIN))..=(topic_id, PartitionIndex(i32::MAX));
+        let key = |index| TopicIdPartition::new(topic_id, PartitionIndex(index));
+        let all = key(i32::MIN)..=key(i32::MAX);
         let found = self.waiting.range(all.clone()).chain(self.without_room.range(all));
         let found: Vec<TopicIdPartition> = found.copied().collect();
         for partition in &found {
@@ -145,7 +144,7 @@ mod tests {
     use super::*;
 
     fn partition(topic: u128, index: i32) -> TopicIdPartition {
-        (Uuid::from_u128(topic), PartitionIndex(index))
+        TopicIdPartition::new(Uuid::from_u128(topic), PartitionIndex(index))
     }
 
     /// A client must not wait for thousands of other logs to be opened.

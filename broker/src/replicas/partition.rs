@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{ActiveProducer, CompactionHandle, Log, LogReader};
 use parking_lot::RwLock;
 
@@ -162,6 +163,12 @@ impl Partition {
     #[must_use]
     pub fn index(&self) -> PartitionIndex {
         self.identity.index
+    }
+
+    /// The topic id and index, as a key for maps of partitions.
+    #[must_use]
+    pub fn key(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.identity.topic_id, self.identity.index)
     }
 
     /// The directory that holds its log.

@@ -14,6 +14,7 @@ use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{LogDirectory, RecordValidation};
 use parking_lot::RwLock;
 
@@ -23,7 +24,7 @@ use super::directory_moves::{ActiveMoves, RequestedDirectories};
 use super::fetcher::FetcherManager;
 use super::incomplete_replicas::IncompleteReplicas;
 use super::log_config::TopicConfigs;
-use super::opening_queue::{OpeningQueue, TopicIdPartition};
+use super::opening_queue::OpeningQueue;
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::replication_quotas::ThrottleRates;
@@ -161,10 +162,10 @@ impl ReplicaManager {
     }
 
     fn missing_partition_error(&self, topic_id: &Uuid, index: PartitionIndex) -> ErrorCode {
-        if self.failed.read().contains(&(*topic_id, index)) {
+        if self.failed.read().contains(&TopicIdPartition::new(*topic_id, index)) {
             return ErrorCode::KAFKA_STORAGE_ERROR;
         }
-        self.unopened.want((*topic_id, index));
+        self.unopened.want(TopicIdPartition::new(*topic_id, index));
         let image = self.image.load();
         match image.topic_by_id(*topic_id).map(|topic| topic.partition(index)) {
             Some(None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -243,12 +244,12 @@ impl ReplicaManager {
         let mut unopened = self.unopened.lock();
         self.image.store(Arc::clone(image));
         for (topic_id, name) in &changes.removed_topics {
-            for (_, index) in unopened.remove_topic(*topic_id) {
-                self.directories.delete_unopened_log(name, index);
+            for key in unopened.remove_topic(*topic_id) {
+                self.directories.delete_unopened_log(name, key.partition);
             }
-            self.failed.write().retain(|(id, _)| id != topic_id);
-            self.wishes.forget(|(id, _)| id == topic_id);
-            self.move_targets.forget(|(id, _)| id == topic_id);
+            self.failed.write().retain(|key| key.topic_id != *topic_id);
+            self.wishes.forget(|key| key.topic_id == *topic_id);
+            self.move_targets.forget(|key| key.topic_id == *topic_id);
             self.configs.forget_topic(name);
             for hosted in self.registry.remove_topic(*topic_id) {
                 self.discard(&hosted, name);
@@ -307,7 +308,7 @@ impl ReplicaManager {
         // Read under the lock: an older image may name leaders that have changed since.
         let image = &self.image();
         let mut partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
-        for (topic_id, index) in unopened.take_next(OPENED_TOGETHER) {
+        for TopicIdPartition { topic_id, partition: index } in unopened.take_next(OPENED_TOGETHER) {
             partitions.entry(topic_id).or_default().insert(index);
         }
         self.apply_roles(&mut unopened, image, &partitions, usize::MAX, true);

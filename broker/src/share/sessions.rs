@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
 use super::partitions::SharePartitions;
@@ -21,9 +21,6 @@ pub const FIRST_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 /// Upper bound on the partitions of all sessions together.
 const MAX_PARTITIONS: usize = 200_000;
-
-/// A partition of a topic.
-pub type TopicPartition = (Uuid, PartitionIndex);
 
 /// A member of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,8 +47,8 @@ struct SessionTable {
 struct ShareSession {
     next_epoch: i32,
     /// In the order of reading.
-    order: BTreeMap<u64, TopicPartition>,
-    places: BTreeMap<TopicPartition, u64>,
+    order: BTreeMap<u64, TopicIdPartition>,
+    places: BTreeMap<TopicIdPartition, u64>,
     next_place: u64,
     /// The connection with which it ends.
     connection: u64,
@@ -65,9 +62,9 @@ pub struct ShareSessionRequest<'a> {
     /// The session epoch.
     pub epoch: i32,
     /// Partitions that join the session.
-    pub added: Vec<TopicPartition>,
+    pub added: Vec<TopicIdPartition>,
     /// Partitions that leave the session.
-    pub forgotten: Vec<TopicPartition>,
+    pub forgotten: Vec<TopicIdPartition>,
     /// The connection, from [`ShareSessions::connection`].
     pub connection: u64,
 }
@@ -76,9 +73,9 @@ pub struct ShareSessionRequest<'a> {
 #[derive(Debug, Default)]
 pub struct SessionPartitions {
     /// All of them, in the order of reading.
-    pub all: Vec<TopicPartition>,
+    pub all: Vec<TopicIdPartition>,
     /// Those that this request has added.
-    pub new: Vec<TopicPartition>,
+    pub new: Vec<TopicIdPartition>,
 }
 
 impl ShareSessions {
@@ -142,7 +139,7 @@ impl ShareSessions {
         session.connection = connection;
         let new = added.into_iter().filter(|partition| session.add(*partition)).collect();
         forgotten.iter().for_each(|partition| session.remove(partition));
-        let all: Vec<TopicPartition> = session.order.values().copied().collect();
+        let all: Vec<TopicIdPartition> = session.order.values().copied().collect();
         table.partitions = table.partitions - before + all.len();
         Ok(SessionPartitions { all, new })
     }
@@ -156,7 +153,7 @@ impl ShareSessions {
     }
 
     /// Moves a partition whose records were sent to the end of the order.
-    pub fn served(&self, member: &ShareMember, partition: TopicPartition) {
+    pub fn served(&self, member: &ShareMember, partition: TopicIdPartition) {
         if let Some(session) = self.table.lock().sessions.get_mut(member)
             && session.places.contains_key(&partition)
         {
@@ -202,7 +199,7 @@ impl ShareSession {
     }
 
     /// Adds a partition and returns whether it is new to the session.
-    fn add(&mut self, partition: TopicPartition) -> bool {
+    fn add(&mut self, partition: TopicIdPartition) -> bool {
         if self.places.contains_key(&partition) {
             return false;
         }
@@ -212,7 +209,7 @@ impl ShareSession {
         true
     }
 
-    fn remove(&mut self, partition: &TopicPartition) {
+    fn remove(&mut self, partition: &TopicIdPartition) {
         if let Some(place) = self.places.remove(partition) {
             self.order.remove(&place);
         }

@@ -5,19 +5,17 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_admin::health::DamageReport;
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-/// A topic id and a partition.
-pub type LogKey = (Uuid, PartitionIndex);
 
 /// The damage of a node.
 #[derive(Debug, Default)]
 pub struct DamageBoard {
-    reports: Mutex<BTreeMap<LogKey, Vec<DamageReport>>>,
+    reports: Mutex<BTreeMap<TopicIdPartition, Vec<DamageReport>>>,
     /// Offsets that an operator has chosen to skip, until the next repair attempt takes them.
-    skips: Mutex<BTreeMap<LogKey, Range<Offset>>>,
+    skips: Mutex<BTreeMap<TopicIdPartition, Range<Offset>>>,
     /// Wakes the repair task.
     pub changed: Notify,
     /// Bytes that the scrubber has checked.
@@ -45,12 +43,12 @@ impl DamageBoard {
 
     /// The damaged ranges of one log.
     #[must_use]
-    pub fn reports_of(&self, log: LogKey) -> Vec<DamageReport> {
+    pub fn reports_of(&self, log: TopicIdPartition) -> Vec<DamageReport> {
         self.reports.lock().get(&log).cloned().unwrap_or_default()
     }
 
     /// Replaces the damaged ranges of one log.
-    pub fn publish(&self, log: LogKey, reports: Vec<DamageReport>) {
+    pub fn publish(&self, log: TopicIdPartition, reports: Vec<DamageReport>) {
         if reports.is_empty() {
             self.reports.lock().remove(&log);
         } else {
@@ -59,14 +57,14 @@ impl DamageBoard {
     }
 
     /// Allows the next repair attempt to skip these offsets, if it again finds no copy.
-    pub fn request_skip(&self, log: LogKey, offsets: Range<Offset>) {
+    pub fn request_skip(&self, log: TopicIdPartition, offsets: Range<Offset>) {
         self.skips.lock().insert(log, offsets);
         self.changed.notify_one();
     }
 
     /// Takes the requests of [`request_skip`](Self::request_skip).
     #[must_use]
-    pub fn take_skips(&self) -> BTreeMap<LogKey, Range<Offset>> {
+    pub fn take_skips(&self) -> BTreeMap<TopicIdPartition, Range<Offset>> {
         std::mem::take(&mut self.skips.lock())
     }
 }

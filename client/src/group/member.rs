@@ -21,7 +21,8 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponse, ConsumerGroupHeartbeatTopicPartitions,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
 use super::options::{GroupOptions, Subscription};
@@ -41,9 +42,6 @@ const LEAVING: i32 = -1;
 const LEAVING_STATIC: i32 = -2;
 /// Lower bound on the heartbeat interval, whatever the coordinator requests.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A partition by topic id, as the coordinator names it.
-type TopicIdPartition = (Uuid, PartitionIndex);
 
 /// A member of a consumer group.
 #[derive(Debug)]
@@ -270,7 +268,7 @@ impl ConsumerMember {
         if self.state != MemberState::Member || self.releasing.is_some() {
             return;
         }
-        let unnamed = self.target.iter().map(|place| place.0);
+        let unnamed = self.target.iter().map(|place| place.topic_id);
         let unnamed: BTreeSet<Uuid> = unnamed.filter(|id| !self.names.contains_key(id)).collect();
         if !unnamed.is_empty() && !self.is_naming {
             self.is_naming = true;
@@ -287,7 +285,7 @@ impl ConsumerMember {
         }
         let coming = self.target.difference(&self.owned).copied();
         let coming: BTreeSet<TopicIdPartition> =
-            coming.filter(|place| self.names.contains_key(&place.0)).collect();
+            coming.filter(|place| self.names.contains_key(&place.topic_id)).collect();
         if !coming.is_empty() {
             let keys = self.keys(&coming);
             self.owned.extend(coming);
@@ -401,7 +399,9 @@ impl ConsumerMember {
     }
 
     fn keys(&self, places: &BTreeSet<TopicIdPartition>) -> BTreeSet<Key> {
-        let key = |place: &TopicIdPartition| Some((Arc::clone(self.names.get(&place.0)?), place.1));
+        let key = |place: &TopicIdPartition| {
+            Some((Arc::clone(self.names.get(&place.topic_id)?), place.partition))
+        };
         places.iter().filter_map(key).collect()
     }
 }
@@ -409,7 +409,12 @@ impl ConsumerMember {
 fn places(assignment: &ConsumerGroupHeartbeatAssignment) -> BTreeSet<TopicIdPartition> {
     let topics = assignment.topic_partitions.iter();
     topics
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)))
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|partition| TopicIdPartition::new(topic.topic_id, *partition))
+        })
         .collect()
 }
 
@@ -417,7 +422,7 @@ fn owned_partitions(
     owned: &BTreeSet<TopicIdPartition>,
 ) -> Vec<ConsumerGroupHeartbeatTopicPartitions> {
     let mut topics: Vec<ConsumerGroupHeartbeatTopicPartitions> = Vec::new();
-    for (topic_id, partition) in owned {
+    for TopicIdPartition { topic_id, partition } in owned {
         match topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
             Some(topic) => topic.partitions.push(*partition),
             None => topics.push(ConsumerGroupHeartbeatTopicPartitions {

@@ -35,11 +35,9 @@ use super::delivery::{BatchOutcome, Delivered, Delivery};
 use super::options::ProducerOptions;
 use super::record::NewRecord;
 use crate::backoff::Backoff;
+use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 use crate::metadata::Topic;
-
-/// A topic's name and a partition.
-pub type PartitionKey = (Arc<str>, PartitionIndex);
 
 /// The producer id and epoch under which sequences are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +49,9 @@ pub struct ProducerIdentity {
 /// The queues of all partitions that were written to.
 #[derive(Debug, Default)]
 pub struct RecordAccumulator {
-    lanes: HashMap<PartitionKey, PartitionQueue>,
+    lanes: HashMap<Key, PartitionQueue>,
     /// Partitions with something to send, each once; the one that has waited longest comes first.
-    active: VecDeque<PartitionKey>,
+    active: VecDeque<Key>,
     flushing: usize,
     closed: bool,
 }
@@ -155,7 +153,7 @@ impl RecordAccumulator {
     pub fn hinder(
         &mut self,
         error: &ClientError,
-        is_meant: impl Fn(&PartitionKey, &PartitionQueue) -> bool,
+        is_meant: impl Fn(&Key, &PartitionQueue) -> bool,
     ) {
         for (key, lane) in &mut self.lanes {
             if is_meant(key, lane) {
@@ -196,12 +194,12 @@ impl RecordAccumulator {
     }
 
     /// Returns the queue of a partition that has a batch in flight.
-    pub fn lane(&mut self, key: &PartitionKey) -> Option<&mut PartitionQueue> {
+    pub fn lane(&mut self, key: &Key) -> Option<&mut PartitionQueue> {
         self.lanes.get_mut(key)
     }
 
     /// Marks a partition as having something to send.
-    pub fn activate(&mut self, key: PartitionKey) {
+    pub fn activate(&mut self, key: Key) {
         if let Some(lane) = self.lanes.get_mut(&key)
             && !std::mem::replace(&mut lane.is_active, true)
         {
@@ -220,7 +218,7 @@ impl RecordAccumulator {
         &mut self,
         now: Instant,
         options: &ProducerOptions,
-        mut visit: impl FnMut(&PartitionKey, &mut PartitionQueue),
+        mut visit: impl FnMut(&Key, &mut PartitionQueue),
     ) -> Option<Instant> {
         let linger = !self.is_flushing();
         let mut again: Option<Instant> = None;

@@ -18,12 +18,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::delivery::Delivered;
-use super::lane::{self, PartitionKey, ProducerBatch, ProducerIdentity};
+use super::lane::{self, ProducerBatch, ProducerIdentity};
 use super::options::Acks;
 use super::shared::ProducerShared;
 use crate::backoff::Backoff;
 use crate::client::Topics;
 use crate::connection::Connection;
+use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 
 /// How old the metadata of written topics may become; a refresh finds new partitions.
@@ -56,7 +57,7 @@ pub async fn run(shared: Arc<ProducerShared>) {
 }
 
 /// The batches of one request to a leader.
-type LeaderBatches = Vec<(PartitionKey, ProducerBatch)>;
+type LeaderBatches = Vec<(Key, ProducerBatch)>;
 
 struct BatchSender {
     shared: Arc<ProducerShared>,
@@ -89,7 +90,7 @@ enum SenderEvent {
     Identified(Result<ProducerIdentity, ClientError>),
     Refreshed(Result<(), ClientError>),
     /// The result of adding partitions to the transaction.
-    Added(BTreeSet<PartitionKey>, Result<(), ClientError>),
+    Added(BTreeSet<Key>, Result<(), ClientError>),
 }
 
 impl BatchSender {
@@ -134,7 +135,7 @@ impl BatchSender {
         let metadata = shared.client.metadata();
         let mut loads: BTreeMap<NodeId, LeaderBatches> = BTreeMap::new();
         let mut bytes: BTreeMap<NodeId, usize> = BTreeMap::new();
-        let mut missing: BTreeSet<PartitionKey> = BTreeSet::new();
+        let mut missing: BTreeSet<Key> = BTreeSet::new();
         let transaction = self.shared.is_transactional().then(|| shared.transaction());
         if let Some(transaction) = &transaction {
             self.identity = transaction.identity();
@@ -184,7 +185,7 @@ impl BatchSender {
 
     /// Adds partitions to the transaction at the coordinator, for brokers that do not do it
     /// themselves.
-    fn add(&mut self, keys: BTreeSet<PartitionKey>) {
+    fn add(&mut self, keys: BTreeSet<Key>) {
         if keys.is_empty() || self.adding || Instant::now() < self.not_before {
             return;
         }
@@ -274,7 +275,7 @@ impl BatchSender {
         }
     }
 
-    fn put(&self, request: &mut ProduceRequest, key: &PartitionKey, bytes: bytes::Bytes) {
+    fn put(&self, request: &mut ProduceRequest, key: &Key, bytes: bytes::Bytes) {
         let data = ProducePartitionData { index: key.1, records: Some(Records(bytes)) };
         let topic = request.topic_data.iter_mut().find(|topic| *topic.name == *key.0);
         if let Some(topic) = topic {
@@ -351,11 +352,7 @@ impl BatchSender {
     }
 
     /// Records an error for the partitions that it keeps from being sent.
-    fn hinder(
-        &self,
-        error: &ClientError,
-        is_meant: impl Fn(&PartitionKey, &lane::PartitionQueue) -> bool,
-    ) {
+    fn hinder(&self, error: &ClientError, is_meant: impl Fn(&Key, &lane::PartitionQueue) -> bool) {
         lane::lock(&self.shared.lanes).hinder(error, is_meant);
     }
 
@@ -489,7 +486,7 @@ fn submit(
 
 fn find<'a>(
     response: &'a ProduceResponse,
-    key: &PartitionKey,
+    key: &Key,
     id: Uuid,
 ) -> Option<&'a ProducePartitionResponse> {
     let topics = response

@@ -18,11 +18,12 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use tokio::time::{Instant, sleep};
 
-use super::lane::{PartitionKey, ProducerIdentity};
+use super::lane::ProducerIdentity;
 use super::transaction::{TransactionResult, refused};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::connection::Connection;
+use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 use crate::group::{GroupMetadata, Offsets};
 
@@ -152,11 +153,7 @@ impl CoordinatorClient {
     }
 
     /// Adds partitions to the transaction, for brokers that do not do it themselves.
-    pub async fn add(
-        &self,
-        identity: ProducerIdentity,
-        keys: Vec<PartitionKey>,
-    ) -> Result<(), ClientError> {
+    pub async fn add(&self, identity: ProducerIdentity, keys: Vec<Key>) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, AddPartitionsToTxnTopic> = BTreeMap::new();
         for (topic, partition) in &keys {
             let topic = topics.entry(topic).or_insert_with(|| AddPartitionsToTxnTopic {

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 
 use milena_protocol::error_code::ErrorCode;
 
-use super::lane::{PartitionKey, ProducerIdentity};
+use super::lane::ProducerIdentity;
+use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 
 /// How to end a transaction.
@@ -35,7 +36,7 @@ pub struct TransactionManager {
     /// Sequences may have a gap, so the next transaction needs a new epoch.
     needs_epoch: bool,
     /// The partitions that were added to the transaction.
-    added: BTreeSet<PartitionKey>,
+    added: BTreeSet<Key>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -194,13 +195,13 @@ impl TransactionManager {
     }
 
     /// Returns whether a partition may be written to.
-    pub fn has(&self, key: &PartitionKey) -> bool {
+    pub fn has(&self, key: &Key) -> bool {
         self.is_implicit || self.added.contains(key)
     }
 
     /// Records that the coordinator knows of the transaction, through these partitions or, if
     /// `keys` is empty, through a group's offsets.
-    pub fn add(&mut self, keys: impl IntoIterator<Item = PartitionKey>) {
+    pub fn add(&mut self, keys: impl IntoIterator<Item = Key>) {
         self.is_known = true;
         self.added.extend(keys);
     }
@@ -308,7 +309,7 @@ mod tests {
     /// A broker without KIP-890 rejects partitions that were not added.
     #[test]
     fn partitions_are_added_anew_in_each_transaction() {
-        let key: PartitionKey = ("t".into(), 0.into());
+        let key: Key = ("t".into(), 0.into());
         let mut transaction = TransactionManager::default();
         transaction.initialised(FIRST, false);
         transaction.begin().unwrap();

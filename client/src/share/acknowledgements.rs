@@ -6,12 +6,10 @@ use milena_protocol::api::share_acknowledge::{
     ShareAcknowledgeBatch, ShareAcknowledgePartition, ShareAcknowledgeTopic,
 };
 use milena_protocol::api::share_fetch::ShareFetchAcknowledgementBatch;
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 
 use super::options::Acknowledgement;
-
-/// A partition, identified by topic id.
-pub(super) type SharedPartition = (Uuid, PartitionIndex);
 
 /// The acknowledgement type for an offset without a record: a control record, or one removed by
 /// compaction.
@@ -31,7 +29,7 @@ impl Acknowledgement {
 /// The acknowledgements for one leader. For each partition, maps the first offset of a range to its
 /// last offset and acknowledgement type.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Acknowledgements(BTreeMap<SharedPartition, BTreeMap<Offset, (Offset, i8)>>);
+pub(super) struct Acknowledgements(BTreeMap<TopicIdPartition, BTreeMap<Offset, (Offset, i8)>>);
 
 /// Consecutive offsets with the same acknowledgement type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,14 +40,14 @@ pub(super) struct AcknowledgedRange {
 }
 
 impl Acknowledgements {
-    pub(super) fn note(&mut self, partition: SharedPartition, offset: Offset, kind: i8) {
+    pub(super) fn note(&mut self, partition: TopicIdPartition, offset: Offset, kind: i8) {
         self.note_range(partition, (offset, offset), kind);
     }
 
     /// Records an acknowledgement for the offsets from `first` to `last`, inclusive.
     pub(super) fn note_range(
         &mut self,
-        partition: SharedPartition,
+        partition: TopicIdPartition,
         (first, last): (Offset, Offset),
         kind: i8,
     ) {
@@ -61,14 +59,16 @@ impl Acknowledgements {
     }
 
     /// Returns the ranges of each partition, in order.
-    pub(super) fn ranges(&self) -> impl Iterator<Item = (SharedPartition, Vec<AcknowledgedRange>)> {
+    pub(super) fn ranges(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, Vec<AcknowledgedRange>)> {
         self.0.iter().map(|(partition, offsets)| (*partition, ranges(offsets)))
     }
 
     /// Builds the topics of a ShareAcknowledge request.
     pub(super) fn to_topics(&self) -> Vec<ShareAcknowledgeTopic> {
         let mut topics: Vec<ShareAcknowledgeTopic> = Vec::new();
-        for ((topic_id, partition_index), ranges) in self.ranges() {
+        for (TopicIdPartition { topic_id, partition: partition_index }, ranges) in self.ranges() {
             let batch = |range: AcknowledgedRange| ShareAcknowledgeBatch {
                 first_offset: range.first,
                 last_offset: range.last,
@@ -117,6 +117,8 @@ fn ranges(offsets: &BTreeMap<Offset, (Offset, i8)>) -> Vec<AcknowledgedRange> {
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::ids::{PartitionIndex, Uuid};
+
     use super::*;
 
     /// Merging must not acknowledge a record that the application has not seen, or change its
@@ -124,7 +126,7 @@ mod tests {
     #[test]
     fn neighbours_with_one_fate_are_one_range() {
         let mut noted = Acknowledgements::default();
-        let partition = (Uuid::from_u128(7), PartitionIndex(1));
+        let partition = TopicIdPartition::new(Uuid::from_u128(7), PartitionIndex(1));
         for (offset, kind) in [(5, 1), (4, 1), (6, 2), (7, 1), (9, 1), (9, 3)] {
             noted.note(partition, Offset(offset), kind);
         }

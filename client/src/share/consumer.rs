@@ -10,10 +10,11 @@ use milena_protocol::api::share_fetch::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::acknowledgements::{GAP, SharedPartition};
+use super::acknowledgements::GAP;
 use super::membership::Membership;
 use super::options::{Acknowledgement, ShareOptions};
 use super::records::{self, SharedRecord};
@@ -77,7 +78,7 @@ enum ShareEvent {
 const ACKNOWLEDGING: &str = "acknowledging records of a share group";
 
 /// The partitions of each leader.
-type PartitionsByLeader = BTreeMap<NodeId, BTreeSet<SharedPartition>>;
+type PartitionsByLeader = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
 
 impl ShareConsumer {
     /// Joins a share group and subscribes to these topics.
@@ -283,16 +284,17 @@ impl ShareConsumer {
 
     /// Groups partitions by leader. Those without a known leader wait for the next metadata
     /// refresh.
-    fn by_leader(&mut self, partitions: &BTreeSet<SharedPartition>) -> PartitionsByLeader {
+    fn by_leader(&mut self, partitions: &BTreeSet<TopicIdPartition>) -> PartitionsByLeader {
         let metadata = self.client.metadata();
         let names: BTreeMap<Uuid, &Arc<str>> =
             metadata.topics.values().map(|topic| (topic.id, &topic.name)).collect();
         let mut by_leader = PartitionsByLeader::new();
-        for (topic, index) in partitions {
-            let leader = names.get(topic).and_then(|name| metadata.leader(name, *index));
+        for key in partitions {
+            let leader =
+                names.get(&key.topic_id).and_then(|name| metadata.leader(name, key.partition));
             match leader {
                 Some((node_id, _)) => {
-                    by_leader.entry(node_id).or_default().insert((*topic, *index));
+                    by_leader.entry(node_id).or_default().insert(*key);
                 }
                 None => self.is_stale = true,
             }
@@ -309,7 +311,7 @@ impl ShareConsumer {
         self.refresh_at = Instant::now() + self.backoff.next_delay();
         let client = self.client.clone();
         let partitions = self.membership.standing().partitions;
-        let ids: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
+        let ids: BTreeSet<Uuid> = partitions.iter().map(|key| key.topic_id).collect();
         self.tasks.spawn(async move {
             ShareEvent::Refreshed(client.refresh(Topics::WithIds(&ids), false).await)
         });
@@ -394,7 +396,7 @@ impl ShareConsumer {
         topic_id: Uuid,
         answer: &ShareFetchPartitionResponse,
     ) -> Result<(), ClientError> {
-        let place = (topic_id, answer.partition_index);
+        let place = TopicIdPartition::new(topic_id, answer.partition_index);
         let acknowledged = Refused::check(
             answer.acknowledge_error_code,
             answer.acknowledge_error_message.as_deref(),

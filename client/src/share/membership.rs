@@ -10,11 +10,11 @@ use milena_protocol::api::share_group_heartbeat::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::partition::TopicIdPartition;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::acknowledgements::SharedPartition;
 use super::options::ShareOptions;
 use crate::backoff::Backoff;
 use crate::client::Client;
@@ -27,7 +27,7 @@ const LEAVE: i32 = -1;
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberStanding {
     /// The assigned partitions.
-    pub partitions: Arc<BTreeSet<SharedPartition>>,
+    pub partitions: Arc<BTreeSet<TopicIdPartition>>,
     /// Whether the coordinator has responded.
     pub is_member: bool,
     /// Why it is not a member, or why the coordinator does not respond.
@@ -172,8 +172,10 @@ impl ShareMember {
         let told = answer.assignment.as_ref().map(|assignment| {
             let topics = assignment.topic_partitions.iter();
             topics
-                .flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index)))
-                .collect::<BTreeSet<SharedPartition>>()
+                .flat_map(|it| {
+                    it.partitions.iter().map(|index| TopicIdPartition::new(it.topic_id, *index))
+                })
+                .collect::<BTreeSet<TopicIdPartition>>()
         });
         self.tell.send_if_modified(|standing| {
             let is_news = !standing.is_member || standing.trouble.is_some() || told.is_some();

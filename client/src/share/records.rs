@@ -9,8 +9,9 @@ use std::ops::Deref;
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::api::share_fetch::ShareFetchPartitionResponse;
 use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::partition::TopicIdPartition;
 
-use super::acknowledgements::{SharedPartition, following};
+use super::acknowledgements::following;
 use super::options::ShareOptions;
 use crate::consumer::{ConsumedRecord, ConsumerOptions, Key, read_records};
 
@@ -23,7 +24,7 @@ pub struct SharedRecord {
     pub delivery_count: i16,
     /// The leader that holds the lock.
     pub(super) node_id: NodeId,
-    pub(super) place: SharedPartition,
+    pub(super) place: TopicIdPartition,
 }
 
 impl Deref for SharedRecord {
@@ -48,7 +49,7 @@ pub(super) struct AcquiredPartition {
 /// A description of what is wrong with the bytes. No records of the partition are returned then.
 pub(super) fn read(
     key: &Key,
-    place: SharedPartition,
+    place: TopicIdPartition,
     node_id: NodeId,
     answer: &ShareFetchPartitionResponse,
     options: &ShareOptions,

@@ -13,9 +13,10 @@ use milena_protocol::api::share_fetch::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
-use super::acknowledgements::{Acknowledgements, SharedPartition};
+use super::acknowledgements::Acknowledgements;
 use super::options::ShareOptions;
 use crate::backoff::Backoff;
 
@@ -28,7 +29,7 @@ pub(super) struct LeaderSession {
     /// The epoch of the next request; 0 opens a session.
     epoch: i32,
     /// The partitions in the session.
-    known: BTreeSet<SharedPartition>,
+    known: BTreeSet<TopicIdPartition>,
     /// Acknowledgements that are not sent yet.
     pub noted: Acknowledgements,
     /// Whether a request is in flight.
@@ -81,13 +82,13 @@ impl LeaderSession {
     pub(super) fn fetch(
         &mut self,
         who: &ShareMemberId,
-        wanted: &BTreeSet<SharedPartition>,
+        wanted: &BTreeSet<TopicIdPartition>,
         options: &ShareOptions,
     ) -> ShareFetchRequest {
         let noted = std::mem::take(&mut self.noted);
         self.carries = !noted.is_empty();
         self.has_lost |= self.carries && !self.is_open();
-        let mut listed: BTreeMap<SharedPartition, Vec<ShareFetchAcknowledgementBatch>> =
+        let mut listed: BTreeMap<TopicIdPartition, Vec<ShareFetchAcknowledgementBatch>> =
             wanted.difference(&self.known).map(|partition| (*partition, Vec::new())).collect();
         // What was acquired before the session was opened is not locked any more.
         let acknowledged = noted.ranges().filter(|_| self.is_open());
@@ -95,7 +96,9 @@ impl LeaderSession {
             listed.insert(partition, ranges.into_iter().map(Into::into).collect());
         }
         let mut topics: Vec<ShareFetchTopic> = Vec::new();
-        for ((topic_id, partition_index), acknowledgement_batches) in listed {
+        for (TopicIdPartition { topic_id, partition: partition_index }, acknowledgement_batches) in
+            listed
+        {
             let partition = ShareFetchPartition {
                 partition_index,
                 acknowledgement_batches,
@@ -107,7 +110,8 @@ impl LeaderSession {
             }
         }
         let mut forgotten: BTreeMap<Uuid, Vec<PartitionIndex>> = BTreeMap::new();
-        for (topic, index) in self.known.difference(wanted) {
+        for TopicIdPartition { topic_id: topic, partition: index } in self.known.difference(wanted)
+        {
             forgotten.entry(*topic).or_default().push(*index);
         }
         let forgotten = forgotten
@@ -177,8 +181,8 @@ mod tests {
 
     use super::*;
 
-    fn partition(topic: u128, index: i32) -> SharedPartition {
-        (Uuid::from_u128(topic), PartitionIndex(index))
+    fn partition(topic: u128, index: i32) -> TopicIdPartition {
+        TopicIdPartition::new(Uuid::from_u128(topic), PartitionIndex(index))
     }
 
     /// Requests must be valid for the leader's session and carry all new acknowledgements.

@@ -34,7 +34,5 @@ pub use request::{
     OffsetCommitResults, SharePartitions,
 };
 pub use settings::GroupSettings;
-pub use states_change::{
-    GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport, StatePartition,
-};
+pub use states_change::{GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 pub use topic_filter::TopicFilter;

@@ -14,11 +14,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::classic::ClassicOffsetCommitter;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::membership::OffsetCommitter;
-use super::offsets::{NamedPartition, StoredOffset};
+use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
 use super::request::{Answer, GroupRequestContext, OffsetCommitResults};
@@ -293,17 +294,17 @@ impl GroupCoordinator {
         } else {
             Default::default()
         };
-        let answer = |place: &NamedPartition, committed: Option<&StoredOffset>| {
+        let answer = |place: &TopicPartition, committed: Option<&StoredOffset>| {
             if unstable.contains(place) {
-                return partition(place.1, None, ErrorCode::UNSTABLE_OFFSET_COMMIT);
+                return partition(place.partition, None, ErrorCode::UNSTABLE_OFFSET_COMMIT);
             }
-            partition(place.1, committed, ErrorCode::NONE)
+            partition(place.partition, committed, ErrorCode::NONE)
         };
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         match request.topics {
             Some(asked) => topics.extend(asked.into_iter().map(|topic| {
                 let find = |index: &PartitionIndex| {
-                    let place = (topic.name.clone(), *index);
+                    let place = TopicPartition::new(topic.name.clone(), *index);
                     let committed = self.offsets.get(&group, &place);
                     answer(&place, committed.filter(|known| is_of(known, topic.topic_id)))
                 };
@@ -315,12 +316,12 @@ impl GroupCoordinator {
             })),
             None => {
                 for (place, committed) in self.offsets.of_group(&group) {
-                    let named = self.topics.topic(&place.0);
+                    let named = self.topics.topic(&place.topic);
                     if named.is_some_and(|topic| !is_of(committed, topic.id())) {
                         continue;
                     }
-                    if topics.last().is_none_or(|last| last.name != place.0) {
-                        let name = place.0.clone();
+                    if topics.last().is_none_or(|last| last.name != place.topic) {
+                        let name = place.topic.clone();
                         topics.push(OffsetFetchResponseTopics { name, ..Default::default() });
                     }
                     if let Some(last) = topics.last_mut() {
@@ -373,11 +374,11 @@ impl GroupCoordinator {
             let error_code =
                 if is_read { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE };
             let partitions = topic.partitions.iter().map(|asked| {
-                let place = (topic.name.clone(), asked.partition_index);
+                let place = TopicPartition::new(topic.name.clone(), asked.partition_index);
                 if !is_read && self.offsets.at(&id, &place).next().is_some() {
-                    records.extend(record::no_offset(&id, &place.0, place.1).ok());
+                    records.extend(record::no_offset(&id, &place.topic, place.partition).ok());
                 }
-                OffsetDeleteResponsePartition { partition_index: place.1, error_code }
+                OffsetDeleteResponsePartition { partition_index: place.partition, error_code }
             });
             let partitions = partitions.collect();
             OffsetDeleteResponseTopic { name: topic.name, partitions }

@@ -6,11 +6,9 @@ use std::ops::Bound;
 use milena_protocol::codec::Text;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::partition::TopicPartition;
 
 use crate::coordinator::{ProducerIdentity, ReplayedRecord};
-
-/// A topic name and a partition.
-pub type NamedPartition = (Text, PartitionIndex);
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,21 +22,21 @@ pub struct StoredOffset {
 /// The offsets of all groups of a coordinator.
 #[derive(Clone, Debug, Default)]
 pub struct GroupOffsets {
-    groups: BTreeMap<Text, BTreeMap<NamedPartition, StoredOffset>>,
+    groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
     /// The offsets that are committed in each producer's open transaction.
     pending_transactional_offsets:
-        BTreeMap<ProducerIdentity, BTreeMap<(Text, NamedPartition), StoredOffset>>,
+        BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
 }
 
 impl GroupOffsets {
     /// The committed offset of a group for a partition.
     #[must_use]
-    pub fn get(&self, group: &str, place: &NamedPartition) -> Option<&StoredOffset> {
+    pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
         self.groups.get(group)?.get(place)
     }
 
     /// The committed offset for a partition and those in open transactions.
-    pub fn at(&self, group: &Text, place: &NamedPartition) -> impl Iterator<Item = &StoredOffset> {
+    pub fn at(&self, group: &Text, place: &TopicPartition) -> impl Iterator<Item = &StoredOffset> {
         let key = (group.clone(), place.clone());
         let undecided =
             self.pending_transactional_offsets.values().filter_map(move |places| places.get(&key));
@@ -46,7 +44,7 @@ impl GroupOffsets {
     }
 
     /// The committed offsets of all groups and those in open transactions.
-    pub fn all(&self) -> impl Iterator<Item = (&Text, &NamedPartition, &StoredOffset)> {
+    pub fn all(&self) -> impl Iterator<Item = (&Text, &TopicPartition, &StoredOffset)> {
         let decided = self.groups.iter().flat_map(|(group, places)| {
             places.iter().map(move |(place, committed)| (group, place, committed))
         });
@@ -55,7 +53,7 @@ impl GroupOffsets {
     }
 
     /// The committed offsets of a group.
-    pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&NamedPartition, &StoredOffset)> {
+    pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&TopicPartition, &StoredOffset)> {
         self.groups.get(group).into_iter().flatten()
     }
 
@@ -79,18 +77,18 @@ impl GroupOffsets {
     pub fn of_group_after<'a>(
         &'a self,
         group: &str,
-        place: Option<&'a NamedPartition>,
-    ) -> impl Iterator<Item = (&'a NamedPartition, &'a StoredOffset)> {
+        place: Option<&'a TopicPartition>,
+    ) -> impl Iterator<Item = (&'a TopicPartition, &'a StoredOffset)> {
         let behind = place.map_or(Bound::Unbounded, Bound::Excluded);
         let offsets = self.groups.get(group).into_iter();
         offsets
-            .flat_map(move |offsets| offsets.range::<NamedPartition, _>((behind, Bound::Unbounded)))
+            .flat_map(move |offsets| offsets.range::<TopicPartition, _>((behind, Bound::Unbounded)))
     }
 
     /// Whether a group has any offsets, including those in open transactions.
     #[must_use]
     pub fn has_any(&self, group: &str) -> bool {
-        let is_of_group = |(owner, _): &(Text, NamedPartition)| *owner == *group;
+        let is_of_group = |(owner, _): &(Text, TopicPartition)| *owner == *group;
         self.groups.contains_key(group)
             || self
                 .pending_transactional_offsets
@@ -100,7 +98,7 @@ impl GroupOffsets {
 
     /// The partitions of a group with offsets in open transactions.
     #[must_use]
-    pub fn undecided_places(&self, group: &str) -> BTreeSet<NamedPartition> {
+    pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
         let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
         places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
     }
@@ -112,7 +110,7 @@ impl GroupOffsets {
         key: OffsetCommitKey,
         value: Option<OffsetCommitValue>,
     ) {
-        let place = (key.topic, key.partition);
+        let place = TopicPartition::new(key.topic, key.partition);
         let Some(value) = value else {
             self.forget(&key.group, &place);
             return;
@@ -146,7 +144,7 @@ impl GroupOffsets {
         }
     }
 
-    fn set(&mut self, group: Text, place: NamedPartition, committed: StoredOffset) {
+    fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {
         let places = self.groups.entry(group).or_default();
         let is_later = |known: &StoredOffset| known.recorded_at <= committed.recorded_at;
         match places.get_mut(&place) {
@@ -154,17 +152,23 @@ impl GroupOffsets {
             Some(_) => {}
             None => {
                 // All partitions of a topic share its name, and none keeps the record's memory.
-                let (topic, partition) = place;
-                let (other, _) =
-                    places.range((topic.clone(), PartitionIndex(i32::MIN))..).next().unzip();
-                let known = other.filter(|(name, _)| *name == topic).map(|(name, _)| name.clone());
-                places.insert((known.unwrap_or_else(|| topic.detach()), partition), committed);
+                let TopicPartition { topic, partition } = place;
+                let (other, _) = places
+                    .range(TopicPartition::new(topic.clone(), PartitionIndex(i32::MIN))..)
+                    .next()
+                    .unzip();
+                let known =
+                    other.filter(|other| other.topic == topic).map(|other| other.topic.clone());
+                places.insert(
+                    TopicPartition::new(known.unwrap_or_else(|| topic.detach()), partition),
+                    committed,
+                );
             }
         }
     }
 
     /// Deletes an offset, also from open transactions, which would otherwise bring it back.
-    fn forget(&mut self, group: &Text, place: &NamedPartition) {
+    fn forget(&mut self, group: &Text, place: &TopicPartition) {
         if !self.pending_transactional_offsets.is_empty() {
             let key = (group.clone(), place.clone());
             self.pending_transactional_offsets
@@ -188,7 +192,7 @@ impl GroupOffsets {
         since: Option<Timestamp>,
         retention_ms: i64,
         now: Timestamp,
-    ) -> Vec<NamedPartition> {
+    ) -> Vec<TopicPartition> {
         let undecided = self.undecided_places(group);
         let is_over = |committed: &StoredOffset| {
             let value = &committed.value;

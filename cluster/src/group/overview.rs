@@ -8,10 +8,11 @@ use milena_protocol::api::list_groups::ListGroupsGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::classic::ClassicGroupState;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
-use super::offsets::{NamedPartition, StoredOffset};
+use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
 use super::request::{Answer, GroupRequestContext};
@@ -103,8 +104,8 @@ impl GroupCoordinator {
         }
         let undecided = self.offsets.undecided_places(id);
         let decided = self.offsets.of_group(id).map(|(place, _)| place.clone());
-        let places: BTreeSet<NamedPartition> = decided.chain(undecided).collect();
-        let places: Vec<NamedPartition> = places.into_iter().collect();
+        let places: BTreeSet<TopicPartition> = decided.chain(undecided).collect();
+        let places: Vec<TopicPartition> = places.into_iter().collect();
         let mut records = self.without(id, &places);
         records.extend(self.without_group(id));
         forget(records, outputs);
@@ -113,7 +114,7 @@ impl GroupCoordinator {
 
     /// Deletes the offsets of deleted topics.
     pub(super) fn forget_topics(&self, topics: &[Text], outputs: &mut GroupOutputs) {
-        self.forget_where(|place, _| topics.contains(&place.0), outputs);
+        self.forget_where(|place, _| topics.contains(&place.topic), outputs);
     }
 
     /// Deletes the offsets of topics that were deleted while this partition had no coordinator.
@@ -133,11 +134,11 @@ impl GroupCoordinator {
 
     fn forget_where(
         &self,
-        is_gone: impl Fn(&NamedPartition, &StoredOffset) -> bool,
+        is_gone: impl Fn(&TopicPartition, &StoredOffset) -> bool,
         outputs: &mut GroupOutputs,
     ) {
         let gone = self.offsets.all().filter(|(_, place, committed)| is_gone(place, committed));
-        let mut gone: BTreeSet<(&Text, &NamedPartition)> =
+        let mut gone: BTreeSet<(&Text, &TopicPartition)> =
             gone.map(|(group, place, _)| (group, place)).collect();
         // A tombstone deletes all offsets of a partition. It must not delete what an open
         // transaction commits for a new topic with the same name.
@@ -145,7 +146,7 @@ impl GroupCoordinator {
             self.offsets.at(group, place).all(|committed| is_gone(place, committed))
         });
         let forgotten = gone.iter().filter_map(|(group, place)| {
-            let (topic, partition) = place;
+            let TopicPartition { topic, partition } = place;
             record::no_offset(group, topic, *partition).ok()
         });
         forget(forgotten.collect(), outputs);
@@ -175,14 +176,15 @@ impl GroupCoordinator {
     }
 
     /// The offsets of a group whose retention has passed (KIP-211).
-    fn expired(&self, id: &Text, now: ClockReading) -> Vec<NamedPartition> {
+    fn expired(&self, id: &Text, now: ClockReading) -> Vec<TopicPartition> {
         let retention_ms =
             i64::try_from(self.settings.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let by_commit = || self.offsets.expired(id, None, retention_ms, now.wall);
         let group = match self.groups.get(id) {
             Some(HostedGroup::Classic(group)) => group,
             Some(group) => {
-                let is_left = |place: &NamedPartition| group.subscribes(&place.0) == Some(false);
+                let is_left =
+                    |place: &TopicPartition| group.subscribes(&place.topic) == Some(false);
                 return by_commit().into_iter().filter(is_left).collect();
             }
             None => return by_commit(),
@@ -194,7 +196,8 @@ impl GroupCoordinator {
                 self.offsets.expired(id, since, retention_ms, now.wall)
             }
             (Some(_), ClassicGroupState::Stable) if group.is_of_consumers() => {
-                let is_left = |place: &NamedPartition| group.subscribes(&place.0) == Some(false);
+                let is_left =
+                    |place: &TopicPartition| group.subscribes(&place.topic) == Some(false);
                 by_commit().into_iter().filter(is_left).collect()
             }
             _ => Vec::new(),
@@ -209,8 +212,9 @@ impl GroupCoordinator {
         }
     }
 
-    fn without(&self, id: &Text, places: &[NamedPartition]) -> Vec<CoordinatorRecord> {
-        let forgotten = |place: &NamedPartition| record::no_offset(id, &place.0, place.1).ok();
+    fn without(&self, id: &Text, places: &[TopicPartition]) -> Vec<CoordinatorRecord> {
+        let forgotten =
+            |place: &TopicPartition| record::no_offset(id, &place.topic, place.partition).ok();
         places.iter().filter_map(forgotten).collect()
     }
 }

@@ -4,9 +4,10 @@
 use std::ops::Bound;
 
 use milena_protocol::codec::Text;
+use milena_protocol::partition::TopicPartition;
 
 use super::coordinator::GroupCoordinator;
-use super::offsets::{NamedPartition, StoredOffset};
+use super::offsets::StoredOffset;
 use super::registry::HostedGroup;
 use super::request::{CommittedPosition, GroupProgress, GroupProgressPage};
 
@@ -60,21 +61,21 @@ impl GroupCoordinator {
         })
     }
 
-    fn row(&self, id: &Text, found: Option<(&NamedPartition, &StoredOffset)>) -> GroupProgress {
+    fn row(&self, id: &Text, found: Option<(&TopicPartition, &StoredOffset)>) -> GroupProgress {
         GroupProgress {
             group: id.clone(),
             members: self.groups.get(id).map_or(0, |group| group.member_count()),
             generation: self.groups.get(id).map_or(0, HostedGroup::generation),
             committed: found.map(|(place, committed)| CommittedPosition {
-                topic: place.0.clone(),
+                topic: place.topic.clone(),
                 topic_id: committed.value.topic_id,
-                partition: place.1,
+                partition: place.partition,
                 offset: committed.value.offset,
             }),
         }
     }
 }
 
-fn place(position: &CommittedPosition) -> NamedPartition {
-    (position.topic.clone(), position.partition)
+fn place(position: &CommittedPosition) -> TopicPartition {
+    TopicPartition::new(position.topic.clone(), position.partition)
 }

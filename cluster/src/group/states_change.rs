@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
-
-/// A topic id and a partition.
-pub type StatePartition = (Uuid, PartitionIndex);
+use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicIdPartition;
 
 /// A change of the states of a group's share partitions. Its outcome comes back as a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,10 +22,10 @@ pub enum ShareStatesChange {
         /// The group epoch, which fences what belongs to older states.
         state_epoch: i32,
         /// The first offset of each partition; none leaves it to the partition's leader.
-        starts: BTreeMap<StatePartition, Option<Offset>>,
+        starts: BTreeMap<TopicIdPartition, Option<Offset>>,
     },
     /// They are deleted.
-    Delete(Vec<StatePartition>),
+    Delete(Vec<TopicIdPartition>),
 }
 
 /// The outcome of a change. It succeeded for all partitions that are not listed as failed.
@@ -35,7 +33,7 @@ pub enum ShareStatesChange {
 pub struct ShareStatesReport {
     pub group: Text,
     /// The partitions whose state could not be changed, and why.
-    pub failed: BTreeMap<StatePartition, ErrorCode>,
+    pub failed: BTreeMap<TopicIdPartition, ErrorCode>,
 }
 
 /// An action of a group other than an append or a response.

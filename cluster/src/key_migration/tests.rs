@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
 use milena_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::partition::TopicPartition;
 
 use super::*;
 use crate::coordinator::placement::KeyPlacement;
 use crate::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};
 use crate::group::offsets::GroupOffsets;
 use crate::group::record::{self as group_record, ClassicGroupRecord};
-use crate::transaction::{self, TopicPartition, TransactionMetadata, TransactionState};
+use crate::transaction::{self, TransactionMetadata, TransactionState};
 
 mod simulation;
 
@@ -128,7 +129,7 @@ impl Log {
                 }
             }
         }
-        let stored = offsets.get(ID, &("t".into(), PartitionIndex(0)));
+        let stored = offsets.get(ID, &TopicPartition::new("t", PartitionIndex(0)));
         (stored.map(|it| it.value.offset.0), !offsets.undecided_places(ID).is_empty())
     }
 

@@ -15,9 +15,10 @@ use milena_protocol::api::add_partitions_to_txn::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
+use milena_protocol::partition::TopicPartition;
 
 use super::decision::{TransactionContext, TransactionDecision, check_holder, for_version};
-use super::metadata::{TopicPartition, TransactionMetadata};
+use super::metadata::TransactionMetadata;
 use super::request::TransactionResponse;
 use super::state::TransactionState;
 use crate::coordinator::ProducerIdentity;

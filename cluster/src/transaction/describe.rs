@@ -11,8 +11,9 @@ use milena_protocol::api::list_transactions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
+use milena_protocol::partition::TopicPartition;
 
-use super::metadata::{TopicPartition, TransactionMetadata};
+use super::metadata::TransactionMetadata;
 use super::request::TransactionResponse;
 use super::state::TransactionState;
 

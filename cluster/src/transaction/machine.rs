@@ -17,11 +17,12 @@ use std::time::Duration;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch};
+use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
 use super::decision::{TransactionContext, TransactionDecision};
 use super::marking::{FIRST_ATTEMPT, PendingMarkers};
-use super::metadata::{RAISES_EPOCH, TopicPartition, TransactionMetadata};
+use super::metadata::{RAISES_EPOCH, TransactionMetadata};
 use super::request::{
     DeferrableRequest, MarkerReport, ProducerRequest, TransactionEffect, TransactionMarkers,
     TransactionRequest, TransactionResponse,

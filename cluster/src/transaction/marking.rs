@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
-use super::metadata::TopicPartition;
 use super::request::MarkerOutcome;
 use super::rules::TransactionRules;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_protocol::codec::Text;
-use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::partition::TopicPartition;
 
 use super::rules::TransactionRules;
 use super::state::TransactionState;
@@ -13,14 +13,6 @@ use crate::coordinator::ProducerIdentity;
 pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
 /// The level of `transaction.version` from which every end of a transaction increases the epoch.
 pub(super) const RAISES_EPOCH: i16 = 2;
-
-/// A partition of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TopicPartition {
-    /// The topic name.
-    pub topic: Text,
-    pub partition: PartitionIndex,
-}
 
 /// The state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ pub use attempt::MarkerAttempt;
 pub use describe::empty_list_response;
 pub use id_filter::TransactionIdFilter;
 pub use machine::{TransactionCoordinator, TransactionMachine};
-pub use metadata::{TopicPartition, TransactionMetadata};
+pub use metadata::TransactionMetadata;
 pub use request::{
     DeferrableRequest, MarkerOutcome, MarkerReport, ProducerRequest, TransactionEffect,
     TransactionMarkers, TransactionRequest, TransactionResponse,

@@ -8,8 +8,9 @@ use milena_protocol::coordinator_record::transaction::{
     TransactionLogKey, TransactionLogPartitions, TransactionLogValue,
 };
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
+use milena_protocol::partition::TopicPartition;
 
-use super::metadata::{TopicPartition, TransactionMetadata};
+use super::metadata::TransactionMetadata;
 use super::state::TransactionState;
 use crate::coordinator::record::{self, read_key, read_value, split};
 use crate::coordinator::{CoordinatorRecord, ProducerIdentity, ReplayedRecord};

@@ -14,9 +14,9 @@ use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTrans
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerId};
+use milena_protocol::partition::TopicPartition;
 
 use super::attempt::MarkerAttempt;
-use super::metadata::TopicPartition;
 use crate::coordinator::ProducerIdentity;
 
 /// A request to the coordinator.

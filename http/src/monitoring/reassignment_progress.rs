@@ -110,8 +110,7 @@ impl HttpRequestContext {
         brokers: BTreeSet<NodeId>,
         moving: impl Iterator<Item = &Reassignment>,
     ) -> HashMap<NodeId, Arc<ReplicaSizes>> {
-        let partitions: Arc<[_]> =
-            moving.map(|one| (one.topic.clone(), one.partition)).collect();
+        let partitions: Arc<[_]> = moving.map(|one| (one.topic.clone(), one.partition)).collect();
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
             let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());
             let last = self.nodes.sizes.ask(node, PATIENCE, move || {

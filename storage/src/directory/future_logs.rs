@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::LogDirectory;
 use super::identity::random;
@@ -35,7 +36,7 @@ impl LogDirectory {
     /// Returns whether the directory has the log, or a future log already renamed to it.
     #[must_use]
     pub fn has_log(&self, topic: &str, partition: PartitionIndex) -> bool {
-        self.known.lock().contains_key(&(topic.to_owned(), partition))
+        self.known.lock().contains_key(&TopicPartition::new(topic, partition))
     }
 
     /// Returns whether the directory has a future log of this topic that has not been promoted yet.
@@ -48,7 +49,7 @@ impl LogDirectory {
     /// Lists the future logs in the directory.
     #[must_use]
     pub fn future_logs(&self) -> Vec<(String, PartitionIndex)> {
-        self.futures.lock().keys().cloned().collect()
+        self.futures.lock().keys().map(|key| (key.topic.to_string(), key.partition)).collect()
     }
 
     /// Reads the move mark in a log's directory.
@@ -91,7 +92,7 @@ impl LogDirectory {
         let path = self.new_future_path(topic, partition);
         let renamed = environment.disk.rename(&self.log_path(topic, partition), &path);
         environment.check_io("rename a copy", renamed)?;
-        let key = (topic.to_owned(), partition);
+        let key = TopicPartition::new(topic, partition);
         self.known.lock().remove(&key);
         self.futures.lock().insert(key, path);
         Ok(())
@@ -106,7 +107,7 @@ impl LogDirectory {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<(), StorageError> {
-        let key = (topic.to_owned(), partition);
+        let key = TopicPartition::new(topic, partition);
         let Some(path) = self.futures.lock().remove(&key) else { return Ok(()) };
         let environment = &self.registry.environment;
         let disk = &*environment.disk;
@@ -128,7 +129,7 @@ impl LogDirectory {
         partition: PartitionIndex,
     ) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
-        let Some(path) = self.futures.lock().remove(&(topic.to_owned(), partition)) else {
+        let Some(path) = self.futures.lock().remove(&TopicPartition::new(topic, partition)) else {
             return Ok(());
         };
         let removed = path.to_string_lossy();
@@ -141,7 +142,7 @@ impl LogDirectory {
     }
 
     pub(crate) fn future_path(&self, topic: &str, partition: PartitionIndex) -> Option<PathBuf> {
-        self.futures.lock().get(&(topic.to_owned(), partition)).cloned()
+        self.futures.lock().get(&TopicPartition::new(topic, partition)).cloned()
     }
 
     fn new_future_path(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
@@ -165,7 +166,7 @@ impl LogDirectory {
         let path = self.new_future_path(topic, partition);
         environment.check_io("create a copy", environment.disk.create_directory(&path))?;
         self.write_topic_id(&path, topic_id)?;
-        self.futures.lock().insert((topic.to_owned(), partition), path.clone());
+        self.futures.lock().insert(TopicPartition::new(topic, partition), path.clone());
         Ok(path)
     }
 
@@ -199,7 +200,7 @@ impl LogDirectory {
     /// Unregisters a future log from the directory's background threads.
     pub(crate) fn close_future_log(&self, log: Log) {
         let state = log.state;
-        self.registry.remove(&(Arc::clone(&state.topic), state.partition));
+        self.registry.remove(&TopicPartition::new(&*state.topic, state.partition));
         state.set_deleted();
         state.with_segments_locked(|| ());
     }
@@ -209,7 +210,7 @@ impl LogDirectory {
         let environment = &self.registry.environment;
         let (disk, root) = (&*environment.disk, &environment.root);
         let to = self.log_path(&like.topic, like.partition);
-        let key = (like.topic.to_string(), like.partition);
+        let key = TopicPartition::new(&*like.topic, like.partition);
         let Some(from) = self.futures.lock().get(&key).cloned() else { return Ok(to) };
         if from != to {
             let renamed = disk.rename(&from, &to).and_then(|()| disk.sync_directory(root));
@@ -221,7 +222,7 @@ impl LogDirectory {
 
     /// Registers a future log as the current log.
     pub(crate) fn adopt(&self, state: &LogState) {
-        let key = (state.topic.to_string(), state.partition);
+        let key = TopicPartition::new(&*state.topic, state.partition);
         self.futures.lock().remove(&key);
         self.known.lock().insert(key, Some(state.topic_id));
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::identity::random;
 use super::names::is_valid_name;
@@ -32,16 +33,16 @@ impl LogDirectory {
     #[must_use]
     pub fn partitions(&self) -> Vec<FoundPartition> {
         let mut known = self.known.lock();
-        for ((topic, partition), topic_id) in known.iter_mut() {
+        for (TopicPartition { topic, partition }, topic_id) in known.iter_mut() {
             if topic_id.is_none() {
                 *topic_id = read_topic_id(&self.log_path(topic, *partition)).ok().flatten();
             }
         }
         known
             .iter()
-            .map(|((topic, partition), topic_id)| FoundPartition {
-                topic: topic.clone(),
-                partition: *partition,
+            .map(|(key, topic_id)| FoundPartition {
+                topic: key.topic.to_string(),
+                partition: key.partition,
                 topic_id: *topic_id,
             })
             .collect()
@@ -50,10 +51,9 @@ impl LogDirectory {
     /// Lists the logs that exist but are not open.
     #[must_use]
     pub fn unopened(&self) -> Vec<(String, PartitionIndex)> {
-        let is_open = |(topic, partition): &(String, PartitionIndex)| {
-            self.registry.find(&(Arc::from(topic.as_str()), *partition)).is_some()
-        };
-        self.known.lock().keys().filter(|key| !is_open(key)).cloned().collect()
+        let known = self.known.lock();
+        let unopened = known.keys().filter(|key| self.registry.find(key).is_none());
+        unopened.map(|key| (key.topic.to_string(), key.partition)).collect()
     }
 
     /// Names of unknown directories. They are never touched.
@@ -87,12 +87,12 @@ impl LogDirectory {
             return Err(OpenLogError::InvalidName);
         }
         let topic: Arc<str> = Arc::from(topic);
-        let key = (Arc::clone(&topic), partition);
+        let key = TopicPartition::new(&*topic, partition);
         if self.registry.find(&key).is_some_and(|state| !state.is_deleted()) {
             return Err(OpenLogError::AlreadyOpen);
         }
         let directory: Arc<Path> = Arc::from(self.log_path(&topic, partition));
-        let name = (topic.to_string(), partition);
+        let name = key.clone();
         let mut is_new = !self.known.lock().contains_key(&name);
         let mut is_link = self.links.contains(&name);
         if is_new {
@@ -130,7 +130,7 @@ impl LogDirectory {
         };
         let mut log = Log::new(recovery::recover(environment, target)?);
         log.assess(marks)?;
-        self.known.lock().insert((topic.to_string(), partition), Some(topic_id));
+        self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);
         Ok(log)
     }
@@ -205,7 +205,7 @@ impl LogDirectory {
     /// Closes a log that is offline on its own, so that it can be opened again. Its files stay, and
     /// everyone who still has the log gets [`StorageError::Deleted`]. Blocks.
     pub fn close_failed_log(&self, topic: &str, partition: PartitionIndex) {
-        let key = (Arc::from(topic), partition);
+        let key = TopicPartition::new(topic, partition);
         if let Some(state) = self.registry.find(&key).filter(|state| state.has_failed()) {
             self.registry.remove(&key);
             state.with_segments_locked(|| state.set_deleted());
@@ -259,10 +259,10 @@ impl LogDirectory {
     ) -> Result<Option<(PathBuf, Duration)>, StorageError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
-        if self.known.lock().remove(&(topic.to_owned(), partition)).is_none() {
+        if self.known.lock().remove(&TopicPartition::new(topic, partition)).is_none() {
             return Ok(None);
         }
-        let state = self.registry.remove(&(Arc::from(topic), partition));
+        let state = self.registry.remove(&TopicPartition::new(topic, partition));
         let delay = state.as_ref().map_or(0, |state| {
             state.set_deleted();
             state.config.load().file_delete_delay_ms

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicPartition;
 
 use super::LogDirectory;
 use super::names::is_valid_name;
@@ -51,7 +52,7 @@ impl LogDirectory {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             created => environment.check_io("create a log", created)?,
         }
-        self.known.lock().insert((topic.to_owned(), partition), None);
+        self.known.lock().insert(TopicPartition::new(topic, partition), None);
         Ok(())
     }
 
@@ -77,7 +78,7 @@ impl LogDirectory {
             let (known, futures) = (self.known.lock(), self.futures.lock());
             checkpoints.logs(|key| !known.contains_key(key) && !futures.contains_key(key))
         };
-        for (topic, partition) in absent {
+        for TopicPartition { topic, partition } in absent {
             if !is_expected(&topic, partition) {
                 checkpoints.remove(&topic, partition);
             }
@@ -89,17 +90,21 @@ impl LogDirectory {
     #[must_use]
     pub fn loss_reports(&self) -> Vec<LossReport> {
         let mut reports = Vec::new();
-        self.registry.environment.loss_reports.lock().retain(|(topic, partition)| {
-            let path = self.log_path(topic, *partition).join(LOST_RECORDS);
-            let description = match std::fs::read_to_string(&path) {
-                Ok(text) => text.lines().last().unwrap_or("records were lost").to_owned(),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
-                Err(error) => format!("records were lost, and the report is unreadable: {error}"),
-            };
-            let (topic, partition) = (topic.clone(), *partition);
-            reports.push(LossReport { topic, partition, description, path });
-            true
-        });
+        self.registry.environment.loss_reports.lock().retain(
+            |TopicPartition { topic, partition }| {
+                let path = self.log_path(topic, *partition).join(LOST_RECORDS);
+                let description = match std::fs::read_to_string(&path) {
+                    Ok(text) => text.lines().last().unwrap_or("records were lost").to_owned(),
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
+                    Err(error) => {
+                        format!("records were lost, and the report is unreadable: {error}")
+                    }
+                };
+                let (topic, partition) = (topic.to_string(), *partition);
+                reports.push(LossReport { topic, partition, description, path });
+                true
+            },
+        );
         reports
     }
 

@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
 use crate::disk::checkpoint::DurabilityLevel;
@@ -40,8 +41,6 @@ const IDLE_SECONDS: u32 = 10;
 /// strictly.
 const ACTIVE_LOG_BUDGET: usize = 16_384;
 
-pub(crate) type LogKey = (Arc<str>, PartitionIndex);
-
 #[derive(Debug)]
 pub(crate) struct LogRegistry {
     pub(crate) environment: Arc<DirectoryEnvironment>,
@@ -51,7 +50,7 @@ pub(crate) struct LogRegistry {
 
 #[derive(Debug, Default)]
 struct OpenLogs {
-    by_key: HashMap<LogKey, Weak<LogState>>,
+    by_key: HashMap<TopicPartition, Weak<LogState>>,
     by_number: HashMap<LogNumber, Weak<LogState>>,
 }
 
@@ -69,13 +68,13 @@ impl LogRegistry {
         Self { environment, logs: Mutex::default(), unlinks: Mutex::default() }
     }
 
-    pub(crate) fn find(&self, key: &LogKey) -> Option<Arc<LogState>> {
+    pub(crate) fn find(&self, key: &TopicPartition) -> Option<Arc<LogState>> {
         self.logs.lock().by_key.get(key)?.upgrade()
     }
 
     pub(crate) fn add(&self, state: &Arc<LogState>) {
         let mut logs = self.logs.lock();
-        let key = (Arc::clone(&state.topic), state.partition);
+        let key = TopicPartition::new(&*state.topic, state.partition);
         logs.by_key.insert(key, Arc::downgrade(state));
         logs.by_number.insert(state.number, Arc::downgrade(state));
         drop(logs);
@@ -85,7 +84,7 @@ impl LogRegistry {
         }
     }
 
-    pub(crate) fn remove(&self, key: &LogKey) -> Option<Arc<LogState>> {
+    pub(crate) fn remove(&self, key: &TopicPartition) -> Option<Arc<LogState>> {
         let mut logs = self.logs.lock();
         let state = logs.by_key.remove(key)?.upgrade()?;
         logs.by_number.remove(&state.number);

@@ -32,6 +32,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
 use crate::disk::Disk;
@@ -106,16 +107,14 @@ impl LogCheckpoints {
     }
 }
 
-pub(crate) type CheckpointKey = (String, PartitionIndex);
-
 /// The checkpoints of all logs. Lines of logs that are not open are preserved unchanged.
 #[derive(Debug)]
 pub(crate) struct CheckpointStore {
     root: PathBuf,
     kernel: KernelIdentity,
-    marks: Mutex<BTreeMap<CheckpointKey, LogCheckpoints>>,
+    marks: Mutex<BTreeMap<TopicPartition, LogCheckpoints>>,
     /// Removed logs whose lines may still be in the files.
-    stale: Mutex<BTreeSet<CheckpointKey>>,
+    stale: Mutex<BTreeSet<TopicPartition>>,
     settling: Mutex<()>,
     writing: Mutex<()>,
     /// Whether log start offsets were written but not yet made durable.
@@ -129,7 +128,7 @@ pub(crate) struct CheckpointStore {
 impl CheckpointStore {
     /// Reads the files. Tail marks are used only if `kernel` wrote them.
     pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
-        let mut marks: BTreeMap<CheckpointKey, LogCheckpoints> = BTreeMap::new();
+        let mut marks: BTreeMap<TopicPartition, LogCheckpoints> = BTreeMap::new();
         let mut is_inherited = false;
         for page in CheckpointFile::ALL {
             let text = std::fs::read_to_string(root.join(page.name())).unwrap_or_default();
@@ -145,7 +144,7 @@ impl CheckpointStore {
                 if let [topic, partition, fields @ ..] = row.as_slice()
                     && let Ok(partition) = partition.parse()
                 {
-                    let key = ((*topic).to_owned(), PartitionIndex(partition));
+                    let key = TopicPartition::new(*topic, PartitionIndex(partition));
                     read_line(page, fields, marks.entry(key).or_default());
                 }
             }
@@ -164,7 +163,7 @@ impl CheckpointStore {
     }
 
     pub(crate) fn marks(&self, topic: &str, partition: PartitionIndex) -> LogCheckpoints {
-        self.marks.lock().get(&(topic.to_owned(), partition)).copied().unwrap_or_default()
+        self.marks.lock().get(&TopicPartition::new(topic, partition)).copied().unwrap_or_default()
     }
 
     pub(crate) fn update(
@@ -173,7 +172,7 @@ impl CheckpointStore {
         partition: PartitionIndex,
         change: impl FnOnce(&mut LogCheckpoints),
     ) {
-        change(self.marks.lock().entry((topic.to_owned(), partition)).or_default());
+        change(self.marks.lock().entry(TopicPartition::new(topic, partition)).or_default());
     }
 
     pub(crate) fn mark_log_start_changed(&self) {
@@ -195,14 +194,14 @@ impl CheckpointStore {
     }
 
     /// Lists the logs with checkpoints that satisfy `matches`.
-    pub(crate) fn logs(&self, matches: impl Fn(&CheckpointKey) -> bool) -> Vec<CheckpointKey> {
+    pub(crate) fn logs(&self, matches: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
         self.marks.lock().keys().filter(|key| matches(key)).cloned().collect()
     }
 
     /// Removes a log's checkpoints from memory. Its lines stay in the files until they are next
     /// written.
     pub(crate) fn remove(&self, topic: &str, partition: PartitionIndex) {
-        let key = (topic.to_owned(), partition);
+        let key = TopicPartition::new(topic, partition);
         if self.marks.lock().remove(&key).is_some() {
             self.stale.lock().insert(key);
             self.mark_outdated();
@@ -220,7 +219,7 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         // A second caller has to wait until the files are written.
         let _alone = self.settling.lock();
-        if !self.stale.lock().contains(&(topic.to_owned(), partition)) {
+        if !self.stale.lock().contains(&TopicPartition::new(topic, partition)) {
             return Ok(());
         }
         let stale = std::mem::take(&mut *self.stale.lock());
@@ -242,7 +241,7 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         let _alone = self.writing.lock();
         let mut lines = Vec::new();
-        for ((topic, partition), marks) in self.marks.lock().iter() {
+        for (TopicPartition { topic, partition }, marks) in self.marks.lock().iter() {
             lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
             if page == CheckpointFile::Tail
                 && let Some(checksum) = marks.tail.and_then(|tail| tail.epochs_checksum)

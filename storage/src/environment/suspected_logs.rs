@@ -5,24 +5,25 @@ use std::fmt;
 use std::sync::OnceLock;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
 /// A set of logs, and a callback for additions to it.
 #[derive(Default)]
 pub(crate) struct SuspectedLogs {
-    logs: Mutex<BTreeSet<(Uuid, PartitionIndex)>>,
+    logs: Mutex<BTreeSet<TopicIdPartition>>,
     callback: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl SuspectedLogs {
     pub(crate) fn report(&self, topic_id: Uuid, partition: PartitionIndex) {
-        self.logs.lock().insert((topic_id, partition));
+        self.logs.lock().insert(TopicIdPartition::new(topic_id, partition));
         if let Some(callback) = self.callback.get() {
             callback();
         }
     }
 
-    pub(crate) fn take(&self) -> BTreeSet<(Uuid, PartitionIndex)> {
+    pub(crate) fn take(&self) -> BTreeSet<TopicIdPartition> {
         std::mem::take(&mut *self.logs.lock())
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
+use milena_protocol::partition::TopicPartition;
 
 use crate::disk::OpenMode;
 use crate::environment::checkpoint_store::LogCheckpoints;
@@ -181,7 +182,7 @@ impl Log {
     }
 
     pub(crate) fn register_loss_report(&self) {
-        let key = (self.topic().to_owned(), self.partition());
+        let key = TopicPartition::new(self.topic(), self.partition());
         self.state.environment.loss_reports.lock().insert(key);
     }
 }

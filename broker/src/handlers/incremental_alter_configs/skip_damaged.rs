@@ -10,6 +10,7 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::partition::TopicIdPartition;
 
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
@@ -58,7 +59,8 @@ fn skip(
     // As for DeleteRecords.
     let topic = resolve::topic(broker, context, AclOperation::Delete, TopicKey::Name(&name.into()))
         .map_err(|code| (code, code.text().unwrap_or_default().to_owned()))?;
-    let (board, log) = (&broker.metrics.observed.damage, (topic.id, PartitionIndex(index)));
+    let (board, log) =
+        (&broker.metrics.observed.damage, TopicIdPartition::new(topic.id, PartitionIndex(index)));
     let reports = board.reports_of(log);
     if !reports.iter().any(|it| it.has_no_copy && it.start_offset < end && start < it.end_offset) {
         return Err(invalid(format!("{name}-{index} has no unrepairable damage at these offsets")));

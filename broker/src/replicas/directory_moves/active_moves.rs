@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::super::opening_queue::TopicIdPartition;
 use super::replica_move::ReplicaMove;
 use crate::telemetry::state::DirectoryMovesState;
 

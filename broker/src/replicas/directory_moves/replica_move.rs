@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{LogDirectory, LogRelocation, MoveError, StorageError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::super::opening_queue::TopicIdPartition;
 use super::super::partition::Partition;
 
 /// The progress of a move.
@@ -72,7 +72,7 @@ impl ReplicaMove {
     }
 
     pub(super) fn key(&self) -> TopicIdPartition {
-        (self.partition.topic_id(), self.partition.index())
+        self.partition.key()
     }
 
     #[must_use]

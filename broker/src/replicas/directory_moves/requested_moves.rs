@@ -13,11 +13,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
 use milena_storage::checkpoint::{self, DurabilityLevel};
 use parking_lot::Mutex;
-
-use super::super::opening_queue::TopicIdPartition;
 
 /// The requested directory of each replica.
 pub(crate) struct RequestedDirectories {
@@ -68,7 +67,7 @@ impl RequestedDirectories {
 
     fn write(&self, wishes: &BTreeMap<TopicIdPartition, Uuid>) {
         let Some((directory, path)) = &self.place else { return };
-        let lines = wishes.iter().map(|((topic_id, partition), directory)| {
+        let lines = wishes.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
             format!("{topic_id} {partition} {directory}")
         });
         let text = checkpoint::render(lines);
@@ -87,7 +86,8 @@ fn parse(text: &str) -> BTreeMap<TopicIdPartition, Uuid> {
     let rows = checkpoint::parse(text).unwrap_or_default();
     let wish = |row: Vec<&str>| {
         let [topic_id, partition, directory] = row[..] else { return None };
-        let replica = (Uuid::parse(topic_id)?, PartitionIndex(partition.parse().ok()?));
+        let replica =
+            TopicIdPartition::new(Uuid::parse(topic_id)?, PartitionIndex(partition.parse().ok()?));
         Some((replica, Uuid::parse(directory)?))
     };
     rows.into_iter().filter_map(wish).collect()

@@ -9,13 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::super::partition::Partition;
-
-/// A partition.
-pub(super) type TopicIdPartition = (Uuid, PartitionIndex);
 
 /// Identifies a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,9 +105,9 @@ impl FetcherManager {
     /// Assigns a partition to a lane of its leader, or removes it if there is no leader. Tasks are
     /// notified by [`FetcherManager::announce`].
     pub fn assign(&self, partition: &Arc<Partition>, leader: NodeId) {
-        let id = (partition.topic_id(), partition.index());
+        let id = partition.key();
         if leader == NodeId::NONE {
-            return self.remove(id.0, id.1);
+            return self.remove(id.topic_id, id.partition);
         }
         let key = LaneKey { leader, index: self.index_of(id), is_durable: partition.is_durable() };
         let mut places = self.places.lock();
@@ -124,7 +122,7 @@ impl FetcherManager {
 
     /// Moves a partition to another lane if its topic has started or stopped syncing every record.
     pub fn reassign_lane(&self, partition: &Arc<Partition>) {
-        let id = (partition.topic_id(), partition.index());
+        let id = partition.key();
         let before = self.places.lock().of.get(&id).copied();
         if let Some(before) = before
             && before.is_durable != partition.is_durable()
@@ -135,7 +133,7 @@ impl FetcherManager {
 
     /// Stops fetching a partition.
     pub fn remove(&self, topic_id: Uuid, index: PartitionIndex) {
-        self.places.lock().take_out((topic_id, index));
+        self.places.lock().take_out(TopicIdPartition::new(topic_id, index));
     }
 
     /// Makes the lanes that fetch from a broker retry, after it came, went or changed its address.
@@ -151,7 +149,7 @@ impl FetcherManager {
     /// kept.
     pub fn wake_throttled(&self, topic_id: Uuid, index: PartitionIndex) {
         let places = self.places.lock();
-        let key = places.of.get(&(topic_id, index));
+        let key = places.of.get(&TopicIdPartition::new(topic_id, index));
         if let Some(lane) = key.and_then(|key| places.lanes.get(key)) {
             lane.throttle_changed.notify_waiters();
         }
@@ -214,7 +212,7 @@ impl FetcherManager {
         self.places.lock().lanes.len()
     }
 
-    fn index_of(&self, (topic_id, index): TopicIdPartition) -> u32 {
+    fn index_of(&self, TopicIdPartition { topic_id, partition: index }: TopicIdPartition) -> u32 {
         let topic = u128::from_be_bytes(topic_id.0);
         let mixed = (topic ^ (topic >> 64)).wrapping_add(u128::from(index.0.unsigned_abs()));
         let count = self.count.load(Ordering::Acquire);

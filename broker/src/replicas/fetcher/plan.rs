@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
 use super::super::fetch_session::sweep_interval;
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
-use super::lanes::{FetcherLane, TopicIdPartition};
+use super::lanes::FetcherLane;
 
 /// The partitions to fetch now, and when to plan again.
 #[derive(Default)]
@@ -39,7 +40,7 @@ impl FetchPlan {
         let now = Instant::now();
         if is_new_session || self.fetches.is_empty() || self.sweep_at.is_none_or(|at| at <= now) {
             let members = lane.members().into_iter();
-            self.partitions = members.map(|it| ((it.topic_id(), it.index()), it)).collect();
+            self.partitions = members.map(|it| (it.key(), it)).collect();
             self.stale = self.partitions.keys().chain(self.fetches.keys()).copied().collect();
             self.sweep_at = Some(now + sweep_interval(self.partitions.len()));
         }
@@ -114,7 +115,7 @@ mod tests {
         partition.rest(Duration::from_secs(1));
         plan.refresh(&lane, false);
         assert_eq!(plan.fetches.len(), 1, "an idle partition was visited");
-        plan.stale.insert((TOPIC_ID, PARTITION));
+        plan.stale.insert(TopicIdPartition::new(TOPIC_ID, PARTITION));
         plan.refresh(&lane, false);
         assert!(plan.fetches.is_empty() && plan.next_at.is_some());
 

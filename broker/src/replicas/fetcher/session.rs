@@ -7,9 +7,9 @@ use milena_protocol::api::fetch::{
     FetchForgottenTopic, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
 };
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::super::role::ReplicaFetch;
-use super::lanes::TopicIdPartition;
 
 /// A fetch session with a leader, and the partitions requested in it.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl FetchSessionHandler {
                     say(&mut request.topics, *key, fetch, max_bytes);
                 }
             } else if self.said.remove(key).is_some() {
-                forget(&mut request.forgotten_topics_data, key.0, key.1);
+                forget(&mut request.forgotten_topics_data, key.topic_id, key.partition);
             }
         }
     }
@@ -81,7 +81,7 @@ impl FetchSessionHandler {
 
 fn say(
     topics: &mut Vec<FetchTopic>,
-    (topic_id, index): TopicIdPartition,
+    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
     ask: &ReplicaFetch,
     max_bytes: i32,
 ) {
@@ -130,7 +130,7 @@ mod tests {
             log_start_offset: Offset(0),
             high_watermark: Offset(0),
         };
-        let key = |index| (Uuid::from_u128(7), PartitionIndex(index));
+        let key = |index| TopicIdPartition::new(Uuid::from_u128(7), PartitionIndex(index));
         offsets.iter().map(|(index, offset)| (key(*index), ask(*offset))).collect()
     }
 

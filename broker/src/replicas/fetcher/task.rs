@@ -9,6 +9,7 @@ use milena_protocol::api::fetch::{
     FetchPartitionResponse, FetchReplicaState, FetchRequest, FetchResponse,
 };
 use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicIdPartition;
 use tokio::task::JoinSet;
 
 use super::super::context::ReplicaContext;
@@ -215,7 +216,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let mut settling = Vec::new();
         for topic in &response.responses {
             for answered in &topic.partitions {
-                let key = (topic.topic_id, answered.partition_index);
+                let key = TopicIdPartition::new(topic.topic_id, answered.partition_index);
                 due.stale.insert(key);
                 let (Some(partition), Some(asked)) =
                     (due.partitions.get(&key), self.session.asked(&key))

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{FailureScope, OpenLogError, StorageFailure};
 
 use super::super::disk_failures::log_failure;
-use super::super::opening_queue::TopicIdPartition;
 use super::ReplicaManager;
 use crate::telemetry::names::PartitionName;
 
@@ -44,7 +44,7 @@ impl ReplicaManager {
         loop {
             self.directories.failures.log_failed.notified().await;
             for partition in self.all().iter().filter(|it| it.reader().has_failed()) {
-                self.report_lost((partition.topic_id(), partition.index()));
+                self.report_lost(partition.key());
             }
         }
     }
@@ -56,7 +56,7 @@ impl ReplicaManager {
         replica: TopicIdPartition,
         error: &OpenLogError,
     ) {
-        let partition = PartitionName(topic, replica.1);
+        let partition = PartitionName(topic, replica.partition);
         match error {
             OpenLogError::Io { path, error } => {
                 self.note_unopened_log(replica, path.clone(), error.to_string());
@@ -79,7 +79,7 @@ impl ReplicaManager {
     }
 
     /// Takes a replica out of the ISR and the elections, unless no other replica is eligible.
-    fn report_lost(&self, (topic_id, partition): TopicIdPartition) {
+    fn report_lost(&self, TopicIdPartition { topic_id, partition }: TopicIdPartition) {
         let directory = Uuid::LOST_DIRECTORY;
         self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
     }

@@ -11,6 +11,7 @@ use milena_cluster::replica::incomplete::{
     FollowerLog, IncompleteAction, IncompleteReplica, POWER_LOSS_WAIT,
 };
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
@@ -38,7 +39,7 @@ impl ReplicaManager {
             return None;
         }
         hosted.refetch_missing_start(WallClock.now());
-        let (key, own) = ((hosted.topic_id(), hosted.index()), hosted.own_log());
+        let (key, own) = (hosted.key(), hosted.own_log());
         let resolver = self.configs.resolver(image);
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         let now = self.shared.clock().now();
@@ -71,7 +72,7 @@ impl ReplicaManager {
                 if !has_reported_loss {
                     hosted.report_loss(*end_offset, false);
                 }
-                let (topic_id, index, proposal) = (key.0, key.1, proposal.clone());
+                let (topic_id, index, proposal) = (key.topic_id, key.partition, proposal.clone());
                 self.shared.propose(PartitionProposal { topic_id, index, proposal });
             }
             IncompleteAction::Lead | IncompleteAction::Complete => {
@@ -91,26 +92,21 @@ impl ReplicaManager {
         let now = self.shared.clock().now();
         if let Some(machine) = IncompleteReplica::after_power_loss(self.node, partition, now) {
             hosted.doubt_log();
-            let key = (hosted.topic_id(), hosted.index());
+            let key = hosted.key();
             self.incomplete.with(|replicas| replicas.insert(key, TrackedReplica::new(machine)));
         }
     }
 
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
     /// leader in the metadata compares the logs of all replicas.
-    pub fn note_rejected_fetch(
-        &self,
-        (topic_id, index): (Uuid, PartitionIndex),
-        follower: NodeId,
-        log: FollowerLog,
-    ) {
+    pub fn note_rejected_fetch(&self, key: TopicIdPartition, follower: NodeId, log: FollowerLog) {
         if !self.incomplete.has_any() {
             return;
         }
         let image = self.image.load();
-        let Some(partition) = image.partition(topic_id, index) else { return };
+        let Some(partition) = image.partition(key.topic_id, key.partition) else { return };
         self.incomplete.with(|replicas| {
-            if let Some(tracked) = replicas.get_mut(&(topic_id, index)) {
+            if let Some(tracked) = replicas.get_mut(&key) {
                 tracked.machine.note_fetch(partition, follower, log);
             }
         });
@@ -126,11 +122,13 @@ impl ReplicaManager {
         let mut unopened = self.unopened.lock();
         let mut partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>> = BTreeMap::new();
         self.incomplete.with(|replicas| {
-            replicas.retain(|(topic_id, index), _| {
-                self.registry.find(topic_id, *index).is_some_and(|it| it.may_lack_records())
+            replicas.retain(|key, _| {
+                self.registry
+                    .find(&key.topic_id, key.partition)
+                    .is_some_and(|it| it.may_lack_records())
             });
-            for (topic_id, index) in replicas.keys() {
-                partitions.entry(*topic_id).or_default().insert(*index);
+            for key in replicas.keys() {
+                partitions.entry(key.topic_id).or_default().insert(key.partition);
             }
         });
         self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
@@ -141,8 +139,8 @@ impl ReplicaManager {
     #[must_use]
     pub fn losses(&self) -> ReplicaLosses {
         let image = self.image();
-        let name = |(topic_id, index): &(Uuid, PartitionIndex)| {
-            Some(PartitionName(image.topic_by_id(*topic_id)?.name(), *index).to_string())
+        let name = |key: &TopicIdPartition| {
+            Some(PartitionName(image.topic_by_id(key.topic_id)?.name(), key.partition).to_string())
         };
         let mut losses = ReplicaLosses::default();
         for report in self.directories().iter().flat_map(|directory| directory.loss_reports()) {

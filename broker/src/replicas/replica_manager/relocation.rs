@@ -7,6 +7,7 @@ use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::batch::DIRECTORIES;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::fits_future_name;
 
 use super::super::directory_moves::{ActiveMoves, ReplicaMove};
@@ -54,14 +55,14 @@ impl ReplicaManager {
         if !is_there && cordoned.is_some_and(|cordoned| cordoned.contains(&target.id())) {
             return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
         }
-        if self.failed.read().contains(&(topic_id, index)) {
+        if self.failed.read().contains(&TopicIdPartition::new(topic_id, index)) {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let Some(partition) = hosted else {
-            self.wishes.keep((topic_id, index), target.id());
+            self.wishes.keep(TopicIdPartition::new(topic_id, index), target.id());
             return Err(ErrorCode::REPLICA_NOT_AVAILABLE);
         };
-        let known = self.moves.find((topic_id, index));
+        let known = self.moves.find(TopicIdPartition::new(topic_id, index));
         if known.as_ref().is_some_and(|it| it.target_id() == target.id()) && !is_there {
             return Ok(());
         }
@@ -71,7 +72,7 @@ impl ReplicaManager {
         if partition.directory_id() != target.id() {
             self.begin_move(&partition, target.id());
             // Only now, or cancelling the previous move would remove this entry.
-            self.move_targets.keep((topic_id, index), target.id());
+            self.move_targets.keep(TopicIdPartition::new(topic_id, index), target.id());
         }
         Ok(())
     }
@@ -90,7 +91,7 @@ impl ReplicaManager {
             self.announce(moving.partition(), moving.partition().directory_id());
         }
         self.moves.remove(moving);
-        let key = (moving.partition().topic_id(), moving.partition().index());
+        let key = moving.partition().key();
         // Another move of the replica may have begun since.
         self.move_targets.forget(|replica| *replica == key && self.moves.find(key).is_none());
     }

@@ -9,13 +9,14 @@ use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::follower::LeaderAndEpoch;
 use milena_cluster::replica::incomplete::IncompleteAction;
 use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{OpenLogError, StorageError};
 
 use super::super::data_directories::OpenedLog;
 use super::super::event_digest::PartitionEvent;
 use super::super::initial_copy;
 use super::super::log_config::TopicConfig;
-use super::super::opening_queue::{TopicIdPartition, UnopenedLogs};
+use super::super::opening_queue::UnopenedLogs;
 use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
@@ -38,7 +39,7 @@ struct ReplicaAssignment<'a> {
 
 impl ReplicaAssignment<'_> {
     fn key(&self) -> TopicIdPartition {
-        (self.topic.id(), self.index)
+        TopicIdPartition::new(self.topic.id(), self.index)
     }
 }
 
@@ -82,7 +83,7 @@ impl ReplicaManager {
             for index in indexes.iter().copied() {
                 let Some(partition) = topic.partition(index) else { continue };
                 let is_kept = partition.replicas.contains(&self.node);
-                let was_unopened = unopened.remove(&(*topic_id, index));
+                let was_unopened = unopened.remove(&TopicIdPartition::new(*topic_id, index));
                 let is_expected = are_expected || was_unopened;
                 let assignment =
                     ReplicaAssignment { image, topic, index, partition, config, is_expected };
@@ -93,13 +94,13 @@ impl ReplicaManager {
                     }
                     Some(hosted) if is_kept => {
                         if !self.apply_role(&hosted, &assignment) {
-                            unopened.defer([(*topic_id, index)]);
+                            unopened.defer([TopicIdPartition::new(*topic_id, index)]);
                         }
                     }
                     Some(hosted) => self.remove(&hosted),
                     None if is_kept => to_open.push(assignment),
                     None => {
-                        self.failed.write().remove(&(*topic_id, index));
+                        self.failed.write().remove(&TopicIdPartition::new(*topic_id, index));
                         if was_unopened {
                             self.directories.delete_unopened_log(topic.name(), index);
                         }
@@ -118,7 +119,7 @@ impl ReplicaManager {
 
     /// Leads or follows a partition according to the image. Returns false if that must be retried.
     fn apply_role(&self, hosted: &Arc<Partition>, assignment: &ReplicaAssignment<'_>) -> bool {
-        let key = (hosted.topic_id(), hosted.index());
+        let key = hosted.key();
         let Err(error) = self.try_apply_role(hosted, assignment) else {
             if self.failed.read().contains(&key) {
                 self.failed.write().remove(&key);
@@ -210,7 +211,7 @@ impl ReplicaManager {
         self.registry.remove(hosted.topic_id(), hosted.index());
         self.retire(hosted);
         hosted.mark_incomplete();
-        self.incomplete.with(|replicas| replicas.remove(&(hosted.topic_id(), hosted.index())));
+        self.incomplete.with(|replicas| replicas.remove(&hosted.key()));
         if let Some(directory) = self.directories.find(hosted.directory_id()) {
             directory.close_failed_log(hosted.topic(), hosted.index());
         }
@@ -219,7 +220,7 @@ impl ReplicaManager {
     fn retire(&self, hosted: &Partition) {
         self.lanes.remove(hosted.topic_id(), hosted.index());
         hosted.retire();
-        if let Some(moving) = self.moves.find((hosted.topic_id(), hosted.index())) {
+        if let Some(moving) = self.moves.find(hosted.key()) {
             moving.give_up();
             self.moves.remove(&moving);
         }
@@ -250,7 +251,7 @@ impl ReplicaManager {
         }
         let mut failed = self.failed.write();
         for partition in &opened.partitions {
-            failed.remove(&(partition.topic_id(), partition.index()));
+            failed.remove(&partition.key());
         }
         failed.extend(opened.failed);
         drop(failed);

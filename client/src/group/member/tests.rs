@@ -2,6 +2,7 @@
 //! gives.
 
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatResponseTopicPartitions;
+use milena_protocol::ids::PartitionIndex;
 
 use super::*;
 

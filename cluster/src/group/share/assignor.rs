@@ -8,7 +8,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
 
 use crate::group::assignor::{GroupAssignment, PartitionsByTopic};
 
@@ -49,16 +50,14 @@ pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
         let share = TopicShare::of(spec, &members, &topics, &loads);
         for (reader, at) in share.distribute().into_iter().zip(members) {
             let Some(partitions) = assigned.get_mut(at) else { continue };
-            for (topic, index) in reader {
-                partitions.entry(topic).or_default().insert(index);
+            for TopicIdPartition { topic_id, partition } in reader {
+                partitions.entry(topic_id).or_default().insert(partition);
                 loads.iter_mut().skip(at).take(1).for_each(|load| *load += 1);
             }
         }
     }
     spec.members.keys().map(|id| (*id).clone()).zip(assigned).collect()
 }
-
-type TopicPartition = (Uuid, PartitionIndex);
 
 /// A member that reads topics with others.
 #[derive(Debug, Default)]
@@ -77,7 +76,7 @@ impl Reader {
 /// Topics with the same subscribers.
 #[derive(Debug)]
 struct TopicShare {
-    partitions: Vec<TopicPartition>,
+    partitions: Vec<TopicIdPartition>,
     /// How many members read each partition.
     sharing: usize,
     /// How many members have each partition so far.
@@ -92,15 +91,17 @@ impl TopicShare {
         let of_topic = |topic: &Uuid| {
             let topic = *topic;
             let indexes = spec.partitions.get(&topic).into_iter().flatten();
-            indexes.map(move |index| (topic, *index))
+            indexes.map(move |index| TopicIdPartition::new(topic, *index))
         };
-        let partitions: Vec<TopicPartition> = topics.iter().flat_map(of_topic).collect();
-        let places: BTreeMap<TopicPartition, usize> =
+        let partitions: Vec<TopicIdPartition> = topics.iter().flat_map(of_topic).collect();
+        let places: BTreeMap<TopicIdPartition, usize> =
             partitions.iter().enumerate().map(|(place, partition)| (*partition, place)).collect();
         let all: Vec<&ShareSubscription<'_>> = spec.members.values().collect();
         let owned = |at: &usize| -> Vec<usize> {
             let owned = all.get(*at).and_then(|member| member.owned).into_iter().flatten();
-            let owned = owned.flat_map(|(topic, indexes)| indexes.iter().map(|it| (*topic, *it)));
+            let owned = owned.flat_map(|(topic, indexes)| {
+                indexes.iter().map(|it| TopicIdPartition::new(*topic, *it))
+            });
             owned.filter_map(|partition| places.get(&partition).copied()).collect()
         };
         let owned: Vec<Vec<usize>> = members.iter().map(owned).collect();
@@ -135,7 +136,7 @@ impl TopicShare {
     }
 
     /// Gives each partition its target number of readers.
-    fn distribute(mut self) -> Vec<Vec<TopicPartition>> {
+    fn distribute(mut self) -> Vec<Vec<TopicIdPartition>> {
         let with_room = self.readers.iter().enumerate().filter(|(_, reader)| reader.room() > 0);
         let mut open: BTreeSet<(Reverse<usize>, usize)> =
             with_room.map(|(at, reader)| (Reverse(reader.room()), at)).collect();
@@ -169,7 +170,7 @@ impl TopicShare {
             }
         }
         let partition = |place: usize| self.partitions.get(place).copied();
-        let named = |reader: &Reader| -> Vec<TopicPartition> {
+        let named = |reader: &Reader| -> Vec<TopicIdPartition> {
             reader.partitions.iter().filter_map(|place| partition(*place)).collect()
         };
         self.readers.iter().map(named).collect()

@@ -21,6 +21,7 @@ use milena_protocol::api::delete_share_group_offsets::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::group::ShareGroup;
 use super::pending::StatesPurpose;
@@ -32,7 +33,7 @@ use super::step::ShareGroupStep;
 use crate::coordinator::RequestTicket;
 use crate::group::decision::GroupError;
 use crate::group::request::Answer;
-use crate::group::states_change::{ShareStatesChange, ShareStatesReport, StatePartition};
+use crate::group::states_change::{ShareStatesChange, ShareStatesReport};
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
 
@@ -73,7 +74,8 @@ impl ShareGroup {
                     Offset(..-1) => ErrorCode::INVALID_REQUEST,
                     offset => {
                         let start = Some(offset).filter(|offset| *offset != Offset::NONE);
-                        starts.insert((topic_id, asked.partition_index), start);
+                        starts
+                            .insert(TopicIdPartition::new(topic_id, asked.partition_index), start);
                         let states = altered.entry(topic_id).or_default();
                         states.name.clone_from(&topic.topic_name);
                         states.partitions.insert(asked.partition_index);
@@ -129,7 +131,7 @@ impl ShareGroup {
     fn add_other_partitions(
         &self,
         altered: &mut StatesByTopic,
-        starts: &mut BTreeMap<StatePartition, Option<Offset>>,
+        starts: &mut BTreeMap<TopicIdPartition, Option<Offset>>,
         topics: &MetadataImage,
     ) {
         let nothing = PartitionStates::default();
@@ -137,7 +139,7 @@ impl ShareGroup {
         let names: Vec<Text> = altered.values().map(|topic| topic.name.clone()).collect();
         for (topic, missing) in states.missing(names.iter(), topics) {
             for index in missing.partitions {
-                starts.entry((topic, index)).or_insert(None);
+                starts.entry(TopicIdPartition::new(topic, index)).or_insert(None);
                 altered.entry(topic).or_default().partitions.insert(index);
             }
         }
@@ -152,14 +154,16 @@ impl ShareGroup {
     ) -> ShareGroupStep {
         for topic in &mut response.responses {
             for partition in &mut topic.partitions {
-                let place = (topic.topic_id, partition.partition_index);
+                let place = TopicIdPartition::new(topic.topic_id, partition.partition_index);
                 let Some(code) = report.failed.get(&place).copied() else { continue };
                 partition.error_code = code;
                 partition.error_message = code.text().map(Text::from_static);
             }
         }
         for (topic, states) in &mut altered {
-            states.partitions.retain(|index| !report.failed.contains_key(&(*topic, *index)));
+            states.partitions.retain(|index| {
+                !report.failed.contains_key(&TopicIdPartition::new(*topic, *index))
+            });
         }
         altered.retain(|_, states| !states.partitions.is_empty());
         let mut step = ShareGroupStep::answer(ticket, Answer::AlterShareOffsets(response));
@@ -199,7 +203,8 @@ impl ShareGroup {
             let topic_id = topics.topic(&topic.topic_name).map_or(Uuid::ZERO, |found| found.id());
             let partitions = states.begin_deletion(topic_id, topics);
             let has_none = partitions.is_empty();
-            deleted.extend(partitions.into_iter().map(|index| (topic_id, index)));
+            deleted
+                .extend(partitions.into_iter().map(|index| TopicIdPartition::new(topic_id, index)));
             let none = "There is no offset information to delete.";
             responses.push(DeleteShareGroupOffsetsResponseTopic {
                 topic_name: topic.topic_name,
@@ -230,7 +235,7 @@ impl ShareGroup {
     ) -> ShareGroupStep {
         let mut states = self.states.clone().unwrap_or_default();
         for topic in response.responses.iter_mut().filter(|topic| topic.error_code.is_none()) {
-            let failed = report.failed.iter().find(|((id, _), _)| *id == topic.topic_id);
+            let failed = report.failed.iter().find(|(key, _)| key.topic_id == topic.topic_id);
             match failed {
                 None => {
                     states.deleting.remove(&topic.topic_id);
@@ -272,10 +277,10 @@ impl ShareGroup {
             return self.deleted(ticket, refused.code, Some(refused.message));
         }
         let mut states = self.states.clone().unwrap_or_default();
-        let mut deleted: Vec<StatePartition> = Vec::new();
+        let mut deleted: Vec<TopicIdPartition> = Vec::new();
         for topic in states.topics() {
             let partitions = states.begin_deletion(topic, topics);
-            deleted.extend(partitions.into_iter().map(|index| (topic, index)));
+            deleted.extend(partitions.into_iter().map(|index| TopicIdPartition::new(topic, index)));
         }
         if deleted.is_empty() {
             let mut step = self.deleted(ticket, ErrorCode::NONE, None);

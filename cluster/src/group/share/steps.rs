@@ -6,6 +6,7 @@ use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::group::ShareGroup;
 use super::pending::{MAX_WAIT, PendingStates, RetryPause, StatesPurpose, WaitingMember};
@@ -18,9 +19,7 @@ use crate::coordinator::{CoordinatorRecord, RequestTicket};
 use crate::group::decision::GroupError;
 use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, UNUSED_EPOCH};
 use crate::group::request::{Answer, GroupRequestContext};
-use crate::group::states_change::{
-    ShareStatesChange, ShareStatesEffect, ShareStatesReport, StatePartition,
-};
+use crate::group::states_change::{ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
 
@@ -101,7 +100,8 @@ impl ShareGroup {
         let mut step = ShareGroupStep::default();
         // A topic is complete only when all its partitions are, so that its initial partitions are
         // not mistaken for ones added later.
-        let has_failed = |topic: &Uuid| report.failed.keys().any(|(failed, _)| failed == topic);
+        let has_failed =
+            |topic: &Uuid| report.failed.keys().any(|failed| failed.topic_id == *topic);
         created
             .retain(|topic, _| !has_failed(topic) && context.topics.topic_by_id(*topic).is_some());
         next.volatile_state.pause = (!report.failed.is_empty()).then(|| {
@@ -174,10 +174,15 @@ impl ShareGroup {
         let is_known = |topic: &Uuid| {
             self.states.as_ref().is_some_and(|states| states.initialized.contains_key(topic))
         };
-        let mut starts: BTreeMap<StatePartition, Option<Offset>> = BTreeMap::new();
+        let mut starts: BTreeMap<TopicIdPartition, Option<Offset>> = BTreeMap::new();
         for (topic, states) in &missing {
             let start = is_known(topic).then_some(Offset(0));
-            starts.extend(states.partitions.iter().map(|index| ((*topic, *index), start)));
+            starts.extend(
+                states
+                    .partitions
+                    .iter()
+                    .map(|index| (TopicIdPartition::new(*topic, *index), start)),
+            );
         }
         let mut states = self.states.clone().unwrap_or_default();
         states.begin(&missing);

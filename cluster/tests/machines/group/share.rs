@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::group::{
     Answer, GroupRequest, GroupRequestContext, GroupSettings, ShareStatesChange, ShareStatesEffect,
-    ShareStatesReport, StatePartition,
+    ShareStatesReport,
 };
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
@@ -24,6 +24,7 @@ use milena_protocol::api::share_group_heartbeat::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 
 use super::world::{CoordinatorFixture, GROUP};
 use crate::consumer_topics::{Topics, incarnation};
@@ -57,7 +58,7 @@ fn group(topics: &[(&str, i32)]) -> CoordinatorFixture {
 }
 
 /// Returns the start offsets of the created states.
-fn starts(effect: &ShareStatesEffect) -> BTreeMap<StatePartition, Option<Offset>> {
+fn starts(effect: &ShareStatesEffect) -> BTreeMap<TopicIdPartition, Option<Offset>> {
     match &effect.change {
         ShareStatesChange::Create { starts, .. } => starts.clone(),
         ShareStatesChange::Delete(_) => panic!("states are deleted"),
@@ -88,7 +89,7 @@ impl CoordinatorFixture {
         self.effects.remove(0)
     }
 
-    fn report(&mut self, failed: &[(StatePartition, ErrorCode)]) {
+    fn report(&mut self, failed: &[(TopicIdPartition, ErrorCode)]) {
         let failed = failed.iter().copied().collect();
         self.ask(GroupRequest::ShareStatesChanged(ShareStatesReport {
             group: GROUP.into(),
@@ -175,8 +176,9 @@ fn a_member_gets_its_partitions_with_the_first_answer() {
     assert!(world.share_answer(ticket).is_none(), "an answer before the partitions have a state");
     let effect = world.effect();
     let expected = of("t", &[0, 1, 2]).unwrap();
-    let expected =
-        expected.into_iter().map(|(topic, index)| ((topic, PartitionIndex(index)), None));
+    let expected = expected
+        .into_iter()
+        .map(|(topic, index)| (TopicIdPartition::new(topic, PartitionIndex(index)), None));
     assert_eq!(starts(&effect), expected.collect());
     world.report(&[]);
     let answer = world.share_answer(ticket).unwrap();
@@ -285,7 +287,8 @@ fn new_partitions_are_read_from_their_first_record() {
     let answer = world.share(share_heartbeat("a", 2));
     assert!(answer.heartbeat_interval_ms <= 100, "{answer:?}");
     let topic = incarnation("t", 0);
-    let new = [1, 2].map(|index| ((topic, PartitionIndex(index)), Some(Offset(0))));
+    let new =
+        [1, 2].map(|index| (TopicIdPartition::new(topic, PartitionIndex(index)), Some(Offset(0))));
     assert_eq!(starts(&world.effect()), BTreeMap::from(new));
     world.report(&[]);
     world.pass(100);
@@ -296,7 +299,7 @@ fn new_partitions_are_read_from_their_first_record() {
     topics.grow("t", 1);
     world.topics = Arc::new(topics.image.clone());
     world.share(share_heartbeat("a", answer.member_epoch));
-    let again = (incarnation("t", 1), PartitionIndex(0));
+    let again = TopicIdPartition::new(incarnation("t", 1), PartitionIndex(0));
     assert_eq!(starts(&world.effect()), BTreeMap::from([(again, None)]));
     world.report(&[]);
     world.pass(100);
@@ -501,9 +504,9 @@ fn offsets_are_set_while_nobody_reads() {
     let ShareStatesChange::Create { state_epoch, starts } = effect.change else {
         panic!("deleted")
     };
-    let place = (incarnation("t", 0), PartitionIndex(0));
+    let place = TopicIdPartition::new(incarnation("t", 0), PartitionIndex(0));
     // The other partition starts as the group's settings say.
-    let other = (incarnation("t", 0), PartitionIndex(1));
+    let other = TopicIdPartition::new(incarnation("t", 0), PartitionIndex(1));
     let expected = BTreeMap::from([(place, Some(Offset(7))), (other, None)]);
     assert_eq!((state_epoch, starts), (2, expected));
     world.report(&[]);

@@ -14,7 +14,8 @@ use milena_cluster::group::{
 };
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
 use milena_seeds::Rng;
 
 use super::share::{share_heartbeat, share_join, told};
@@ -197,12 +198,12 @@ impl ShareGroupSimulation {
     fn perform(
         &mut self,
         effect: &ShareStatesEffect,
-        failed: &BTreeMap<(Uuid, PartitionIndex), ErrorCode>,
+        failed: &BTreeMap<TopicIdPartition, ErrorCode>,
     ) {
         let ShareStatesChange::Create { starts, .. } = &effect.change else { return };
         if !self.are_lying {
             let done = starts.keys().filter(|place| !failed.contains_key(*place));
-            self.states.extend(done.map(|(topic, index)| (*topic, index.0)));
+            self.states.extend(done.map(|key| (key.topic_id, key.partition.0)));
         }
     }
 

@@ -9,9 +9,9 @@ use milena_cluster::coordinator::{
 };
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_cluster::transaction::{
-    DeferrableRequest, MarkerOutcome, MarkerReport, ProducerRequest, TopicPartition,
-    TransactionCoordinator, TransactionEffect, TransactionMarkers, TransactionMetadata,
-    TransactionRequest, TransactionResponse, TransactionSettings, TransactionState,
+    DeferrableRequest, MarkerOutcome, MarkerReport, ProducerRequest, TransactionCoordinator,
+    TransactionEffect, TransactionMarkers, TransactionMetadata, TransactionRequest,
+    TransactionResponse, TransactionSettings, TransactionState,
 };
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::add_partitions_to_txn::{
@@ -23,6 +23,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
+use milena_protocol::partition::TopicPartition;
 
 /// The transactional id of most tests.
 pub const ID: &str = "txn-1";

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
@@ -20,7 +21,11 @@ fn assert_contained(replica: &Replica, written: &[Vec<u8>], case: &str) {
     let (read, error) = replica.read_from(Offset(0));
     assert!(written.starts_with(&read), "{case}: other batches were served");
     assert!(matches!(error, Some(ReadError::Corrupt { .. })), "{case}: {error:?}");
-    assert_eq!(replica.directory.take_suspected_logs(), [(TOPIC_ID, PARTITION)], "{case}");
+    assert_eq!(
+        replica.directory.take_suspected_logs(),
+        [TopicIdPartition::new(TOPIC_ID, PARTITION)],
+        "{case}"
+    );
     for (index, bytes) in written.iter().enumerate() {
         let batch = Batches::new(bytes).next().unwrap();
         let limit = ReadLimit::new(replica.log.log_end_offset(), 1);
