@@ -5,7 +5,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod background;
 pub mod broker;
 pub mod ca;
 pub mod config;

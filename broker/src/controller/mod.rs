@@ -7,9 +7,12 @@
 //! same thread appends the leader's records and publishes those that are committed.
 
 pub mod active_controller;
+pub mod broker_liveness;
 mod decisions;
+pub mod decoy_secret;
 mod driver;
 mod error;
+pub mod failure_detection;
 mod full_disk;
 mod handle;
 mod known_voters;

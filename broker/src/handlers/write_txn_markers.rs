@@ -17,8 +17,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, ProducerId};
 use tokio::time::Instant;
 
-use crate::background::txn_markers::{MARKER_TIMEOUT, append_marker, committed};
 use crate::broker::Broker;
+use crate::coordinators::txn_markers::{MARKER_TIMEOUT, append_marker, committed};
 use crate::replicas::partition::{AppendReceipt, Partition, TxnMarker};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};

@@ -8,7 +8,6 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
 
 use super::resources::NodeResources;
-use crate::background::{share_states, txn_markers};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -18,25 +17,26 @@ use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::coordinators::{
-    CoordinatorResources, group_coordinators, share_coordinators, transaction_coordinators,
+    CoordinatorResources, group_coordinators, transaction_coordinators, txn_markers,
 };
+use crate::diagnostics::clients::ClientRegistry;
 use crate::diagnostics::flight_recorder::FlightRecorder;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
-use crate::peers::InterBrokerClients;
-use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use crate::replicas::ReplicaManager;
 use crate::replicas::fetch_session::FetchSessionCache;
-use crate::request::clients::ClientRegistry;
 use crate::request::tracer::Tracer;
 use crate::security::tokens::token_key;
 use crate::security::{AuditLog, Authorizer};
 use crate::share::context::ShareContext;
+use crate::share::coordinators::share_coordinators;
 use crate::share::dead_letter_writer::DeadLetterWriter;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
+use crate::share::state_changes;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::system::named_task::TaskBoard;
 use crate::telemetry::metrics::Metrics;
@@ -124,7 +124,7 @@ pub(super) fn new_broker(
         groups: group_coordinators(
             config,
             coordinators.clone(),
-            share_states::changer(broker.clone()),
+            state_changes::changer(broker.clone()),
         ),
         transactions: transaction_coordinators(
             config,

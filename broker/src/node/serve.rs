@@ -22,22 +22,24 @@ use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use super::{audit_topic, client_metrics_export};
-use crate::background::{
-    broker_liveness, coordinators, decoy_secret, directory_moves, failure_detection, left_letters,
-    log_cleaner, log_directories, log_repair, retention, scrubber, stall_watch,
-};
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
 use crate::controller::active_controller::ActiveController;
-use crate::membership::reachability;
+use crate::controller::{broker_liveness, decoy_secret, failure_detection};
+use crate::coordinators::leadership;
+use crate::diagnostics::stall_watch;
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
-use crate::membership::{self, removal_notice::RemovalNotice};
+use crate::membership::{self, reachability, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
 use crate::network::truststores;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
+use crate::replicas::maintenance::{
+    directory_moves, log_cleaner, log_directories, log_repair, retention, scrubber,
+};
 use crate::request::ListenerScope;
+use crate::share::dead_letter_recovery;
 use crate::system::tasks;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
@@ -263,13 +265,14 @@ fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceive
         .tasks
         .spawn("incomplete replicas", log_directories::review_incomplete_replicas(broker.clone()));
     broker.tasks.spawn("log directory moves", directory_moves::move_replicas(broker.clone()));
-    broker.tasks.spawn("transaction loading", coordinators::load_transactions(broker.clone()));
-    broker.tasks.spawn("share group loading", coordinators::load_share_states(broker.clone()));
-    broker.tasks.spawn("coordinator leadership", coordinators::follow_leadership(broker.clone()));
-    broker
-        .tasks
-        .spawn("unwritten dead letters", left_letters::write_pending_dead_letters(broker.clone()));
-    broker.tasks.spawn("groups", coordinators::maintain_groups(broker.clone(), deleted_topics));
+    broker.tasks.spawn("transaction loading", leadership::load_transactions(broker.clone()));
+    broker.tasks.spawn("share group loading", leadership::load_share_states(broker.clone()));
+    broker.tasks.spawn("coordinator leadership", leadership::follow_leadership(broker.clone()));
+    broker.tasks.spawn(
+        "unwritten dead letters",
+        dead_letter_recovery::write_pending_dead_letters(broker.clone()),
+    );
+    broker.tasks.spawn("groups", leadership::maintain_groups(broker.clone(), deleted_topics));
 }
 
 /// Hands over what this node leads, and logs that if it takes long.

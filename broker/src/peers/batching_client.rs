@@ -168,8 +168,8 @@ async fn ask<J: BatchedRequest>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::txn_markers::TxnMarkerBatch;
     use super::*;
+    use crate::coordinators::txn_marker_batch::TxnMarkerBatch;
     use milena_protocol::api::write_txn_markers::WriteTxnMarkersMarker;
     use milena_protocol::ids::ProducerId;
 

@@ -7,9 +7,9 @@ use super::broker_connector::BrokerConnector;
 use super::connection_pool::BrokerConnectionPool;
 use super::purpose::PeerPurpose;
 use super::record_forwarder::RecordForwarder;
-use super::txn_markers::TxnMarkerBatch;
-use super::txn_partitions::TxnPartitionBatch;
 use crate::config::Config;
+use crate::coordinators::txn_marker_batch::TxnMarkerBatch;
+use crate::coordinators::txn_partition_batch::TxnPartitionBatch;
 use crate::metadata::MetadataCache;
 
 /// The connections of a broker to other brokers. Requests that may wait at the other broker have

@@ -17,8 +17,6 @@ mod identity;
 mod port_probe;
 mod purpose;
 mod record_forwarder;
-mod txn_markers;
-mod txn_partitions;
 
 pub use batched_request::BatchedRequest;
 pub use batching_client::{BatchingClient, MissingResponse};

@@ -17,6 +17,7 @@ mod initial_copy;
 pub mod isr_changes;
 pub mod leadership;
 pub mod log_config;
+pub mod maintenance;
 mod opening_queue;
 pub mod partition;
 pub mod partition_throttle;

@@ -2,7 +2,6 @@
 //! clients and traces that requests belong to.
 
 pub mod api_table;
-pub mod clients;
 pub mod duplicates;
 mod exchange;
 pub mod rejected_batches;

@@ -10,9 +10,9 @@ use milena_cluster::configs::{
 use milena_protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::background::stall_watch::threads::{locked, on_disk, thread_name};
 use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::{RecordedRequest, Stage};
+use crate::diagnostics::stall_watch::threads::{locked, on_disk, thread_name};
 use crate::system::named_task::TaskState;
 use crate::system::thread_work::{self, ThreadWork, WorkKind};
 

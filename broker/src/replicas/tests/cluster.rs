@@ -34,7 +34,6 @@ use super::super::fetcher::{FetchRules, LeaderChannel, LeaderConnector, LeaderUn
 use super::super::isr_changes::ControllerChannel;
 use super::super::partition::{AppendReceipt, Partition};
 use super::super::{ReplicaManager, fetcher, isr_changes};
-use crate::background::{share_states, txn_markers};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -43,24 +42,25 @@ use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::coordinators::{
-    CoordinatorResources, group_coordinators, share_coordinators, transaction_coordinators,
+    CoordinatorResources, group_coordinators, transaction_coordinators, txn_markers,
 };
+use crate::diagnostics::clients::ClientRegistry;
 use crate::handlers;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::listener;
-use crate::peers::InterBrokerClients;
-use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use crate::replicas::fetch_session::FetchSessionCache;
-use crate::request::clients::ClientRegistry;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::{AuditLog, Authorizer};
 use crate::share::context::ShareContext;
+use crate::share::coordinators::share_coordinators;
 use crate::share::dead_letter_writer::DeadLetterWriter;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
+use crate::share::state_changes;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::telemetry::metrics::Metrics;
 
@@ -286,7 +286,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
             ground.clone(),
             txn_markers::writer(this.clone()),
         ),
-        groups: group_coordinators(&config, ground, share_states::changer(this.clone())),
+        groups: group_coordinators(&config, ground, state_changes::changer(this.clone())),
         replicas,
         controller,
         active_controller: ActiveController::disconnected(node),

@@ -8,7 +8,7 @@ use milena_protocol::api::add_partitions_to_txn::{
 };
 use milena_protocol::codec::Text;
 
-use super::batched_request::BatchedRequest;
+use crate::peers::BatchedRequest;
 
 const LOGGER: &str = "milena_broker::inter_broker::txn_partitions";
 

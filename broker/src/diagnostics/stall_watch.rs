@@ -19,10 +19,8 @@ use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
 use crate::broker::Broker;
 use crate::diagnostics::flight_recorder::OpenRequest;
-use crate::system::service_manager;
-use crate::system::tasks;
-use crate::system::thread_work;
 use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
+use crate::system::{service_manager, tasks, thread_work};
 use crate::telemetry::stalls::Stall;
 
 /// The interval between stall checks.

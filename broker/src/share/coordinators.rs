@@ -8,10 +8,8 @@ use milena_cluster::share::coordinator::{
 };
 use milena_protocol::ids::Offset;
 
-use super::internal_topic::InternalTopic;
-use super::resources::CoordinatorResources;
-use super::shards::CoordinatorShards;
 use crate::config::Config;
+use crate::coordinators::{CoordinatorResources, CoordinatorShards, InternalTopic};
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 

@@ -8,7 +8,7 @@ use milena_protocol::api::write_txn_markers::{
 };
 use milena_protocol::ids::ProducerId;
 
-use super::batched_request::BatchedRequest;
+use crate::peers::BatchedRequest;
 
 /// Markers that end transactions.
 #[derive(Debug)]

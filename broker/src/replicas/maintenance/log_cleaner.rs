@@ -25,8 +25,7 @@ use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::broker::Broker;
-use crate::peers::BrokerConnectionPool;
-use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_positions::query_replica_positions;
 use crate::system::blocking;

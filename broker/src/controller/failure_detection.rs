@@ -16,9 +16,9 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use tokio::time::{sleep_until, timeout};
 
+use super::handle::QuorumView;
 use crate::broker::Broker;
 use crate::config::Config;
-use crate::controller::QuorumView;
 use crate::controller::active_controller::listener_address;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
 use crate::system::tasks;

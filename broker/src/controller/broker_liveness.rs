@@ -11,9 +11,9 @@ use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 
+use super::handle::DecisionContext;
 use crate::broker::Broker;
 use crate::config::HostPort;
-use crate::controller::DecisionContext;
 use crate::peers::is_refused;
 use crate::system::tasks;
 

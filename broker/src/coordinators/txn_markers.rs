@@ -22,8 +22,8 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_protocol::partition::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
+use super::shard::CoordinatorShard;
 use crate::broker::Broker;
-use crate::coordinators::CoordinatorShard;
 use crate::peers::MissingResponse;
 use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{
