@@ -9,6 +9,8 @@ use tokio::time::timeout;
 
 use crate::broker::Broker;
 
+const LOGGER: &str = "milena_broker::background::decoy_secret";
+
 /// The longest wait before another attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -25,7 +27,9 @@ pub async fn keep_decoy_secret(broker: Arc<Broker>) {
                 .controller
                 .call(|controller, _| controller.create_decoy_secret(random.into()));
             if let Err(error) = stored.await {
-                tracing::debug!(%error, "the secret for SCRAM decoys is not stored yet");
+                tracing::debug!(
+                    target: LOGGER, %error, "the secret for SCRAM decoys is not stored yet"
+                );
             }
         }
         if let Ok(Err(_)) = timeout(RETRY_INTERVAL, quorum.changed()).await {

@@ -23,6 +23,8 @@ use crate::controller::active_controller::listener_address;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
 use crate::system::tasks;
 
+const LOGGER: &str = "milena_broker::background::failure_detection";
+
 /// The timeout of a probe. It is shorter than the connection's own timeouts, so that silence can be
 /// distinguished from an error.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -141,7 +143,9 @@ impl PeerWatch {
             }
             (DetectorOutput::Unresponsive(peer), WatchedPeers::Leader(..)) => {
                 if controller.quorum().leader == peer {
-                    tracing::debug!(node = peer.0, "the active controller does not respond");
+                    tracing::debug!(
+                        target: LOGGER, node = peer.0, "the active controller does not respond"
+                    );
                     controller.report_unresponsive_leader(peer);
                 }
             }
@@ -152,7 +156,7 @@ impl PeerWatch {
     /// Runs a probe. An error counts as a response: only silence shows that a peer is frozen, while
     /// a wrong address or password shows nothing about it.
     fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
-        tracing::debug!(node = peer.0, "probing an unresponsive node");
+        tracing::debug!(target: LOGGER, node = peer.0, "probing an unresponsive node");
         let controller = self.broker.controller.clone();
         tasks::spawn(async move {
             if timeout(PROBE_TIMEOUT, connect).await.is_ok() {

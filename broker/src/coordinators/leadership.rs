@@ -11,6 +11,8 @@ use tokio::time::timeout;
 
 use crate::broker::Broker;
 
+const LOGGER: &str = "milena_broker::background::coordinators";
+
 /// The backoff bounds for retrying coordinators that failed to load.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -19,21 +21,25 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// still needs its markers written.
 pub async fn load_transactions(broker: Arc<Broker>) {
     if let Some(code) = broker.transactions.all().await.missing {
-        tracing::warn!(%code, "cannot load some transactions; the next request retries");
+        tracing::warn!(
+            target: LOGGER, %code, "cannot load some transactions; the next request retries"
+        );
     }
 }
 
 /// Loads the share coordinators, so that they delete obsolete records.
 pub async fn load_share_states(broker: Arc<Broker>) {
     if let Some(code) = broker.share_coordinators.all().await.missing {
-        tracing::warn!(%code, "cannot load some share group states; the next request retries");
+        tracing::warn!(
+            target: LOGGER, %code, "cannot load some share group states; the next request retries"
+        );
     }
 }
 
 /// Loads the group coordinators, then removes the offsets of topics as they are deleted.
 pub async fn maintain_groups(broker: Arc<Broker>, mut deleted: UnboundedReceiver<Vec<Text>>) {
     if let Some(code) = broker.groups.all().await.missing {
-        tracing::warn!(%code, "cannot load some groups; the next request retries");
+        tracing::warn!(target: LOGGER, %code, "cannot load some groups; the next request retries");
     }
     while let Some(topics) = deleted.recv().await {
         // A coordinator that cannot be loaded now removes the offsets when it loads.
@@ -43,6 +49,7 @@ pub async fn maintain_groups(broker: Arc<Broker>, mut deleted: UnboundedReceiver
                 // They are not served for a new topic with the same name, because its id differs.
                 let partition = shard.partition();
                 tracing::debug!(
+                    target: LOGGER,
                     %partition, %code,
                     "cannot remove the offsets of deleted topics yet"
                 );

@@ -34,6 +34,8 @@ use crate::telemetry::names::PartitionName;
 use crate::telemetry::otlp::span::SpanKind;
 use crate::telemetry::stages;
 
+const LOGGER: &str = "milena_broker::background::txn_markers";
+
 /// The topic of the group coordinators.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long a marker may wait to be committed before it counts as failed.
@@ -267,6 +269,7 @@ impl MarkerWriter {
             if let MarkerOutcome::Failed(code) = outcome {
                 let partition = PartitionName(&at.topic, at.partition);
                 tracing::debug!(
+                    target: LOGGER,
                     transactional_id = %id, %partition, %code,
                     "cannot write a transaction marker"
                 );
@@ -278,6 +281,7 @@ impl MarkerWriter {
             // The next coordinator of this partition writes the markers again.
             let partition = self.shard.partition();
             tracing::debug!(
+                target: LOGGER,
                 %partition, %code,
                 "the coordinator did not accept the result of writing transaction markers"
             );

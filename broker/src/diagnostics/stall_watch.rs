@@ -23,6 +23,8 @@ use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use crate::system::{service_manager, tasks, thread_work};
 use crate::telemetry::stalls::Stall;
 
+const LOGGER: &str = "milena_broker::background::stall_watch";
+
 /// The interval between stall checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long without progress counts as a stall.
@@ -53,7 +55,7 @@ pub fn start(broker: Arc<Broker>) {
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());
     if let Err(error) = started {
-        tracing::warn!(%error, "stall detection is disabled");
+        tracing::warn!(target: LOGGER, %error, "stall detection is disabled");
     }
 }
 
@@ -139,11 +141,11 @@ impl StallWatch {
             let changes = broker.metrics.observed.stalls.observe(stalls);
             for stall in changes.begun {
                 let what = with_names(&stall.told(stall.since.elapsed()));
-                tracing::error!("{what}; run `milena debug` for details");
+                tracing::error!(target: LOGGER, "{what}; run `milena debug` for details");
             }
             for stall in changes.ended.iter().filter(|stall| stall.lasts) {
                 let what = with_names(&stall.told(stall.since.elapsed()));
-                tracing::warn!("no longer stalled: {what}");
+                tracing::warn!(target: LOGGER, "no longer stalled: {what}");
             }
         }
     }

@@ -19,6 +19,8 @@ use tokio::time::{sleep, timeout};
 use crate::broker::Broker;
 use crate::peers::{BrokerConnector, PeerPurpose};
 
+const LOGGER: &str = "milena_broker::background::left_letters";
+
 /// The delay between a leadership change and the scan, so that one scan covers many changes and the
 /// group's members can go first.
 const SETTLING: Duration = Duration::from_secs(2);
@@ -44,7 +46,7 @@ pub async fn write_pending_dead_letters(broker: Arc<Broker>) {
             false => read_all(&broker, &network, groups, &mut read).await,
         };
         if let Err(error) = looked {
-            tracing::debug!(%error, "cannot check for unwritten dead letters");
+            tracing::debug!(target: LOGGER, %error, "cannot check for unwritten dead letters");
             // The error may clear before the leadership changes again.
             let _ = timeout(RETRY_AFTER, leadership.changed()).await;
         } else if leadership.changed().await.is_err() {

@@ -19,6 +19,8 @@ use crate::broker::Broker;
 use crate::replicas::directory_moves::ReplicaMove;
 use crate::system::blocking;
 
+const LOGGER: &str = "milena_broker::background::directory_moves";
+
 /// Bounds on the bytes copied per step. Within them, a step copies one second's worth.
 const MOST_STEP_BYTES: usize = 4 << 20;
 const LEAST_STEP_BYTES: usize = 4 << 10;
@@ -64,7 +66,9 @@ enum NextStep {
 impl RunningMove {
     async fn until_it_ends(self) {
         let (partition, path) = (self.moving.partition(), self.moving.target().path().display());
-        tracing::info!(%partition, to = %path, "moving a replica to another log directory");
+        tracing::info!(
+            target: LOGGER, %partition, to = %path, "moving a replica to another log directory"
+        );
         let began = Instant::now();
         let (mut attempts, mut is_announced, mut is_waiting) = (1, false, false);
         while !self.moving.has_ended() {
@@ -72,19 +76,24 @@ impl RunningMove {
                 Ok(next) => next,
                 Err(error) if error.is_transient() => {
                     if !std::mem::replace(&mut is_waiting, true) {
-                        tracing::warn!(%partition, %error, "a log directory move is paused");
+                        tracing::warn!(
+                            target: LOGGER, %partition, %error, "a log directory move is paused"
+                        );
                     }
                     NextStep::After(RETRY_INTERVAL)
                 }
                 // The partition was deleted, which is logged elsewhere.
                 Err(MoveError::Log(ReadError::Storage(StorageError::Deleted))) => break,
                 Err(error @ MoveError::Copy(_)) if attempts < MAX_ATTEMPTS => {
-                    tracing::warn!(%partition, %error, "restarting a log directory move");
+                    tracing::warn!(
+                        target: LOGGER, %partition, %error, "restarting a log directory move"
+                    );
                     attempts += 1;
                     NextStep::Now
                 }
                 Err(error) => {
                     tracing::error!(
+                        target: LOGGER,
                         %partition, to = %path, %error,
                         "a log directory move was abandoned"
                     );
@@ -103,6 +112,7 @@ impl RunningMove {
                     self.broker.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
                     let took_ms = began.elapsed().as_millis() as u64;
                     tracing::info!(
+                        target: LOGGER,
                         %partition, to = %path, took_ms,
                         "moved a replica to another log directory"
                     );

@@ -31,6 +31,8 @@ use crate::replicas::replica_positions::query_replica_positions;
 use crate::system::blocking;
 use crate::telemetry::names::PartitionName;
 
+const LOGGER: &str = "milena_broker::background::log_cleaner";
+
 /// The largest number of threads.
 const MAX_THREADS: usize = 64;
 /// The shortest pause of a thread that found no log to compact.
@@ -107,7 +109,9 @@ pub async fn compact(broker: Arc<Broker>) {
         tokio::time::sleep(settings.backoff).await;
         while let Some(ended) = threads.try_join_next() {
             if let Err(error) = ended {
-                tracing::error!(%error, "compaction has stopped until the node restarts");
+                tracing::error!(
+                    target: LOGGER, %error, "compaction has stopped until the node restarts"
+                );
                 return;
             }
         }
@@ -125,7 +129,9 @@ async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, numbe
             Ok(true) => {}
             Ok(false) => tokio::time::sleep(settings.backoff).await,
             Err(error) => {
-                tracing::error!(%error, "compaction has stopped until the node restarts");
+                tracing::error!(
+                    target: LOGGER, %error, "compaction has stopped until the node restarts"
+                );
                 return;
             }
         }
@@ -258,6 +264,7 @@ impl CleanerState {
         if !replicated.unconfirmed.is_empty() && self.warned.insert(key) {
             let replicas: Vec<i32> = replicated.unconfirmed.iter().map(|node| node.0).collect();
             tracing::warn!(
+                target: LOGGER,
                 partition = %PartitionName(log.topic(), log.partition()),
                 records,
                 ?replicas,
@@ -278,15 +285,15 @@ impl CleanerState {
         match error {
             CompactError::Damaged { .. } | CompactError::TooLarge { .. } => {
                 self.uncleanable.insert(key);
-                tracing::warn!(%partition, %error, "the log cannot be compacted");
+                tracing::warn!(target: LOGGER, %partition, %error, "the log cannot be compacted");
             }
             // An offline directory is logged once, not for each of its logs.
             CompactError::Storage(StorageError::Deleted | StorageError::Offline { .. }) => {}
             CompactError::Disturbed | CompactError::Stopped => {
-                tracing::debug!(%partition, %error, "compaction was interrupted");
+                tracing::debug!(target: LOGGER, %partition, %error, "compaction was interrupted");
             }
             CompactError::Storage(_) => {
-                tracing::warn!(%partition, %error, "compaction failed");
+                tracing::warn!(target: LOGGER, %partition, %error, "compaction failed");
             }
         }
     }
@@ -294,6 +301,7 @@ impl CleanerState {
 
 fn log_compaction(compaction: &CompactionHandle, done: &CompactionStats, took: Duration) {
     tracing::info!(
+        target: LOGGER,
         partition = %PartitionName(compaction.topic(), compaction.partition()),
         first_dirty_offset = done.first_dirty_offset.0,
         keys = done.keys,

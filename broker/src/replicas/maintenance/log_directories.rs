@@ -12,6 +12,8 @@ use tokio::time::{Instant, timeout};
 use crate::broker::Broker;
 use crate::system::blocking;
 
+const LOGGER: &str = "milena_broker::background::log_directories";
+
 /// How often directories without threads of their own are synced, as those threads would.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to retry logs that could not be opened for lack of space.
@@ -32,7 +34,7 @@ pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         for directory in &directories {
             if let Err(error) = directory.maintain() {
-                tracing::debug!(%error, "maintenance of a data directory failed");
+                tracing::debug!(target: LOGGER, %error, "maintenance of a data directory failed");
             }
         }
     }
@@ -48,13 +50,15 @@ pub async fn open_remaining_logs(broker: Arc<Broker>) {
             let opener = broker.clone();
             let opened = blocking::spawn(move || opener.replicas.open_next());
             if let Err(error) = opened.await {
-                tracing::error!(%error, "some logs stay closed until the node restarts");
+                tracing::error!(
+                    target: LOGGER, %error, "some logs stay closed until the node restarts"
+                );
                 return;
             }
         }
         if count >= MIN_LOGS_TO_REPORT {
             let took_ms = began.elapsed().as_millis() as u64;
-            tracing::info!(count, took_ms, "the remaining logs are open");
+            tracing::info!(target: LOGGER, count, took_ms, "the remaining logs are open");
         }
         if timeout(REOPEN_INTERVAL, broker.replicas.has_unopened()).await.is_err() {
             broker.replicas.retry_failed_logs();
@@ -94,10 +98,14 @@ pub async fn publish_directory_assignments(broker: Arc<Broker>) {
             continue;
         };
         if code == ErrorCode::UNSUPPORTED_VERSION {
-            tracing::debug!("this metadata.version does not support directory assignments");
+            tracing::debug!(
+                target: LOGGER, "this metadata.version does not support directory assignments"
+            );
             continue;
         }
-        tracing::debug!(%code, "the controller did not accept the directory assignments");
+        tracing::debug!(
+            target: LOGGER, %code, "the controller did not accept the directory assignments"
+        );
         assignments.into_iter().for_each(|assignment| shared.retry_report(assignment));
         tokio::time::sleep(REPORT_RETRY_INTERVAL).await;
     }

@@ -20,6 +20,8 @@ use crate::system::blocking;
 use milena_protocol::partition::TopicIdPartition;
 use sources::{RepairOutcome, RepairSources};
 
+const LOGGER: &str = "milena_broker::background::log_repair";
+
 /// The initial backoff after a failed attempt. It doubles with each further failure.
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
@@ -139,19 +141,23 @@ async fn repair_partition(
             RepairOutcome::Repaired { offsets, source } => {
                 board.repairs.fetch_add(1, Ordering::Relaxed);
                 let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
-                tracing::warn!(%partition, start_offset, end_offset, source, "repaired the log");
+                tracing::warn!(
+                    target: LOGGER, %partition, start_offset, end_offset, source, "repaired the log"
+                );
             }
             RepairOutcome::Skipped(offsets) => {
                 let (start_offset, end_offset) = (offsets.start.0, offsets.end.0);
                 board
                     .skipped_offsets
                     .fetch_add(end_offset.abs_diff(start_offset), Ordering::Relaxed);
-                tracing::error!(%partition, start_offset, end_offset, "skipped damaged records");
+                tracing::error!(
+                    target: LOGGER, %partition, start_offset, end_offset, "skipped damaged records"
+                );
             }
             RepairOutcome::Disturbed => {}
             RepairOutcome::Failed(error) => {
                 if report.obstacle != error {
-                    tracing::error!(%partition, error, "cannot repair the log");
+                    tracing::error!(target: LOGGER, %partition, error, "cannot repair the log");
                 }
                 (report.obstacle, report.has_no_copy) = (error, false);
                 continue;
@@ -185,6 +191,7 @@ fn report(partition: &Partition, range: &DamagedRange, known: &[DamageReport]) -
     }
     let (path, position, cause) = (range.path.display(), range.bytes.start, range.kind.to_string());
     tracing::error!(
+        target: LOGGER,
         %partition,
         start_offset,
         end_offset,
@@ -203,6 +210,7 @@ fn log_loss(range: &DamagedRange, report: &DamageReport) {
         false => "Start the replicas that are down",
     };
     tracing::error!(
+        target: LOGGER,
         path = %range.path.display(),
         "no intact copy of {report}: {}. {advice}, or skip the records with `{}`",
         report.obstacle,

@@ -12,6 +12,8 @@ use crate::broker::Broker;
 use crate::system::blocking;
 use crate::telemetry::names::TruncatedList;
 
+const LOGGER: &str = "milena_broker::background::retention";
+
 /// How often retention is applied to logs on a full disk.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often disks with free space are checked. It is long so that an idle node can sleep.
@@ -35,7 +37,9 @@ pub async fn enforce_retention(broker: Arc<Broker>) {
         match blocking::spawn(move || apply_retention(&broker, is_due)).await {
             Ok(has_full_disk) => is_full = has_full_disk,
             Err(error) => {
-                tracing::error!(%error, "retention has stopped until the node restarts");
+                tracing::error!(
+                    target: LOGGER, %error, "retention has stopped until the node restarts"
+                );
                 return;
             }
         }
@@ -63,12 +67,14 @@ fn apply_retention(broker: &Broker, to_all: bool) -> bool {
                 partitions.insert(partition.to_string());
             }
             Err(error) if error.is_offline() => {}
-            Err(error) => tracing::warn!(%partition, %error, "retention failed"),
+            Err(error) => tracing::warn!(target: LOGGER, %partition, %error, "retention failed"),
         }
     }
     if segments > 0 {
         let (count, which) = (partitions.len(), TruncatedList(&partitions));
-        tracing::info!(segments, partitions = count, %which, "retention deleted segments");
+        tracing::info!(
+            target: LOGGER, segments, partitions = count, %which, "retention deleted segments"
+        );
     }
     !full.is_empty()
 }

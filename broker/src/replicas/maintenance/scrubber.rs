@@ -20,6 +20,8 @@ use crate::broker::Broker;
 use crate::controller::metadata_log;
 use crate::system::blocking;
 
+const LOGGER: &str = "milena_broker::background::scrubber";
+
 /// The delay between startup and the first pass, unless the interval is shorter.
 const FIRST_PASS_DELAY: Duration = Duration::from_secs(30);
 /// How often a waiting scrubber checks for changed settings.
@@ -74,7 +76,9 @@ async fn run_pass(broker: &Broker) {
         match scrub_log(broker, partition.reader()).await {
             // An offline directory is logged once, not for each of its logs.
             Ok(_) | Err(StorageError::Deleted | StorageError::Offline { .. }) => {}
-            Err(error) => tracing::warn!(%partition, %error, "cannot scrub the log"),
+            Err(error) => tracing::warn!(
+                target: LOGGER, %partition, %error, "cannot scrub the log"
+            ),
         }
     }
     if settings(broker).1 > 0 {
@@ -142,7 +146,9 @@ async fn scrub_metadata(broker: &Broker) {
                 damage.append(&mut found);
                 throttle(broker, bytes).await;
             }
-            Ok(Err(error)) => tracing::warn!(%error, "cannot scrub the metadata snapshots"),
+            Ok(Err(error)) => tracing::warn!(
+                target: LOGGER, %error, "cannot scrub the metadata snapshots"
+            ),
             Err(_) => return,
         }
         let report = |range: &DamagedRange| DamageReport {
@@ -154,13 +160,15 @@ async fn scrub_metadata(broker: &Broker) {
         };
         if damage.is_empty() && !board.reports_of(key).is_empty() {
             board.repairs.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!("a new snapshot has replaced the damaged metadata");
+            tracing::warn!(target: LOGGER, "a new snapshot has replaced the damaged metadata");
         }
         board.publish(key, damage.iter().map(report).collect());
         let Some(DamagedRange { path, bytes, kind, .. }) = damage.first() else { return };
         if attempt == 0 {
             let (path, position) = (path.display(), bytes.start);
-            tracing::error!(%path, position, cause = %kind, "metadata is damaged on this disk");
+            tracing::error!(
+                target: LOGGER, %path, position, cause = %kind, "metadata is damaged on this disk"
+            );
         }
         broker.controller.replace_damaged_metadata();
         sleep(METADATA_PAUSE).await;
