@@ -135,7 +135,7 @@ pub async fn call_group_coordinator<T: TryFrom<Answer, Error = Answer>>(
     group: &str,
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
-    let coordinator = broker.groups.of_key(group).await?;
+    let coordinator = broker.coordinators.groups.of_key(group).await?;
     let answer = coordinator.ask(request).await?;
     Ok(T::try_from(answer).expect("a coordinator answers what it was asked"))
 }

@@ -45,7 +45,7 @@ pub fn check(
 /// Returns the id of the request's connection. The share session ends when that connection closes.
 #[must_use]
 pub fn connection(broker: &Broker, context: &RequestContext) -> u64 {
-    *context.peer.share_sessions.get_or_init(|| broker.share_sessions.connection())
+    *context.peer.share_sessions.get_or_init(|| broker.share.sessions.connection())
 }
 
 /// Looks up a partition that the client may read on this broker.
@@ -93,7 +93,7 @@ impl PendingAcknowledgements {
                 let acknowledgements = acknowledgements?;
                 // A new leader has no share partition yet: all records are available again, and the
                 // member holds none.
-                let live = broker.share_partitions.find(&key(member, partition));
+                let live = broker.share.partitions.find(&key(member, partition));
                 let live = live.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
                 Ok(live.acknowledge(&member.id, acknowledgements))
             })();

@@ -3,14 +3,12 @@
 use std::borrow::Borrow;
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::share::coordinator::ShareCoordinator;
 use milena_cluster::wire::WireContext;
-use milena_cluster::{group, transaction};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 
@@ -19,10 +17,8 @@ use super::readiness::Readiness;
 use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
-use crate::coordinators::CoordinatorShards;
-use crate::coordinators::producer_ids::ProducerIds;
-use crate::diagnostics::clients::ClientRegistry;
-use crate::diagnostics::flight_recorder::FlightRecorder;
+use crate::coordinators::Coordinators;
+use crate::diagnostics::Diagnostics;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
@@ -31,11 +27,8 @@ use crate::replicas::ReplicaManager;
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::tracer::Tracer;
 use crate::security::{AuditLog, AuthenticationGuard, Authorizer, Requester, Sessions, Visibility};
-use crate::share::partitions::SharePartitions;
-use crate::share::persister::SharePersister;
-use crate::share::sessions::ShareSessions;
+use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
-use crate::system::named_task::TaskBoard;
 use crate::telemetry::metrics::Metrics;
 
 /// One broker. It dereferences to its [`Subsystems`].
@@ -70,22 +63,12 @@ pub struct Subsystems {
     pub broker_clients: InterBrokerClients,
     /// The cluster id and listener name used in quorum messages.
     pub quorum_link: WireContext,
-    /// The current block of producer ids.
-    pub producer_ids: ProducerIds,
-    /// The group coordinators.
-    pub groups: CoordinatorShards<group::GroupCoordinator>,
-    /// The transaction coordinators.
-    pub transactions: CoordinatorShards<transaction::TransactionCoordinator>,
-    /// The share coordinators, which store the state of share partitions.
-    pub share_coordinators: Arc<CoordinatorShards<ShareCoordinator>>,
-    /// Reads and writes the states of share partitions.
-    pub share_states: Arc<SharePersister>,
-    /// The share partitions that this broker leads.
-    pub share_partitions: Arc<SharePartitions>,
-    /// The sessions of share group members.
-    pub share_sessions: ShareSessions,
+    /// The group and transaction coordinators.
+    pub coordinators: Coordinators,
+    /// Share coordinators, partitions and sessions.
+    pub share: ShareGroups,
     /// Incremental fetch sessions.
-    pub sessions: FetchSessionCache,
+    pub fetch_sessions: FetchSessionCache,
     /// The broker addresses advertised to clients.
     pub endpoints: AdvertisedEndpoints,
     /// The key for delegation token secrets; `None` if tokens are disabled.
@@ -103,21 +86,18 @@ pub struct Subsystems {
     pub metrics: Metrics,
     /// Records request spans; `None` without a collector.
     pub tracer: Option<Arc<Tracer>>,
-    /// The connected clients.
-    pub clients: ClientRegistry,
-    /// Recent and in-flight requests.
-    pub requests: FlightRecorder,
-    /// The tasks that run for the lifetime of the node.
-    pub tasks: TaskBoard,
+    /// The connected clients, recent requests and running tasks.
+    pub diagnostics: Diagnostics,
     /// Whether clients are served.
     pub readiness: Readiness,
     pub clock: WallClock,
 }
 
 impl Broker {
-    /// Creates a broker whose subsystems may refer back to it.
-    pub fn new_cyclic(subsystems: impl FnOnce(&Weak<Self>) -> Subsystems) -> Arc<Self> {
-        Arc::new_cyclic(|broker| Self(Box::new(subsystems(broker))))
+    /// Creates a broker from its subsystems.
+    #[must_use]
+    pub fn new(subsystems: Subsystems) -> Arc<Self> {
+        Arc::new(Self(Box::new(subsystems)))
     }
 
     /// Returns a resolver for the dynamic configurations in an image.

@@ -53,14 +53,15 @@ async fn ask_for(
     ask: ProducerRequest,
     patience: Duration,
 ) -> Result<TransactionResponse, ErrorCode> {
-    let coordinator = broker.transactions.of_key(id).await?;
+    let coordinator = broker.coordinators.transactions.of_key(id).await?;
     let mut asked = DeferrableRequest { version, max_wait: patience, fresh_producer_id: None, ask };
     let answer = coordinator.ask(TransactionRequest::Ask(asked.clone())).await?;
     if answer != TransactionResponse::NeedsProducerId {
         return Ok(answer);
     }
-    asked.fresh_producer_id =
-        Some(broker.producer_ids.next(&broker.metadata, &broker.active_controller).await?);
+    asked.fresh_producer_id = Some(
+        broker.coordinators.producer_ids.next(&broker.metadata, &broker.active_controller).await?,
+    );
     coordinator.ask(TransactionRequest::Ask(asked)).await
 }
 
@@ -111,7 +112,8 @@ pub async fn verify_partitions(
     let deadline = Instant::now() + MARKERS_TIMEOUT;
     loop {
         let id = &transaction.transactional_id;
-        let Some(leader) = broker.transactions.leader_of(id).filter(|it| *it != broker.node_id)
+        let Some(leader) =
+            broker.coordinators.transactions.leader_of(id).filter(|it| *it != broker.node_id)
         else {
             return request_txn_partitions(broker, BROKERS_VERSION, transaction).await;
         };
@@ -139,10 +141,11 @@ async fn call_remote_coordinator(
         return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
     }
     let id = &transaction.transactional_id;
-    let moved =
-        broker.metadata.until(|image| broker.transactions.leader_in(image, id) != Some(leader));
+    let moved = broker
+        .metadata
+        .until(|image| broker.coordinators.transactions.leader_in(image, id) != Some(leader));
     tokio::select! {
-        answer = broker.broker_clients.txn_partitions.ask(leader, transaction.clone()) => {
+        answer = broker.coordinators.txn_partitions.ask(leader, transaction.clone()) => {
             answer.map_err(|silence| match silence {
                 MissingResponse::NotSent => ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 MissingResponse::NoResponse => ErrorCode::NETWORK_EXCEPTION,

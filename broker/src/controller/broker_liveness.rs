@@ -11,9 +11,9 @@ use milena_cluster::controller::ControllerDecision;
 use milena_cluster::metadata::image::BrokerImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 
-use super::handle::DecisionContext;
-use crate::broker::Broker;
+use super::handle::{ControllerHandle, DecisionContext};
 use crate::config::HostPort;
+use crate::metadata::MetadataCache;
 use crate::peers::is_refused;
 use crate::system::tasks;
 
@@ -26,12 +26,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Probes all brokers whenever this node's controller becomes active, because a broker may have
 /// died together with the previous controller. Runs until the runtime shuts down.
-pub async fn check_all_brokers(broker: Arc<Broker>) {
-    let mut view = broker.controller.watch();
+pub async fn check_all_brokers(controller: ControllerHandle, metadata: Arc<MetadataCache>) {
+    let mut view = controller.watch();
     while view.wait_for(|view| view.is_leading).await.is_ok() {
-        for known in broker.metadata.image_owned().brokers().filter(|known| !known.fenced) {
-            if known.id != broker.node_id {
-                tasks::spawn(fence_if_ended(broker.clone(), known.id, known.epoch));
+        for known in metadata.image_owned().brokers().filter(|known| !known.fenced) {
+            if known.id != controller.node {
+                tasks::spawn(fence_if_ended(
+                    controller.clone(),
+                    metadata.clone(),
+                    known.id,
+                    known.epoch,
+                ));
             }
         }
         if view.wait_for(|view| !view.is_leading).await.is_err() {
@@ -42,12 +47,17 @@ pub async fn check_all_brokers(broker: Arc<Broker>) {
 
 /// Fences a broker if its process has exited. `epoch` is the registration that the caller knows; a
 /// later one is not affected.
-pub async fn fence_if_ended(broker: Arc<Broker>, node: NodeId, epoch: BrokerEpoch) {
-    let image = broker.metadata.image_owned();
+pub async fn fence_if_ended(
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    node: NodeId,
+    epoch: BrokerEpoch,
+) {
+    let image = metadata.image_owned();
     let same = |known: &&BrokerImage| known.epoch == epoch && !known.fenced;
     let Some(known) = image.broker(node).filter(same) else { return };
     for _ in 0..PROBES {
-        if !broker.controller.is_active() {
+        if !controller.is_active() {
             return;
         }
         if has_ended(known).await {
@@ -60,7 +70,7 @@ pub async fn fence_if_ended(broker: Arc<Broker>, node: NodeId, epoch: BrokerEpoc
                     ControllerDecision { records: Vec::new(), answer: () }
                 };
             // If another controller is active now, it probes all brokers itself.
-            let _ = broker.controller.call_with(expire).await;
+            let _ = controller.call_with(expire).await;
             return;
         }
         tokio::time::sleep(PROBE_INTERVAL).await;

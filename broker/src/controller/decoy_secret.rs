@@ -7,7 +7,8 @@ use milena_auth::sasl;
 use milena_cluster::controller::scram::needs_decoy_secret;
 use tokio::time::timeout;
 
-use crate::broker::Broker;
+use super::handle::ControllerHandle;
+use crate::metadata::MetadataCache;
 
 const LOGGER: &str = "milena_broker::background::decoy_secret";
 
@@ -15,17 +16,16 @@ const LOGGER: &str = "milena_broker::background::decoy_secret";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Stores the secret whenever it is missing and this node is the active controller.
-pub async fn keep_decoy_secret(broker: Arc<Broker>) {
-    let mut quorum = broker.controller.watch();
+pub async fn keep_decoy_secret(controller: ControllerHandle, metadata: Arc<MetadataCache>) {
+    let mut quorum = controller.watch();
     loop {
-        broker.metadata.until(needs_decoy_secret).await;
+        metadata.until(needs_decoy_secret).await;
         quorum.mark_unchanged();
-        if broker.controller.is_active()
+        if controller.is_active()
             && let Ok(random) = sasl::nonce()
         {
-            let stored = broker
-                .controller
-                .call(|controller, _| controller.create_decoy_secret(random.into()));
+            let stored =
+                controller.call(|controller, _| controller.create_decoy_secret(random.into()));
             if let Err(error) = stored.await {
                 tracing::debug!(
                     target: LOGGER, %error, "the secret for SCRAM decoys is not stored yet"

@@ -16,10 +16,10 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 use tokio::time::{sleep_until, timeout};
 
-use super::handle::QuorumView;
-use crate::broker::Broker;
+use super::handle::{ControllerHandle, QuorumView};
 use crate::config::Config;
 use crate::controller::active_controller::listener_address;
+use crate::metadata::MetadataCache;
 use crate::peers::{BrokerConnector, NodeDialer, PeerPurpose};
 use crate::system::tasks;
 
@@ -39,8 +39,12 @@ enum WatchedPeers {
     Leader(NodeId, String),
 }
 
-struct PeerWatch {
-    broker: Arc<Broker>,
+/// Probes the peers that the failure detector suspects.
+pub struct PeerWatch {
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    /// The name of the listener on which controllers are reached.
+    listener: String,
     to_brokers: BrokerConnector,
     to_leader: NodeDialer,
     watches_brokers: bool,
@@ -48,22 +52,22 @@ struct PeerWatch {
 }
 
 /// Watches this node's peers until the runtime shuts down. Sets no timer while there are none.
-pub async fn watch_peers(broker: Arc<Broker>) {
-    let mut view = broker.controller.watch();
-    let watch = PeerWatch::new(Arc::clone(&broker));
+pub async fn watch_peers(watch: PeerWatch) {
+    let PeerWatch { controller, metadata, .. } = &watch;
+    let mut view = controller.watch();
     let mut watched = WatchedPeers::None;
     loop {
         let quorum = view.borrow().clone();
-        let image = broker.metadata.image_owned();
+        let image = metadata.image_owned();
         let peers = watch.peers(&quorum, &image, &watched);
         let input =
             if peers == watched { DetectorInput::Tick } else { DetectorInput::Watch(peers.ids()) };
         watched = peers;
-        for output in broker.controller.detector().step(input) {
+        for output in controller.detector().step(input) {
             watch.execute(output, &watched);
         }
         let tick = async {
-            match broker.controller.detector().deadline() {
+            match controller.detector().deadline() {
                 Some(deadline) => sleep_until(deadline).await,
                 None => pending().await,
             }
@@ -77,7 +81,7 @@ pub async fn watch_peers(broker: Arc<Broker>) {
         tokio::select! {
             () = tick => {}
             is_running = leader_changes => if !is_running { return },
-            () = broker.metadata.until(|image| image.offset() != offset) => {}
+            () = metadata.until(|image| image.offset() != offset) => {}
         }
     }
 }
@@ -93,18 +97,23 @@ impl WatchedPeers {
 }
 
 impl PeerWatch {
-    fn new(broker: Arc<Broker>) -> Self {
-        let config: &Config = &broker.config;
-        let metadata = Arc::clone(&broker.metadata);
+    pub fn new(
+        config: &Config,
+        controller: ControllerHandle,
+        metadata: Arc<MetadataCache>,
+        listener: String,
+    ) -> Self {
         // An operator who sets a timeout expects no failover before it.
         let is_default = |key| config.explicit::<Duration>(key).is_none();
         Self {
-            to_brokers: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata),
+            to_brokers: BrokerConnector::new(PeerPurpose::BrokerProbe, config, metadata.clone()),
             to_leader: NodeDialer::new(PeerPurpose::ControllerProbe, config),
             watches_brokers: is_default(broker_keys::BROKER_SESSION_TIMEOUT_MS)
                 && is_default(broker_keys::REPLICA_LAG_TIME_MAX_MS),
             watches_leader: is_default(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS),
-            broker: Arc::clone(&broker),
+            controller,
+            metadata,
+            listener,
         }
     }
 
@@ -116,12 +125,12 @@ impl PeerWatch {
     ) -> WatchedPeers {
         if quorum.is_leading && self.watches_brokers {
             let live = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id);
-            return WatchedPeers::Brokers(live.filter(|id| *id != self.broker.node_id).collect());
+            return WatchedPeers::Brokers(live.filter(|id| *id != self.controller.node).collect());
         }
         if quorum.is_leading || !self.watches_leader {
             return WatchedPeers::None;
         }
-        let address = listener_address(&quorum.leader_endpoints, &self.broker.quorum_link.listener);
+        let address = listener_address(&quorum.leader_endpoints, &self.listener);
         match (address, before) {
             (Some(address), _) => WatchedPeers::Leader(quorum.leader, address),
             // The winner of the election needs the verdict on its predecessor.
@@ -131,7 +140,7 @@ impl PeerWatch {
     }
 
     fn execute(&self, output: DetectorOutput, watched: &WatchedPeers) {
-        let controller = &self.broker.controller;
+        let controller = &self.controller;
         match (output, watched) {
             (DetectorOutput::Probe(peer), WatchedPeers::Leader(_, address)) => {
                 let (dialer, address) = (self.to_leader.clone(), address.clone());
@@ -157,7 +166,7 @@ impl PeerWatch {
     /// a wrong address or password shows nothing about it.
     fn probe(&self, peer: NodeId, connect: impl Future<Output = ()> + Send + 'static) {
         tracing::debug!(target: LOGGER, node = peer.0, "probing an unresponsive node");
-        let controller = self.broker.controller.clone();
+        let controller = self.controller.clone();
         tasks::spawn(async move {
             if timeout(PROBE_TIMEOUT, connect).await.is_ok() {
                 controller.detector().record_contact(peer);

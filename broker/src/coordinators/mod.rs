@@ -1,25 +1,26 @@
-//! Drives the group, transaction and share coordinators: loads their partitions, appends their
-//! records, and sends their responses once the records are committed. The rules are in
-//! `milena_cluster`.
+//! Drives coordinators: loads their partitions, appends their records, and sends their responses
+//! once the records are committed. The group and transaction coordinators are here, and `share`
+//! uses the same driver for its own. The rules are in `milena_cluster`.
 
 mod append_error;
 mod groups;
 mod internal_topic;
 mod key_migration;
-pub mod leadership;
+mod leadership;
 mod load;
 pub mod producer_ids;
 mod resources;
 mod shard;
 mod shards;
+mod state;
 mod transactions;
 pub mod txn_marker_batch;
 pub mod txn_markers;
 pub mod txn_partition_batch;
 
-pub use groups::group_coordinators;
 pub use internal_topic::InternalTopic;
+pub use leadership::follow_leadership;
 pub use resources::CoordinatorResources;
 pub use shard::CoordinatorShard;
 pub use shards::{CoordinatorShards, LoadedShards};
-pub use transactions::transaction_coordinators;
+pub use state::Coordinators;

@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::group::GroupCoordinator;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::transaction::{
     self, MarkerOutcome, MarkerReport, TransactionMarkers, TransactionRequest,
@@ -23,12 +24,17 @@ use milena_protocol::partition::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
 use super::shard::CoordinatorShard;
-use crate::broker::Broker;
-use crate::peers::MissingResponse;
+use super::shards::CoordinatorShards;
+use super::txn_marker_batch::TxnMarkerBatch;
+use crate::metadata::MetadataCache;
+use crate::peers::{BatchingClient, MissingResponse};
+use crate::replicas::ReplicaManager;
 use crate::replicas::error_codes::produce_code;
 use crate::replicas::partition::{
     AppendReceipt, NotAcknowledged, Partition, ProduceError, TxnMarker,
 };
+use crate::request::tracer::Tracer;
+use crate::system::clock::WallClock;
 use crate::system::tasks;
 use crate::telemetry::names::PartitionName;
 use crate::telemetry::otlp::span::SpanKind;
@@ -47,9 +53,20 @@ const RAISES_EPOCH: i16 = 2;
 
 type MarkerOutcomes = Vec<(TopicPartition, MarkerOutcome)>;
 
+/// The parts of a broker that write markers.
+pub struct MarkerContext {
+    pub node_id: NodeId,
+    pub metadata: Arc<MetadataCache>,
+    pub replicas: Arc<ReplicaManager>,
+    pub groups: Arc<CoordinatorShards<GroupCoordinator>>,
+    /// The connections to the leaders of other partitions.
+    pub leaders: BatchingClient<TxnMarkerBatch>,
+    pub tracer: Option<Arc<Tracer>>,
+}
+
 /// The markers of one transaction, and the coordinator that receives their outcomes.
 struct MarkerWriter {
-    broker: Arc<Broker>,
+    context: Arc<MarkerContext>,
     shard: Arc<CoordinatorShard<transaction::TransactionCoordinator>>,
     markers: TransactionMarkers,
 }
@@ -57,28 +74,26 @@ struct MarkerWriter {
 /// Returns the callback with which transaction coordinators write markers. Each transaction runs in
 /// its own task.
 pub fn writer(
-    broker: Weak<Broker>,
+    context: Arc<MarkerContext>,
 ) -> impl Fn(Arc<CoordinatorShard<transaction::TransactionCoordinator>>, TransactionMarkers) {
     move |shard, markers| {
-        if let Some(broker) = broker.upgrade() {
-            let tracer = broker.tracer.clone();
-            let name = || "write transaction markers".to_owned();
-            let span = tracer.and_then(|tracer| tracer.begin(SpanKind::Internal, name));
-            tasks::spawn(stages::drive(span, write(broker, shard, markers)));
-        }
+        let name = || "write transaction markers".to_owned();
+        let span =
+            context.tracer.as_ref().and_then(|tracer| tracer.begin(SpanKind::Internal, name));
+        tasks::spawn(stages::drive(span, write(context.clone(), shard, markers)));
     }
 }
 
 /// Writes the markers of one transaction, and reports the outcome of each.
 async fn write(
-    broker: Arc<Broker>,
+    context: Arc<MarkerContext>,
     shard: Arc<CoordinatorShard<transaction::TransactionCoordinator>>,
     markers: TransactionMarkers,
 ) {
     let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, LeaderEpoch>> = BTreeMap::new();
     let mut outcomes = MarkerOutcomes::new();
     {
-        let image = broker.metadata.image();
+        let image = context.metadata.image();
         for at in &markers.partitions {
             match leader_of(&image, at) {
                 None => outcomes.push((at.clone(), MarkerOutcome::Gone)),
@@ -92,8 +107,8 @@ async fn write(
             }
         }
     }
-    let local = by_leader.remove(&broker.node_id);
-    let writer = Arc::new(MarkerWriter { broker, shard, markers });
+    let local = by_leader.remove(&context.node_id);
+    let writer = Arc::new(MarkerWriter { context, shard, markers });
     for (leader, partitions) in by_leader {
         let writer = Arc::clone(&writer);
         tasks::spawn(stages::carry(async move {
@@ -139,9 +154,9 @@ impl MarkerWriter {
         &self,
         at: &TopicPartition,
     ) -> Result<(Arc<Partition>, AppendReceipt), MarkerOutcome> {
-        let topic_id = self.broker.metadata.image().topic(&at.topic).map(|topic| topic.id());
+        let topic_id = self.context.metadata.image().topic(&at.topic).map(|topic| topic.id());
         let topic_id = topic_id.ok_or(MarkerOutcome::Gone)?;
-        let partition = self.broker.replicas.leading(&topic_id, at.partition);
+        let partition = self.context.replicas.leading(&topic_id, at.partition);
         let partition = partition.map_err(MarkerOutcome::Failed)?;
         let marker = TxnMarker {
             producer: self.markers.producer,
@@ -149,7 +164,7 @@ impl MarkerWriter {
             coordinator_epoch: self.markers.attempt.coordinator_epoch,
             is_raised: self.is_raised(),
         };
-        let placed = append_marker(&self.broker, &partition, marker).await;
+        let placed = append_marker(&self.context.groups, &partition, marker).await;
         Ok((partition, placed.map_err(MarkerOutcome::Failed)?))
     }
 
@@ -164,7 +179,7 @@ impl MarkerWriter {
         mut awaited: BTreeMap<TopicPartition, LeaderEpoch>,
     ) {
         let asked = self.request(awaited.keys());
-        let mut answer = pin!(self.broker.broker_clients.markers.ask(leader, asked));
+        let mut answer = pin!(self.context.leaders.ask(leader, asked));
         let answer = loop {
             tokio::select! {
                 answer = &mut answer => break answer,
@@ -212,7 +227,7 @@ impl MarkerWriter {
         let has_moved = |image: &MetadataImage| {
             awaited.iter().any(|(at, epoch)| leader_of(image, at) != Some((leader, *epoch)))
         };
-        self.broker.metadata.until(has_moved).await;
+        self.context.metadata.until(has_moved).await;
     }
 
     /// Reports partitions whose leader or leader epoch has changed, and stops waiting for them:
@@ -222,7 +237,7 @@ impl MarkerWriter {
         leader: NodeId,
         awaited: &mut BTreeMap<TopicPartition, LeaderEpoch>,
     ) {
-        let image = self.broker.metadata.image_owned();
+        let image = self.context.metadata.image_owned();
         let mut moved = MarkerOutcomes::new();
         awaited.retain(|at, epoch| {
             let stays = leader_of(&image, at) == Some((leader, *epoch));
@@ -312,17 +327,17 @@ fn outcome(
 /// # Errors
 /// The error code to return for the partition.
 pub async fn append_marker(
-    broker: &Broker,
+    groups: &CoordinatorShards<GroupCoordinator>,
     partition: &Arc<Partition>,
     marker: TxnMarker,
 ) -> Result<AppendReceipt, ErrorCode> {
-    let now = broker.clock.now();
+    let now = WallClock.now();
     if *partition.topic() != *OFFSETS_TOPIC {
         return partition.append_marker(marker, now).map_err(|error| produce_code(&error));
     }
     let TxnMarker { producer, is_commit, .. } = marker;
     let append = |partition: &Partition| partition.append_marker(marker, now);
-    let decided = match broker.groups.of_partition(partition.index()).await {
+    let decided = match groups.of_partition(partition.index()).await {
         Ok(groups) => groups.decide(producer, is_commit, append),
         Err(code) => Err(ProduceError::Refused(code)),
     };

@@ -1,5 +1,9 @@
-//! Finds out why a node is slow or stalls: the stall watch and the flight recorder.
+//! Shows what a node is doing and why it is slow: its connected clients, the flight recorder of
+//! requests, and the stall watch.
 
 pub mod clients;
 pub mod flight_recorder;
 pub mod stall_watch;
+mod state;
+
+pub use state::Diagnostics;

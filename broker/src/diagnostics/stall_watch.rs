@@ -17,10 +17,12 @@ use tokio::time::timeout;
 
 use self::clocks::{ClockWatch, Clocks};
 use self::threads::ThreadWatch;
-use crate::broker::Broker;
-use crate::diagnostics::flight_recorder::OpenRequest;
+use crate::controller::ControllerHandle;
+use crate::diagnostics::flight_recorder::{FlightRecorder, OpenRequest};
+use crate::replicas::ReplicaManager;
 use crate::system::threads::{ThreadState, threads_of, waiting_for_devices};
 use crate::system::{service_manager, tasks, thread_work};
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::stalls::Stall;
 
 const LOGGER: &str = "milena_broker::background::stall_watch";
@@ -33,6 +35,14 @@ const STALLED_AFTER: Duration = Duration::from_secs(7);
 /// slow.
 const INTERVALS_PER_THREAD_SCAN: u32 = 3;
 
+/// The parts of a node that are watched, and the metrics to which stalls are reported.
+pub struct WatchedNode {
+    pub controller: ControllerHandle,
+    pub replicas: Arc<ReplicaManager>,
+    pub requests: Arc<FlightRecorder>,
+    pub metrics: Metrics,
+}
+
 /// Heartbeat counters that tasks increment for the watcher thread.
 #[derive(Debug, Default)]
 struct Beats {
@@ -43,14 +53,14 @@ struct Beats {
 }
 
 /// Starts stall detection for a node. It stops with the runtime.
-pub fn start(broker: Arc<Broker>) {
+pub fn start(node: WatchedNode) {
     #[cfg(feature = "simulation")]
     if turmoil::in_simulation() {
         return;
     }
-    let beats = Arc::new(Beats::default());
-    let watch = StallWatch::new(Arc::downgrade(&beats), Arc::downgrade(&broker));
-    tasks::spawn(beat(broker, beats));
+    let (node, beats) = (Arc::new(node), Arc::new(Beats::default()));
+    let watch = StallWatch::new(Arc::downgrade(&beats), Arc::downgrade(&node));
+    tasks::spawn(beat(node, beats));
     // A dedicated thread, because the runtime itself may stall.
     let started =
         std::thread::Builder::new().name("stall-watch".to_owned()).spawn(move || watch.run());
@@ -60,13 +70,13 @@ pub fn start(broker: Arc<Broker>) {
 }
 
 /// Increments the heartbeat counters while tasks run and the controller responds.
-async fn beat(broker: Arc<Broker>, beats: Arc<Beats>) {
+async fn beat(node: Arc<WatchedNode>, beats: Arc<Beats>) {
     let manager = service_manager::watchdog_interval();
     let interval = manager.map_or(INTERVAL, |limit| INTERVAL.min(limit / 3));
     loop {
         beats.runtime.fetch_add(1, Ordering::Relaxed);
         // Served by the thread that writes the metadata log.
-        if timeout(interval, broker.controller.committed()).await.is_ok() {
+        if timeout(interval, node.controller.committed()).await.is_ok() {
             beats.controller.fetch_add(1, Ordering::Relaxed);
             if manager.is_some() {
                 service_manager::notify_alive();
@@ -100,7 +110,7 @@ impl Pulse {
 /// The state of the watcher thread.
 struct StallWatch {
     beats: Weak<Beats>,
-    broker: Weak<Broker>,
+    node: Weak<WatchedNode>,
     runtime: Pulse,
     controller: Pulse,
     clocks: ClockWatch,
@@ -113,11 +123,11 @@ struct StallWatch {
 }
 
 impl StallWatch {
-    fn new(beats: Weak<Beats>, broker: Weak<Broker>) -> Self {
+    fn new(beats: Weak<Beats>, node: Weak<WatchedNode>) -> Self {
         let clocks = Clocks::now();
         Self {
             beats,
-            broker,
+            node,
             runtime: Pulse::new(clocks.steady),
             controller: Pulse::new(clocks.steady),
             clocks: ClockWatch::new(clocks),
@@ -131,14 +141,14 @@ impl StallWatch {
     fn run(mut self) {
         for turn in 0_u32.. {
             std::thread::sleep(INTERVAL);
-            let (Some(beats), Some(broker)) = (self.beats.upgrade(), self.broker.upgrade()) else {
+            let (Some(beats), Some(node)) = (self.beats.upgrade(), self.node.upgrade()) else {
                 return;
             };
             if turn.is_multiple_of(INTERVALS_PER_THREAD_SCAN) {
                 self.scan_blocked_threads();
             }
-            let stalls = self.look(&beats, &broker);
-            let changes = broker.metrics.observed.stalls.observe(stalls);
+            let stalls = self.look(&beats, &node);
+            let changes = node.metrics.observed.stalls.observe(stalls);
             for stall in changes.begun {
                 let what = with_names(&stall.told(stall.since.elapsed()));
                 tracing::error!(target: LOGGER, "{what}; run `milena debug` for details");
@@ -151,12 +161,12 @@ impl StallWatch {
     }
 
     /// Returns all current stalls, the likely causes first.
-    fn look(&mut self, beats: &Beats, broker: &Broker) -> Vec<Stall> {
+    fn look(&mut self, beats: &Beats, node: &WatchedNode) -> Vec<Stall> {
         let clocks = Clocks::now();
         let now = clocks.steady;
         let mut stalls = self.clocks.look(clocks, INTERVAL);
         let works = self.works.look(thread_work::now(), now);
-        stalls.extend(threads::stalls(&works, &broker.replicas));
+        stalls.extend(threads::stalls(&works, &node.replicas));
         // A thread that holds a lock or does disk I/O already has a more detailed report.
         let is_told =
             |stall: &&Stall| works.iter().any(|(it, _)| stall.key == on_device(it.thread));
@@ -175,8 +185,8 @@ impl StallWatch {
             let what = "the controller is stalled: the metadata cannot change".to_owned();
             stalls.push(Stall { key: "controller".to_owned(), what, since, lasts: true });
         }
-        let open = broker.requests.open();
-        stalls.extend(requests::stalls(&open, &self.requests, &broker.replicas, now));
+        let open = node.requests.open();
+        stalls.extend(requests::stalls(&open, &self.requests, &node.replicas, now));
         self.requests = open;
         stalls
     }

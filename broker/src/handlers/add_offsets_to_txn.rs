@@ -8,8 +8,7 @@ use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::transactions;
+use crate::broker::{Broker, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -38,8 +37,8 @@ async fn add(
     if !allows(AclOperation::Read, AclResource::Group(&request.group_id)) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
-    let count = broker.groups.ensure_topic().await?;
-    let offsets_partition = broker.groups.partition_of(&request.group_id, count);
+    let count = broker.coordinators.groups.ensure_topic().await?;
+    let offsets_partition = broker.coordinators.groups.partition_of(&request.group_id, count);
     let ask = ProducerRequest::AddOffsets { request, offsets_partition };
     match transactions::ask(broker, &id, context.version, ask).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),

@@ -20,8 +20,7 @@ use milena_protocol::message::Message;
 
 use crate::broker::Broker;
 use crate::peers::PeerPurpose;
-use crate::request::api_table;
-use crate::request::{ClientSoftware, ListenerScope, RequestContext};
+use crate::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 /// Builds the response to an unknown version, to be encoded as version 0.
 #[must_use]
@@ -56,7 +55,7 @@ pub fn handle(
         // A request that names the node repeats the connection's first one, unless the client
         // starts with it.
         if request.node_id == NodeId::NONE || context.peer.named_software.get().is_none() {
-            broker.clients.note(context, &request);
+            broker.diagnostics.clients.note(context, &request);
         }
         if context.version >= 3 {
             let (name, version) = (&request.client_software_name, &request.client_software_version);

@@ -180,7 +180,8 @@ pub fn observation(broker: &Broker, key: &str) -> Option<String> {
         return serde_json::to_string(&CaStatus::of(&broker.config.nodes.view())).ok();
     }
     if key == observations::CLIENTS_KEY {
-        let clients = broker.clients.with_metrics(broker.metrics.observed.clients.list());
+        let clients =
+            broker.diagnostics.clients.with_metrics(broker.metrics.observed.clients.list());
         return serde_json::to_string(&clients).ok();
     }
     if key == observations::OBSERVATIONS_KEY {

@@ -21,8 +21,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
-use crate::broker::Broker;
-use crate::broker::{groups, resolve};
+use crate::broker::{Broker, groups, resolve};
 use crate::request::RequestContext;
 use crate::request::duplicates::NamedOffsets;
 use crate::security::AclOperation;
@@ -135,7 +134,7 @@ async fn describe_topic(
         let read = some.iter().map(|index| async {
             let partition = topic.partition(*index)?;
             let key = SharePartitionKey { group: group.clone(), topic_id, partition: *index };
-            broker.share_states.summary(&key, partition.leader_epoch).await.ok()
+            broker.share.states.summary(&key, partition.leader_epoch).await.ok()
         });
         summaries.extend(join_all(read).await);
     }

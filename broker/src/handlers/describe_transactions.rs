@@ -9,10 +9,8 @@ use milena_protocol::api::describe_transactions::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::resolve;
-use crate::request::RequestContext;
-use crate::request::duplicates;
+use crate::broker::{Broker, resolve};
+use crate::request::{RequestContext, duplicates};
 use crate::security::{AclOperation, AclResource};
 
 /// Describes each transactional id, without the topics that the client may not describe.
@@ -46,7 +44,7 @@ async fn describe(
     broker: &Broker,
     id: &Text,
 ) -> Result<DescribeTransactionsTransaction, ErrorCode> {
-    let coordinator = broker.transactions.of_key(id).await?;
+    let coordinator = broker.coordinators.transactions.of_key(id).await?;
     match coordinator.ask(TransactionRequest::Describe(id.clone())).await? {
         TransactionResponse::Describe(described) => Ok(described),
         other => unreachable!("unexpected coordinator response: {other:?}"),

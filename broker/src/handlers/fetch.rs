@@ -24,9 +24,8 @@ use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
 use super::quorum;
-use crate::broker::Broker;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::broker::throttle;
+use crate::broker::{Broker, throttle};
 use crate::limits::quota_meters::ClientQuota;
 use crate::replicas::fetch_session::{
     FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
@@ -112,7 +111,7 @@ pub async fn handle(
     let security_version = broker.metadata.security_version();
     let mut session_request = session_request(request, by_id, security_version);
     remove_repeats(&broker, &mut session_request.wanted);
-    let session = match broker.sessions.resolve(session_request, Instant::now().into_std()) {
+    let session = match broker.fetch_sessions.resolve(session_request, Instant::now().into_std()) {
         Ok(session) => session,
         Err(code) => return fault(code),
     };
@@ -150,7 +149,7 @@ fn throttled_response(broker: &Broker, session: &FetchContext, wait: Duration) -
         FetchContext::Sessionless(_) => 0,
         FetchContext::Full(session, _) => {
             let id = session.lock().id();
-            broker.sessions.close(id);
+            broker.fetch_sessions.close(id);
             0
         }
         FetchContext::Incremental(session, ..) => session.lock().id(),

@@ -60,11 +60,13 @@ async fn find(
     key: Text,
 ) -> FindCoordinatorCoordinator {
     let found = match may_find_coordinator(broker, context, key_type, &key) {
-        Ok(()) if key_type == GROUP => locate(broker, context, &broker.groups, &key).await,
-        Ok(()) if key_type == SHARE => {
-            locate(broker, context, &broker.share_coordinators, &key).await
+        Ok(()) if key_type == GROUP => {
+            locate(broker, context, &broker.coordinators.groups, &key).await
         }
-        Ok(()) => locate(broker, context, &broker.transactions, &key).await,
+        Ok(()) if key_type == SHARE => {
+            locate(broker, context, &broker.share.coordinators, &key).await
+        }
+        Ok(()) => locate(broker, context, &broker.coordinators.transactions, &key).await,
         Err(code) => Err(code),
     };
     found.unwrap_or_else(|error_code| FindCoordinatorCoordinator {

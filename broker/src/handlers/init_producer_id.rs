@@ -11,8 +11,7 @@ use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducer
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 
-use crate::broker::Broker;
-use crate::broker::transactions;
+use crate::broker::{Broker, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -47,7 +46,7 @@ pub async fn handle(
     if !may_write {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    match broker.producer_ids.next(&broker.metadata, &broker.active_controller).await {
+    match broker.coordinators.producer_ids.next(&broker.metadata, &broker.active_controller).await {
         Ok(producer_id) => InitProducerIdResponse {
             producer_id,
             producer_epoch: ProducerEpoch(0),

@@ -24,7 +24,7 @@ pub async fn handle(
     if request.states_filter.len().max(request.types_filter.len()) > MAX_FILTER_NAMES {
         return ListGroupsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
     }
-    let LoadedShards { shards, missing: mut fault } = broker.groups.all().await;
+    let LoadedShards { shards, missing: mut fault } = broker.coordinators.groups.all().await;
     let mut groups = Vec::new();
     for shard in shards {
         let (states, types) = (request.states_filter.clone(), request.types_filter.clone());

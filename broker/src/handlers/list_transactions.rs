@@ -31,7 +31,7 @@ pub async fn handle(
     }
     let filter = TransactionIdFilter::take_from(&mut request);
     let mut all = empty_list_response(&request);
-    let LoadedShards { shards, missing } = broker.transactions.all().await;
+    let LoadedShards { shards, missing } = broker.coordinators.transactions.all().await;
     all.error_code = missing.unwrap_or(ErrorCode::NONE);
     for shard in shards {
         match shard.ask(TransactionRequest::List(request.clone())).await {

@@ -15,11 +15,10 @@ use milena_protocol::api::share_acknowledge::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
 
-use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use crate::broker::throttle;
+use crate::broker::{Broker, throttle};
 use crate::request::RequestContext;
 use crate::share::sessions::{FINAL_EPOCH, FIRST_EPOCH, ShareSessionRequest};
 
@@ -44,7 +43,7 @@ async fn acknowledge(
     if request.share_session_epoch == FIRST_EPOCH {
         return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
     }
-    broker.share_sessions.resolve(ShareSessionRequest {
+    broker.share.sessions.resolve(ShareSessionRequest {
         member: &member,
         epoch: request.share_session_epoch,
         added: Vec::new(),
@@ -65,10 +64,10 @@ async fn acknowledge(
     });
     let pending = PendingAcknowledgements::begin(broker, context, &member, said.collect());
     if request.share_session_epoch == FINAL_EPOCH {
-        broker.share_sessions.close(&member);
+        broker.share.sessions.close(&member);
     }
     let results = pending.results().await;
-    let settings = broker.share_partitions.context().settings(&member.group);
+    let settings = broker.share.partitions.context().settings(&member.group);
     Ok(ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms: throttle::millis(settings.lock_duration),
         ..response(broker, context, results)

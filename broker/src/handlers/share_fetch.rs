@@ -26,11 +26,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::{Instant, sleep_until};
 
-use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
-use crate::broker::{groups, throttle};
+use crate::broker::{Broker, groups, throttle};
 use crate::limits::quota_meters::ClientQuota;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
@@ -75,7 +74,7 @@ async fn fetch(
     if epoch == FIRST_EPOCH && !said.is_empty() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let session = broker.share_sessions.resolve(session_request(
+    let session = broker.share.sessions.resolve(session_request(
         &request,
         &member,
         share_member::connection(broker, context),
@@ -88,7 +87,7 @@ async fn fetch(
     let has_acknowledged = !said.is_empty();
     let pending = PendingAcknowledgements::begin(broker, context, &member, said);
     if epoch == FINAL_EPOCH {
-        broker.share_sessions.close(&member);
+        broker.share.sessions.close(&member);
     }
     let acknowledged = pending.results().await;
     let quota = broker.limits.quotas().find(QuotaKind::Fetch, context);
@@ -123,7 +122,7 @@ async fn fetch(
         let sizes = found.values().flatten().map(|acquired| acquired.records.len());
         quota.charge_ahead(sizes.sum::<usize>() as f64);
     }
-    let settings = broker.share_partitions.context().settings(&member.group);
+    let settings = broker.share.partitions.context().settings(&member.group);
     Ok(ShareFetchResponse {
         throttle_time_ms: throttle::millis(wait),
         acquisition_lock_timeout_ms: throttle::millis(settings.lock_duration),
@@ -211,7 +210,7 @@ impl ShareFetchOperation<'_> {
             }
             // Registered before the check, so that no notification between the check and the wait
             // is missed.
-            let mut settled = pin!(self.broker.share_partitions.settled());
+            let mut settled = pin!(self.broker.share.partitions.settled());
             settled.as_mut().enable();
             let OpenedPartitions { live, refused, has_failed } = self.open(partitions);
             let is_late = Instant::now() >= deadline;
@@ -243,7 +242,7 @@ impl ShareFetchOperation<'_> {
             let found = match found {
                 Ok(led) => {
                     let key = share_member::key(self.member, *partition);
-                    self.broker.share_partitions.open(&key, &led)
+                    self.broker.share.partitions.open(&key, &led)
                 }
                 Err(code) => {
                     opened.refused.insert(*partition, Err(code));
@@ -271,7 +270,7 @@ impl ShareFetchOperation<'_> {
         let (mut bytes, mut records) = (self.max_bytes, self.max_records);
         let mut wish = AcquireRequest {
             member: self.member.id.clone(),
-            has_others: self.broker.share_sessions.has_others(self.member),
+            has_others: self.broker.share.sessions.has_others(self.member),
             max_records: records,
         };
         for live in live {
@@ -289,7 +288,7 @@ impl ShareFetchOperation<'_> {
                 Ok(acquired) => {
                     bytes = bytes.saturating_sub(acquired.records.len());
                     records -= acquired.ranges.iter().map(record_count).sum::<i64>();
-                    self.broker.share_sessions.served(self.member, partition);
+                    self.broker.share.sessions.served(self.member, partition);
                     found.insert(partition, Ok(acquired));
                 }
                 Err(code) => {

@@ -44,7 +44,7 @@ async fn answer<A: ShareStateApi>(
 ) -> (SharePartitionKey, Result<A::Answer, ErrorCode>) {
     let answer = async {
         let ask = A::ask(ask?);
-        let coordinator = broker.share_coordinators.of_key(&key.to_string()).await?;
+        let coordinator = broker.share.coordinators.of_key(&key.to_string()).await?;
         coordinator.ask(ShareStateRequest { key: key.clone(), ask }).await?.map(A::answer)
     };
     let answer = answer.await;

@@ -19,9 +19,8 @@ use milena_protocol::api::txn_offset_commit::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use crate::broker::Broker;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
-use crate::broker::{groups, transactions};
+use crate::broker::{Broker, groups, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -151,10 +150,10 @@ async fn store(
     let sizes = request.topics.iter().map(|topic| (topic.name.len(), topic.partitions.len()));
     check_partitions(&request.group_id, sizes)
         .map_err(|_| ErrorCode::INVALID_COMMIT_OFFSET_SIZE)?;
-    let count = broker.groups.ensure_topic().await?;
-    let partition = broker.groups.partition_of(&request.group_id, count);
+    let count = broker.coordinators.groups.ensure_topic().await?;
+    let partition = broker.coordinators.groups.partition_of(&request.group_id, count);
     join_transaction(broker, context, &request, partition).await?;
-    let coordinator = broker.groups.of_key(&request.group_id).await?;
+    let coordinator = broker.coordinators.groups.of_key(&request.group_id).await?;
     if coordinator.partition().index() != partition {
         // The group has just moved to a partition that would get no marker.
         return Err(ErrorCode::NOT_COORDINATOR);
@@ -178,7 +177,8 @@ async fn join_transaction(
     let mut code = add_partition(broker, request, partition, verify_only).await;
     // The key placement may have changed since AddOffsetsToTxn added the group's partition.
     if code == Some(ErrorCode::TRANSACTION_ABORTABLE)
-        && let Some(other) = broker.groups.other_partition_of(&request.group_id, partition)
+        && let Some(other) =
+            broker.coordinators.groups.other_partition_of(&request.group_id, partition)
     {
         code = match add_partition(broker, request, other, true).await {
             None => add_partition(broker, request, partition, false).await,
@@ -218,7 +218,7 @@ async fn add_partition(
         producer_epoch: request.producer_epoch,
         verify_only,
         topics: vec![AddPartitionsToTxnTopic {
-            name: broker.groups.topic().into(),
+            name: broker.coordinators.groups.topic().into(),
             partitions: vec![partition],
         }],
     };

@@ -90,7 +90,7 @@ async fn append(
     let topic_id = broker.metadata.image().topic(topic).map(|topic| topic.id());
     let topic_id = topic_id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let partition = broker.replicas.leading(&topic_id, index)?;
-    let placed = append_marker(broker, &partition, marker).await?;
+    let placed = append_marker(&broker.coordinators.groups, &partition, marker).await?;
     Ok((partition, placed))
 }
 

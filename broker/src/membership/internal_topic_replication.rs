@@ -43,13 +43,16 @@ type ReplicationTarget<'a> = (&'a str, i16);
 pub async fn replicate_internal_topics(broker: Arc<Broker>) {
     let config = &broker.config;
     let mut wanted: Vec<ReplicationTarget<'_>> = vec![
-        (broker.groups.topic(), config.get(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR)),
         (
-            broker.transactions.topic(),
+            broker.coordinators.groups.topic(),
+            config.get(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+        ),
+        (
+            broker.coordinators.transactions.topic(),
             config.get(broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
         ),
         (
-            broker.share_coordinators.topic(),
+            broker.share.coordinators.topic(),
             config.get(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
         ),
     ];

@@ -111,10 +111,11 @@ pub async fn serve(
         broker.metrics.connection_displaced();
     }
     if let Some(connection) = peer.share_sessions.get() {
-        broker.share_sessions.disconnected(*connection);
+        broker.share.sessions.disconnected(*connection);
     }
     if let Some((node, epoch)) = peer.heartbeats_for.get().copied() {
-        tasks::spawn(broker_liveness::fence_if_ended(broker.clone(), node, epoch));
+        let (controller, metadata) = (broker.controller.clone(), broker.metadata.clone());
+        tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
     }
     log_closed(&closed, address, &listener, refused);
 }
@@ -236,7 +237,7 @@ impl<'a> ClientConnection<'a> {
             is_fetching: false,
             traced: Vec::new(),
             frame_began_at: None,
-            activity: broker.requests.connected(),
+            activity: broker.diagnostics.requests.connected(),
             latest: None,
         }
     }
@@ -324,7 +325,7 @@ impl<'a> ClientConnection<'a> {
         let ends_with_session = !request.may_revoke_sender();
         self.is_fetching =
             matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::FetchSnapshot);
-        let mark = self.broker.requests.begin(&self.activity, &request.context);
+        let mark = self.broker.diagnostics.requests.begin(&self.activity, &request.context);
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
         match begun.map_err(DisconnectReason::BadRequest)? {

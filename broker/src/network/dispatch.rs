@@ -244,7 +244,7 @@ fn count(
     };
     let took = context.received_at.elapsed();
     broker.metrics.request(key, took, context.frame_bytes, sent_bytes);
-    broker.requests.answered(context, took, error);
+    broker.diagnostics.requests.answered(context, took, error);
 }
 
 fn start_api_versions(

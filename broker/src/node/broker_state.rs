@@ -15,30 +15,19 @@ use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
-use crate::coordinators::producer_ids::ProducerIds;
-use crate::coordinators::{
-    CoordinatorResources, group_coordinators, transaction_coordinators, txn_markers,
-};
-use crate::diagnostics::clients::ClientRegistry;
-use crate::diagnostics::flight_recorder::FlightRecorder;
+use crate::coordinators::{CoordinatorResources, Coordinators};
+use crate::diagnostics::Diagnostics;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
-use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
+use crate::peers::InterBrokerClients;
 use crate::replicas::ReplicaManager;
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::tracer::Tracer;
 use crate::security::tokens::token_key;
 use crate::security::{AuditLog, Authorizer};
-use crate::share::context::ShareContext;
-use crate::share::coordinators::share_coordinators;
-use crate::share::dead_letter_writer::DeadLetterWriter;
-use crate::share::partitions::SharePartitions;
-use crate::share::persister::SharePersister;
-use crate::share::sessions::ShareSessions;
-use crate::share::state_changes;
-use crate::system::clock::{SteadyClock, WallClock};
-use crate::system::named_task::TaskBoard;
+use crate::share::{ShareGroups, state_changes};
+use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
 
 /// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
@@ -94,25 +83,12 @@ pub(super) fn new_broker(
     };
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
-    let share_coordinators = Arc::new(share_coordinators(config, coordinators.clone()));
-    let node = resources.node_id;
-    let share_states =
-        SharePersister::new(node, config, &metadata, Arc::clone(&share_coordinators));
-    let share_states = Arc::new(share_states);
-    let share_partitions = Arc::new(SharePartitions::new(ShareContext {
-        node,
-        static_values: config.static_values().clone(),
-        metadata: metadata.clone(),
-        states: Arc::clone(&share_states),
-        letters: DeadLetterWriter::new(
-            Arc::clone(&coordinators.controller),
-            BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata.clone()),
-        ),
-        clock: SteadyClock::default(),
-        wall_clock: WallClock,
-    }));
-    let share_slots = config.get(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS).unsigned_abs();
-    Broker::new_cyclic(|broker| Subsystems {
+    let tracer = tracer(config);
+    let share = ShareGroups::new(resources.node_id, config, &coordinators);
+    let change_states = state_changes::changer(share.states.clone());
+    let coordinators =
+        Coordinators::new(resources.node_id, config, coordinators, tracer.clone(), change_states);
+    Broker::new(Subsystems {
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
         replicas,
@@ -120,23 +96,10 @@ pub(super) fn new_broker(
         broker_clients: InterBrokerClients::new(config, &metadata),
         controller: controller.clone(),
         quorum_link: link.clone(),
-        producer_ids: ProducerIds::default(),
-        groups: group_coordinators(
-            config,
-            coordinators.clone(),
-            state_changes::changer(broker.clone()),
-        ),
-        transactions: transaction_coordinators(
-            config,
-            coordinators,
-            txn_markers::writer(broker.clone()),
-        ),
         metadata,
-        share_coordinators,
-        share_states,
-        share_sessions: ShareSessions::new(share_slots as usize, Arc::clone(&share_partitions)),
-        share_partitions,
-        sessions: FetchSessionCache::new(sessions),
+        coordinators,
+        share,
+        fetch_sessions: FetchSessionCache::new(sessions),
         endpoints: AdvertisedEndpoints::new(resources.node_id, config.advertised_listeners.clone()),
         token_key: token_key(config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY)),
         authorizer,
@@ -144,10 +107,8 @@ pub(super) fn new_broker(
         users,
         limits,
         request_budget: MemoryBudget::new(request_budget(config)),
-        tracer: tracer(config),
-        clients: ClientRegistry::default(),
-        requests: FlightRecorder::default(),
-        tasks: TaskBoard::default(),
+        tracer,
+        diagnostics: Diagnostics::default(),
         metrics,
         readiness: Readiness::default(),
         clock: WallClock,

@@ -25,9 +25,11 @@ use super::{audit_topic, client_metrics_export};
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
 use crate::controller::active_controller::ActiveController;
-use crate::controller::{broker_liveness, decoy_secret, failure_detection};
-use crate::coordinators::leadership;
-use crate::diagnostics::stall_watch;
+use crate::controller::directory_assignments::publish_directory_assignments;
+use crate::controller::failure_detection::{PeerWatch, watch_peers};
+use crate::controller::metadata_scrubber::scrub_metadata;
+use crate::controller::{broker_liveness, decoy_secret};
+use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, reachability, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
@@ -35,11 +37,8 @@ use crate::network::truststores;
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
-use crate::replicas::maintenance::{
-    directory_moves, log_cleaner, log_directories, log_repair, retention, scrubber,
-};
+use crate::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use crate::request::ListenerScope;
-use crate::share::dead_letter_recovery;
 use crate::system::tasks;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
@@ -72,9 +71,10 @@ impl Node {
         if !self.is_new {
             write_addresses();
         }
+        let tasks = &broker.diagnostics.tasks;
         let lifecycle = lifecycle.map(Arc::new);
         let mut removal = pin!(removal(&broker, lifecycle.clone()));
-        broker.tasks.spawn("session expiry", broker.users.clone().end_expired());
+        tasks.spawn("session expiry", broker.users.clone().end_expired());
         // Members of the quorum have to reach each other before there is a controller to join.
         let is_for_quorum = |bound: &BoundListener| bound.scope != ListenerScope::Brokers;
         let (for_quorum, for_clients): (Vec<_>, Vec<_>) =
@@ -82,7 +82,8 @@ impl Node {
         for bound in for_quorum {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
-        broker.tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
+        tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
+        let logs = maintenance_context(&broker);
         let mut registration = None;
         let mut heartbeats = None;
         if let Some(lifecycle) = lifecycle {
@@ -91,25 +92,21 @@ impl Node {
                 removed = &mut removal => return Err(removed),
                 stopped = stop() => return stopped.map_err(ServeError::System),
             };
-            heartbeats =
-                Some(broker.tasks.spawn("heartbeats", lifecycle.clone().run_heartbeats(epoch)));
+            heartbeats = Some(tasks.spawn("heartbeats", lifecycle.clone().run_heartbeats(epoch)));
             registration = Some((lifecycle, epoch));
             start_replication(&broker);
-            start_background_tasks(&broker, deleted_topics);
+            start_background_tasks(&broker, &logs, deleted_topics);
             if self.is_new {
-                broker.tasks.spawn(
+                tasks.spawn(
                     "internal topic replication",
                     membership::replicate_internal_topics(broker.clone()),
                 );
             }
         }
-        broker
-            .tasks
-            .spawn("liveness of other brokers", broker_liveness::check_all_brokers(broker.clone()));
-        broker.tasks.spawn("failure detection", failure_detection::watch_peers(broker.clone()));
+        start_failure_detection(&broker);
         let candidacy = quorum_seat.and_then(|seat| seat.take(broker.metadata.clone()));
-        broker.tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
-        broker.tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
+        tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
+        tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {
             tokio::select! {
                 () = rotation::await_certificate(&broker, files, self.is_new) => {}
@@ -124,16 +121,16 @@ impl Node {
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
-        tasks::spawn(decoy_secret::keep_decoy_secret(broker.clone()));
+        tasks::spawn(decoy_secret::keep_decoy_secret(
+            broker.controller.clone(),
+            broker.metadata.clone(),
+        ));
         tasks::spawn(secure::complete_administrator(broker.clone()));
         tasks::spawn(broker.audit.clone().summarize_suppressed());
-        broker.tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
-        broker
-            .tasks
-            .spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
+        tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
+        tasks.spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
-        broker.tasks.spawn("scrubber", scrubber::scrub_logs(broker.clone()));
-        stall_watch::start(broker.clone());
+        start_self_checks(&broker, logs);
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);
             tasks::spawn(tracer.export(resource));
@@ -192,8 +189,9 @@ fn removal(
     broker: &Arc<Broker>,
     lifecycle: Option<Arc<BrokerLifecycle>>,
 ) -> impl Future<Output = ServeError> + use<> {
+    let tasks = &broker.diagnostics.tasks;
     let keep = |files| rotation::keep_identity(broker.clone(), files);
-    let task = broker.config.secure.clone().map(|it| broker.tasks.spawn("node identity", keep(it)));
+    let task = broker.config.secure.clone().map(|it| tasks.spawn("node identity", keep(it)));
     let (directory, node) = (broker.config.metadata_log_dir.clone(), broker.node_id);
     async move {
         outcome_of(task).await;
@@ -233,46 +231,72 @@ async fn outcome_of<T>(task: Option<JoinHandle<T>>) -> T {
 /// Fetches the partitions that this broker follows, and proposes ISR changes for those that it
 /// leads.
 fn start_replication(broker: &Arc<Broker>) {
+    let tasks = &broker.diagnostics.tasks;
     let config = &broker.config;
     let leaders = BrokerConnector::new(PeerPurpose::Replication, config, broker.metadata.clone());
     let (lanes, shared) = (broker.replicas.lanes().clone(), broker.replicas.shared().clone());
     let rules = FetchRules::new(config);
-    broker.tasks.spawn(
+    tasks.spawn(
         "fetchers",
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
-    broker.tasks.spawn("partition event digest", async move { shared.digest().tell().await });
+    tasks.spawn("partition event digest", async move { shared.digest().tell().await });
     let controller =
         ActiveController::new(broker.controller.clone(), &broker.quorum_link.listener, config);
-    broker
-        .tasks
-        .spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
+    tasks.spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
 }
 
-fn start_background_tasks(broker: &Arc<Broker>, deleted_topics: UnboundedReceiver<Vec<Text>>) {
-    broker.tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
+fn start_background_tasks(
+    broker: &Arc<Broker>,
+    logs: &Arc<MaintenanceContext>,
+    deleted_topics: UnboundedReceiver<Vec<Text>>,
+) {
+    let tasks = &broker.diagnostics.tasks;
+    tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
-    broker.tasks.spawn("retention", retention::enforce_retention(broker.clone()));
-    broker.tasks.spawn("log repair", log_repair::repair_logs(broker.clone()));
-    broker.tasks.spawn("compaction", log_cleaner::compact(broker.clone()));
-    broker.tasks.spawn("log loading", log_directories::open_remaining_logs(broker.clone()));
-    broker.tasks.spawn(
-        "directory assignments",
-        log_directories::publish_directory_assignments(broker.clone()),
-    );
-    broker.tasks.spawn("offline logs", log_directories::report_offline_logs(broker.clone()));
-    broker
-        .tasks
-        .spawn("incomplete replicas", log_directories::review_incomplete_replicas(broker.clone()));
-    broker.tasks.spawn("log directory moves", directory_moves::move_replicas(broker.clone()));
-    broker.tasks.spawn("transaction loading", leadership::load_transactions(broker.clone()));
-    broker.tasks.spawn("share group loading", leadership::load_share_states(broker.clone()));
-    broker.tasks.spawn("coordinator leadership", leadership::follow_leadership(broker.clone()));
-    broker.tasks.spawn(
-        "unwritten dead letters",
-        dead_letter_recovery::write_pending_dead_letters(broker.clone()),
-    );
-    broker.tasks.spawn("groups", leadership::maintain_groups(broker.clone(), deleted_topics));
+    maintenance::spawn_tasks(logs, tasks);
+    let reporter = broker.clone();
+    tasks.spawn("directory assignments", async move {
+        let (replicas, controller) = (&reporter.replicas, &reporter.active_controller);
+        publish_directory_assignments(reporter.node_id, replicas, controller).await;
+    });
+    broker.coordinators.spawn_tasks(&broker.replicas, deleted_topics, tasks);
+    broker.share.spawn_tasks(&broker.config, &broker.replicas, tasks);
+}
+
+/// Starts the tasks that detect brokers and controllers that have exited or hang.
+fn start_failure_detection(broker: &Broker) {
+    let (controller, metadata) = (&broker.controller, &broker.metadata);
+    let tasks = &broker.diagnostics.tasks;
+    let liveness = broker_liveness::check_all_brokers(controller.clone(), metadata.clone());
+    tasks.spawn("liveness of other brokers", liveness);
+    let listener = broker.quorum_link.listener.clone();
+    let watch = PeerWatch::new(&broker.config, controller.clone(), metadata.clone(), listener);
+    tasks.spawn("failure detection", watch_peers(watch));
+}
+
+/// Starts the tasks with which a node checks itself: the scrubber and the stall watch.
+fn start_self_checks(broker: &Broker, logs: Arc<MaintenanceContext>) {
+    let (context, controller) = (logs.clone(), broker.controller.clone());
+    let metadata_pass = move || scrub_metadata(context.clone(), controller.clone());
+    broker.diagnostics.tasks.spawn("scrubber", scrubber::scrub_logs(logs, metadata_pass));
+    stall_watch::start(WatchedNode {
+        controller: broker.controller.clone(),
+        replicas: broker.replicas.clone(),
+        requests: broker.diagnostics.requests.clone(),
+        metrics: broker.metrics.clone(),
+    });
+}
+
+fn maintenance_context(broker: &Broker) -> Arc<MaintenanceContext> {
+    Arc::new(MaintenanceContext {
+        node_id: broker.node_id,
+        config: broker.config.clone(),
+        metadata: broker.metadata.clone(),
+        replicas: broker.replicas.clone(),
+        metrics: broker.metrics.clone(),
+        clock: broker.clock,
+    })
 }
 
 /// Hands over what this node leads, and logs that if it takes long.

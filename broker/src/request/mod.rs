@@ -1,5 +1,4 @@
-//! What a request is, independent of its API: its context, the table of served APIs, and the
-//! clients and traces that requests belong to.
+//! What all requests have in common: their context, their trace, and the table of served APIs.
 
 pub mod api_table;
 pub mod duplicates;

@@ -14,6 +14,7 @@ use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
 const LOGGER: &str = "milena_broker::drivers::coordinator::share_states";
+const LOAD_LOGGER: &str = "milena_broker::background::coordinators";
 
 /// Creates this broker's share coordinators, without loading any.
 #[must_use]
@@ -55,6 +56,17 @@ pub fn share_coordinators(
             blocking::spawn(move || delete_records(&partition, offset));
         },
     )
+}
+
+/// Loads the share coordinators, so that they delete obsolete records.
+pub async fn load_share_states(coordinators: Arc<CoordinatorShards<ShareCoordinator>>) {
+    if let Some(code) = coordinators.all().await.missing {
+        tracing::warn!(
+            target: LOAD_LOGGER,
+            %code,
+            "cannot load some share group states; the next request retries"
+        );
+    }
 }
 
 fn delete_records(partition: &Partition, offset: Offset) {

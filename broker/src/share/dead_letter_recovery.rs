@@ -16,8 +16,10 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::LeaderEpoch;
 use tokio::time::{sleep, timeout};
 
-use crate::broker::Broker;
-use crate::peers::{BrokerConnector, PeerPurpose};
+use super::context::ShareContext;
+use super::partitions::SharePartitions;
+use crate::peers::BrokerConnector;
+use crate::replicas::ReplicaManager;
 
 const LOGGER: &str = "milena_broker::background::left_letters";
 
@@ -32,18 +34,21 @@ type ReadPartitions = BTreeMap<SharePartitionKey, LeaderEpoch>;
 
 /// Loads the share partitions of groups with dead letters when this broker becomes their leader,
 /// which writes the pending records. Runs until the runtime shuts down.
-pub async fn write_pending_dead_letters(broker: Arc<Broker>) {
-    let metadata = broker.metadata.clone();
-    let network = BrokerConnector::new(PeerPurpose::DeadLetters, &broker.config, metadata);
-    let mut leadership = broker.replicas.shared().leadership();
+pub async fn write_pending_dead_letters(
+    partitions: Arc<SharePartitions>,
+    replicas: Arc<ReplicaManager>,
+    network: BrokerConnector,
+) {
+    let context = partitions.context();
+    let mut leadership = replicas.shared().leadership();
     let mut read = ReadPartitions::new();
     loop {
         sleep(SETTLING).await;
         leadership.mark_unchanged();
-        let groups = groups_with_letters(&broker, &broker.metadata.image());
+        let groups = groups_with_letters(context, &context.metadata.image());
         let looked = match groups.is_empty() {
             true => Ok(()),
-            false => read_all(&broker, &network, groups, &mut read).await,
+            false => read_all(&partitions, &replicas, &network, groups, &mut read).await,
         };
         if let Err(error) = looked {
             tracing::debug!(target: LOGGER, %error, "cannot check for unwritten dead letters");
@@ -55,8 +60,8 @@ pub async fn write_pending_dead_letters(broker: Arc<Broker>) {
     }
 }
 
-fn groups_with_letters(broker: &Broker, image: &MetadataImage) -> Vec<Text> {
-    let resolver = broker.resolver(image);
+fn groups_with_letters(context: &ShareContext, image: &MetadataImage) -> Vec<Text> {
+    let resolver = context.resolver(image);
     let groups = image.config_resources().filter(|resource| resource.kind == ConfigResource::GROUP);
     let names = groups.map(|group| group.name.clone());
     names.filter(|group| dead_letter_topic(&resolver, group).is_some()).collect()
@@ -65,7 +70,8 @@ fn groups_with_letters(broker: &Broker, image: &MetadataImage) -> Vec<Text> {
 /// Loads the partitions of these groups that this broker leads, unless they were already loaded in
 /// the same epoch.
 async fn read_all(
-    broker: &Broker,
+    partitions: &Arc<SharePartitions>,
+    replicas: &ReplicaManager,
     network: &BrokerConnector,
     groups: Vec<Text>,
     read: &mut ReadPartitions,
@@ -74,14 +80,14 @@ async fn read_all(
     let mut led = ReadPartitions::new();
     for group in groups {
         for (topic, index) in admin.share_group_offsets(&group).await?.into_keys() {
-            let id = broker.metadata.image().topic(&topic).map(|topic| topic.id());
+            let id = partitions.context().metadata.image().topic(&topic).map(|topic| topic.id());
             let Some(topic_id) = id else { continue };
-            let Ok(partition) = broker.replicas.leading(&topic_id, index) else { continue };
+            let Ok(partition) = replicas.leading(&topic_id, index) else { continue };
             let key = SharePartitionKey { group: group.clone(), topic_id, partition: index };
             let epoch = partition.leader_epoch();
             // An error surfaces at a member's next request.
             if read.get(&key) != Some(&epoch) {
-                let _ = broker.share_partitions.open(&key, &partition);
+                let _ = partitions.open(&key, &partition);
             }
             led.insert(key, epoch);
         }

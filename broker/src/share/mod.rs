@@ -2,9 +2,9 @@
 //! members, and the states that share coordinators keep.
 
 pub mod context;
-pub mod coordinators;
+mod coordinators;
 mod dead_letter_records;
-pub mod dead_letter_recovery;
+mod dead_letter_recovery;
 pub mod dead_letter_writer;
 mod dead_letters;
 mod load;
@@ -13,7 +13,10 @@ pub mod partition;
 pub mod partitions;
 pub mod persister;
 pub mod sessions;
+mod state;
 pub mod state_changes;
 mod state_clients;
 pub mod wait;
 mod waiters;
+
+pub use state::ShareGroups;

@@ -2,7 +2,7 @@
 //! the outcome to the group coordinator.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use milena_cluster::group::{
@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
 
-use crate::broker::Broker;
+use super::persister::SharePersister;
 use crate::coordinators::CoordinatorShard;
 use crate::system::tasks;
 
@@ -26,12 +26,10 @@ const MAX_CONCURRENT: usize = 1000;
 /// Returns the callback with which group coordinators change states. Each change runs in its own
 /// task.
 pub fn changer(
-    broker: Weak<Broker>,
+    states: Arc<SharePersister>,
 ) -> impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect) {
     move |shard, effect| {
-        if let Some(broker) = broker.upgrade() {
-            tasks::spawn(change(broker, shard, effect));
-        }
+        tasks::spawn(change(states.clone(), shard, effect));
     }
 }
 
@@ -43,7 +41,7 @@ enum StateChange {
 }
 
 async fn change(
-    broker: Arc<Broker>,
+    states: Arc<SharePersister>,
     shard: Arc<CoordinatorShard<GroupCoordinator>>,
     effect: ShareStatesEffect,
 ) {
@@ -60,7 +58,7 @@ async fn change(
     let mut failed = BTreeMap::new();
     for some in changes.chunks(MAX_CONCURRENT) {
         let changed = some.iter().map(|(partition, change)| async {
-            let changed = change_one(&broker, &group, *partition, *change).await;
+            let changed = change_one(&states, &group, *partition, *change).await;
             Some((*partition, changed.err()?))
         });
         failed.extend(join_all(changed).await.into_iter().flatten());
@@ -84,7 +82,7 @@ async fn change(
 }
 
 async fn change_one(
-    broker: &Broker,
+    states: &SharePersister,
     group: &Text,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,
     change: StateChange,
@@ -92,8 +90,8 @@ async fn change_one(
     let key = SharePartitionKey { group: group.clone(), topic_id, partition };
     match change {
         StateChange::Create(state_epoch, start) => {
-            broker.share_states.initialize(&key, state_epoch, start).await
+            states.initialize(&key, state_epoch, start).await
         }
-        StateChange::Delete => broker.share_states.delete(&key).await,
+        StateChange::Delete => states.delete(&key).await,
     }
 }

@@ -136,7 +136,7 @@ async fn accept_records(
     let mut pace = tokio::time::interval(Duration::from_millis(5));
     while !*end.borrow() {
         pace.tick().await;
-        let written = broker.share_states.write(&key, accepted(count * 2)).await;
+        let written = broker.share.states.write(&key, accepted(count * 2)).await;
         assert_eq!(written, Ok(()), "record {count} of {key}");
         count += 1;
     }
@@ -181,13 +181,13 @@ async fn write_while_a_broker_ends(how: NodeEnd) {
     until(&brokers[1], "the topic", |image| image.topic("t").is_some()).await;
     let topic_id = brokers[1].metadata.image().topic("t").unwrap().id();
     let key = |partition| key(topic_id, partition);
-    let states = &brokers[1].share_states;
+    let states = &brokers[1].share.states;
     assert_eq!(states.initialize(&key(0), STATE_EPOCH, None).await, Ok(()));
     for partition in 1..PARTITIONS {
         let start = Some(Offset(0));
         assert_eq!(states.initialize(&key(partition), STATE_EPOCH, start).await, Ok(()));
     }
-    let topic = brokers[1].share_coordinators.topic();
+    let topic = brokers[1].share.coordinators.topic();
     let leaders: BTreeMap<i32, usize> = {
         let image = brokers[1].metadata.image();
         let led = image.topic(topic).unwrap().partitions().map(|(_, partition)| partition.leader.0);
@@ -216,7 +216,7 @@ async fn write_while_a_broker_ends(how: NodeEnd) {
         let count = writer.await.unwrap();
         assert!(count > 0, "nothing was written for partition {partition}");
         for broker in &brokers[..2] {
-            let state = broker.share_states.read(&key(partition), LeaderEpoch(0)).await.unwrap();
+            let state = broker.share.states.read(&key(partition), LeaderEpoch(0)).await.unwrap();
             let expected: Vec<_> =
                 (0..count).flat_map(|offset| accepted(offset * 2).batches).collect();
             assert_eq!(state.batches, expected, "partition {partition}");
@@ -225,8 +225,8 @@ async fn write_while_a_broker_ends(how: NodeEnd) {
     }
     // The next leader fences this one, wherever the coordinator is.
     for (partition, broker) in (0..PARTITIONS).zip(brokers[..2].iter().cycle()) {
-        broker.share_states.read(&key(partition), LeaderEpoch(1)).await.unwrap();
-        let late = broker.share_states.write(&key(partition), accepted(1)).await;
+        broker.share.states.read(&key(partition), LeaderEpoch(1)).await.unwrap();
+        let late = broker.share.states.write(&key(partition), accepted(1)).await;
         assert_eq!(late, Err(ErrorCode::FENCED_LEADER_EPOCH));
     }
     for node in nodes {

@@ -76,7 +76,7 @@ impl HttpRequestContext {
     /// produces the correct error.
     #[must_use]
     pub fn coordinator(&self, group: &str) -> NodeId {
-        let leader = self.broker.groups.leader_of(group);
+        let leader = self.broker.coordinators.groups.leader_of(group);
         leader.filter(|leader| *leader != NodeId::NONE).unwrap_or(self.broker.node_id)
     }
 
@@ -85,7 +85,7 @@ impl HttpRequestContext {
     #[must_use]
     pub fn coordinators(&self) -> BTreeSet<NodeId> {
         let image = self.broker.metadata.image_owned();
-        let topic = image.topic(self.broker.groups.topic());
+        let topic = image.topic(self.broker.coordinators.groups.topic());
         let partitions = topic.into_iter().flat_map(|topic| topic.partitions());
         partitions.map(|(_, partition)| partition.leader).collect()
     }

@@ -74,11 +74,11 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let deadline = tokio::time::Instant::now() + COORDINATOR_TIMEOUT;
     // Continues after a timeout, so that the next scrape finds the coordinators loaded.
     let asked = Arc::clone(broker);
-    let loading = tokio::spawn(async move { asked.groups.all().await.missing });
+    let loading = tokio::spawn(async move { asked.coordinators.groups.all().await.missing });
     if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
         tracing::debug!(%code, "a coordinator cannot be loaded for a scrape");
     }
-    let shards = broker.groups.loaded();
+    let shards = broker.coordinators.groups.loaded();
     let mut state = GroupsState {
         coordinators_left_out: expected_coordinators(broker).saturating_sub(shards.len()),
         ..GroupsState::default()
@@ -123,7 +123,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
 /// Returns the number of group coordinators that this broker should run.
 fn expected_coordinators(broker: &Broker) -> usize {
     let image = broker.metadata.image();
-    let topic = image.topic(broker.groups.topic());
+    let topic = image.topic(broker.coordinators.groups.topic());
     let partitions = topic.into_iter().flat_map(|topic| topic.partitions());
     partitions.filter(|(_, partition)| partition.leader == broker.node_id).count()
 }

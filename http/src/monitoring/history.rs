@@ -202,7 +202,7 @@ impl History {
         NodeObservations {
             restless_groups: groups.iter().filter_map(often).collect(),
             held_readers: held.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
-            held_letters: broker.share_partitions.held_letters(),
+            held_letters: broker.share.partitions.held_letters(),
             slow_followers: broker.replicas.slow_followers(),
             certificates: expiring_certificates(&broker.config, SystemTime::now()),
             ..NodeObservations::default()
@@ -273,7 +273,9 @@ pub async fn record(broker: Arc<Broker>, history: Arc<History>) {
         let topics = broker.metrics.topic_totals();
         broker.metrics.observed.rates.look(&topics, seconds, |topic| record_bytes(&broker, topic));
         before = now;
-        if sample.is_multiple_of(SAMPLES_PER_GROUPS) && !broker.groups.loaded().is_empty() {
+        if sample.is_multiple_of(SAMPLES_PER_GROUPS)
+            && !broker.coordinators.groups.loaded().is_empty()
+        {
             history.add_groups(&broker).await;
         }
         broker.metrics.observed.notice(history.noticed(&broker));

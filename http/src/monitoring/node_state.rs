@@ -123,11 +123,11 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         leader_throttled_byte_rate: throttles.leader.rate(now),
         follower_throttled_byte_rate: throttles.follower.rate(now),
         groups: GroupsState::default(),
-        dead_letters: broker.share_partitions.context().letters.counts(),
+        dead_letters: broker.share.partitions.context().letters.counts(),
         throttle_totals: broker.limits.quotas().totals(),
         throttled_clients: broker.limits.quotas().throttled(),
         client_series: broker.resolver(&image).broker(broker_keys::MILENA_CLIENT_METRICS_SERIES),
-        fetch_sessions: broker.sessions.count(),
+        fetch_sessions: broker.fetch_sessions.count(),
         request_bytes_held: broker.request_budget.held_bytes(),
     }
 }

@@ -48,7 +48,7 @@ pub async fn create_missing(
 async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSet<&Text>) {
     // The coordinators create their topics with settings of their own.
     let is_missing = |name: &'static str| missing.contains(&Text::from_static(name));
-    let (groups, transactions) = (&broker.groups, &broker.transactions);
+    let (groups, transactions) = (&broker.coordinators.groups, &broker.coordinators.transactions);
     let mut made = Vec::new();
     if is_missing(groups.topic()) {
         made.push((groups.topic(), groups.ensure_topic().await));
@@ -56,7 +56,7 @@ async fn create(broker: &Arc<Broker>, context: &RequestContext, missing: BTreeSe
     if is_missing(transactions.topic()) {
         made.push((transactions.topic(), transactions.ensure_topic().await));
     }
-    let share_states = &broker.share_coordinators;
+    let share_states = &broker.share.coordinators;
     if is_missing(share_states.topic()) {
         made.push((share_states.topic(), share_states.ensure_topic().await));
     }

@@ -59,7 +59,7 @@ impl NodeReport {
     /// Builds the report from two samples of the node. Never waits long for a lock.
     #[must_use]
     pub fn of(broker: &Broker) -> Self {
-        let (works, tasks) = (thread_work::now(), broker.tasks.states());
+        let (works, tasks) = (thread_work::now(), broker.diagnostics.tasks.states());
         std::thread::sleep(DEBUG_SAMPLE_INTERVAL);
         let mut sections = vec![
             stalls(broker),
@@ -69,10 +69,10 @@ impl NodeReport {
             awaited(broker),
             answered(
                 "Requests that failed or took longer than a second",
-                broker.requests.notable(),
+                broker.diagnostics.requests.notable(),
             ),
-            answered("Recent requests", broker.requests.last()),
-            running_tasks(&tasks, &broker.tasks.states()),
+            answered("Recent requests", broker.diagnostics.requests.last()),
+            running_tasks(&tasks, &broker.diagnostics.tasks.states()),
             configuration(broker),
         ];
         sections.retain(|section| !section.rows.is_empty());
@@ -119,7 +119,7 @@ fn held(broker: &Broker, before: &[ThreadWork]) -> Section {
 }
 
 fn open_requests(broker: &Broker) -> Section {
-    let rows = broker.requests.open().into_iter().map(|request| {
+    let rows = broker.diagnostics.requests.open().into_iter().map(|request| {
         let stage = match request.stage {
             Stage::Running => "runs",
             Stage::Waiting => "waits",

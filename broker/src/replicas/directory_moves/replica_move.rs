@@ -1,5 +1,5 @@
 //! The move of one replica to another directory. The file operations happen here, one step at a
-//! time; `background::directory_moves` schedules the steps.
+//! time; `maintenance::directory_moves` schedules the steps.
 
 use std::sync::Arc;
 

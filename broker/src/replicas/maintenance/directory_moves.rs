@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::broker::Broker;
+use super::context::MaintenanceContext;
 use crate::replicas::directory_moves::ReplicaMove;
 use crate::system::blocking;
 
@@ -32,25 +32,25 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_ATTEMPTS: u32 = 3;
 
 /// Runs this broker's moves until the runtime shuts down.
-pub async fn move_replicas(broker: Arc<Broker>) {
-    let directories = broker.replicas.directories().len();
-    let threads = broker.config.get(broker_keys::NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
+pub async fn move_replicas(context: Arc<MaintenanceContext>) {
+    let directories = context.replicas.directories().len();
+    let threads = context.config.get(broker_keys::NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
     let threads = threads.and_then(|count| usize::try_from(count).ok()).unwrap_or(directories);
     let pace = Arc::new(Mutex::new(IoThrottle::new(f64::MAX)));
     let mut running = JoinSet::new();
     loop {
-        let next = broker.replicas.moves().next().await;
+        let next = context.replicas.moves().next().await;
         while running.len() >= threads.max(1) {
             running.join_next().await;
         }
-        let run = RunningMove { broker: broker.clone(), pace: pace.clone(), moving: next };
+        let run = RunningMove { context: context.clone(), pace: pace.clone(), moving: next };
         running.spawn(run.until_it_ends());
     }
 }
 
 /// A move in progress.
 struct RunningMove {
-    broker: Arc<Broker>,
+    context: Arc<MaintenanceContext>,
     pace: Arc<Mutex<IoThrottle>>,
     moving: Arc<ReplicaMove>,
 }
@@ -97,7 +97,7 @@ impl RunningMove {
                         %partition, to = %path, %error,
                         "a log directory move was abandoned"
                     );
-                    self.broker.replicas.moves().counts.failed.fetch_add(1, Ordering::Relaxed);
+                    self.context.replicas.moves().counts.failed.fetch_add(1, Ordering::Relaxed);
                     break;
                 }
             };
@@ -109,7 +109,7 @@ impl RunningMove {
                     drop(tokio::time::timeout(rest, self.moving.given_up()).await);
                 }
                 NextStep::Never => {
-                    self.broker.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
+                    self.context.replicas.moves().counts.completed.fetch_add(1, Ordering::Relaxed);
                     let took_ms = began.elapsed().as_millis() as u64;
                     tracing::info!(
                         target: LOGGER,
@@ -119,18 +119,18 @@ impl RunningMove {
                 }
             }
         }
-        let (broker, moving) = (self.broker.clone(), self.moving.clone());
+        let (context, moving) = (self.context.clone(), self.moving.clone());
         // Removes the copy, unless the move has completed.
-        drop(blocking::spawn(move || broker.replicas.give_up(&moving)).await);
+        drop(blocking::spawn(move || context.replicas.give_up(&moving)).await);
     }
 
     async fn step(&self, is_announced: &mut bool) -> Result<NextStep, MoveError> {
-        let now = self.broker.clock.now();
+        let now = self.context.clock.now();
         let limit = self.bytes_per_second();
         let step = usize::try_from(limit).unwrap_or(usize::MAX);
         let step = step.clamp(LEAST_STEP_BYTES, MOST_STEP_BYTES);
         let copied = self.blocking(move |moving| moving.copy(step, now)).await?;
-        let replicas = &self.broker.replicas;
+        let replicas = &self.context.replicas;
         let (partition, target) = (self.moving.partition(), self.moving.target_id());
         if copied > 0 {
             replicas.moves().copied(copied);
@@ -162,8 +162,8 @@ impl RunningMove {
     }
 
     fn bytes_per_second(&self) -> i64 {
-        let image = self.broker.metadata.image_owned();
-        let resolver = self.broker.resolver(&image);
+        let image = self.context.metadata.image_owned();
+        let resolver = self.context.resolver(&image);
         resolver.broker(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
     }
 }

@@ -24,7 +24,7 @@ use milena_storage::{
 use parking_lot::Mutex;
 use tokio::task::{JoinError, JoinSet};
 
-use crate::broker::Broker;
+use super::context::MaintenanceContext;
 use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use crate::replicas::partition::Partition;
 use crate::replicas::replica_positions::query_replica_positions;
@@ -69,9 +69,9 @@ struct CleanerConfig {
 }
 
 impl CleanerConfig {
-    fn now(broker: &Broker) -> Self {
-        let image = broker.metadata.image_owned();
-        let resolver = broker.resolver(&image);
+    fn now(context: &MaintenanceContext) -> Self {
+        let image = context.metadata.image_owned();
+        let resolver = context.resolver(&image);
         let threads = resolver.broker(broker_keys::LOG_CLEANER_THREADS).min(MAX_THREADS);
         let share = threads.max(1);
         let dedupe_buffer_bytes = resolver.broker(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
@@ -89,12 +89,12 @@ impl CleanerConfig {
 }
 
 /// Runs the configured number of cleaner threads until the runtime shuts down.
-pub async fn compact(broker: Arc<Broker>) {
-    if !broker.config.get(broker_keys::LOG_CLEANER_ENABLE) {
+pub async fn compact(context: Arc<MaintenanceContext>) {
+    if !context.config.get(broker_keys::LOG_CLEANER_ENABLE) {
         return;
     }
-    let metadata = Arc::clone(&broker.metadata);
-    let connector = BrokerConnector::new(PeerPurpose::LogCleaner, &broker.config, metadata);
+    let metadata = Arc::clone(&context.metadata);
+    let connector = BrokerConnector::new(PeerPurpose::LogCleaner, &context.config, metadata);
     let cleaner = Arc::new(LogCleaner {
         pace: Mutex::new(IoThrottle::new(f64::MAX)),
         logs: Mutex::default(),
@@ -102,9 +102,9 @@ pub async fn compact(broker: Arc<Broker>) {
     });
     let mut threads = JoinSet::new();
     loop {
-        let settings = CleanerConfig::now(&broker);
+        let settings = CleanerConfig::now(&context);
         while threads.len() < settings.threads {
-            threads.spawn(run_cleaner_thread(broker.clone(), cleaner.clone(), threads.len()));
+            threads.spawn(run_cleaner_thread(context.clone(), cleaner.clone(), threads.len()));
         }
         tokio::time::sleep(settings.backoff).await;
         while let Some(ended) = threads.try_join_next() {
@@ -119,13 +119,17 @@ pub async fn compact(broker: Arc<Broker>) {
 }
 
 /// Runs one cleaner thread, which exits when the configured number is reduced.
-async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, number: usize) {
+async fn run_cleaner_thread(
+    context: Arc<MaintenanceContext>,
+    cleaner: Arc<LogCleaner>,
+    number: usize,
+) {
     loop {
-        let settings = CleanerConfig::now(&broker);
+        let settings = CleanerConfig::now(&context);
         if number >= settings.threads {
             return;
         }
-        match compact_dirtiest(&broker, &cleaner, settings).await {
+        match compact_dirtiest(&context, &cleaner, settings).await {
             Ok(true) => {}
             Ok(false) => tokio::time::sleep(settings.backoff).await,
             Err(error) => {
@@ -140,33 +144,37 @@ async fn run_cleaner_thread(broker: Arc<Broker>, cleaner: Arc<LogCleaner>, numbe
 
 /// Compacts the dirtiest log. Returns whether a log was compacted.
 async fn compact_dirtiest(
-    broker: &Arc<Broker>,
+    context: &Arc<MaintenanceContext>,
     cleaner: &Arc<LogCleaner>,
     settings: CleanerConfig,
 ) -> Result<bool, JoinError> {
-    let shared = (broker.clone(), cleaner.clone());
+    let shared = (context.clone(), cleaner.clone());
     let taken = blocking::spawn(move || shared.1.take(&shared.0)).await?;
     let Some((partition, compaction)) = taken else { return Ok(false) };
-    let replicated = cleaner.query_replicated_end(broker, &partition).await;
-    let (broker, cleaner) = (broker.clone(), cleaner.clone());
-    blocking::spawn(move || cleaner.run_pass(&broker, &settings, compaction, &replicated)).await
+    let replicated = cleaner.query_replicated_end(context, &partition).await;
+    let (context, cleaner) = (context.clone(), cleaner.clone());
+    blocking::spawn(move || cleaner.run_pass(&context, &settings, compaction, &replicated)).await
 }
 
 impl LogCleaner {
-    async fn query_replicated_end(&self, broker: &Broker, partition: &Partition) -> ReplicatedEnd {
-        let image = broker.replicas.image();
+    async fn query_replicated_end(
+        &self,
+        context: &MaintenanceContext,
+        partition: &Partition,
+    ) -> ReplicatedEnd {
+        let image = context.replicas.image();
         let Some(assignment) = image.partition(partition.topic_id(), partition.index()) else {
             return ReplicatedEnd { offset: Offset::ZERO, unconfirmed: Vec::new() };
         };
         let others =
-            query_replica_positions(&self.brokers, broker.node_id, partition, assignment).await;
+            query_replica_positions(&self.brokers, context.node_id, partition, assignment).await;
         tombstones::replicated_end::<SafeTombstoneRules>(&others)
     }
 
     /// Compacts a log that was taken, and releases it. Returns whether it was compacted.
     fn run_pass(
         &self,
-        broker: &Broker,
+        context: &MaintenanceContext,
         settings: &CleanerConfig,
         compaction: CompactionHandle,
         replicated: &ReplicatedEnd,
@@ -175,7 +183,7 @@ impl LogCleaner {
         let compaction = compaction.with_replicated_end(replicated.offset);
         self.pace.lock().set_limit(settings.bytes_per_second);
         let began = Instant::now();
-        let now = broker.clock.now();
+        let now = context.clock.now();
         let result = compaction.compact(&settings.budget, now, &mut |bytes| {
             let rest = self.pace.lock().throttle_delay(Instant::now(), bytes);
             std::thread::sleep(rest);
@@ -184,7 +192,7 @@ impl LogCleaner {
         let went_well = match result {
             Ok(Some(done)) => {
                 log_compaction(&compaction, &done, began.elapsed());
-                broker.metrics.compacted(&done);
+                context.metrics.compacted(&done);
                 self.logs.lock().note_retained(&compaction, done.retained_expired, replicated);
                 true
             }
@@ -196,22 +204,22 @@ impl LogCleaner {
         };
         let mut logs = self.logs.lock();
         logs.taken.remove(&key);
-        broker.metrics.set_uncleanable(logs.uncleanable.len());
+        context.metrics.set_uncleanable(logs.uncleanable.len());
         went_well
     }
 
     /// Takes the dirtiest log that is due and that no other thread compacts.
-    fn take(&self, broker: &Broker) -> Option<(Arc<Partition>, CompactionHandle)> {
-        let now = broker.clock.now();
+    fn take(&self, context: &MaintenanceContext) -> Option<(Arc<Partition>, CompactionHandle)> {
+        let now = context.clock.now();
         let mut dirtiest: Option<(Arc<Partition>, CompactionHandle, f64)> = None;
         let mut dirtiest_ratio = 0f64;
         let mut there = BTreeSet::new();
         let mut logs = self.logs.lock();
-        let repairs = broker.metrics.observed.damage.changes();
+        let repairs = context.metrics.observed.damage.changes();
         if std::mem::replace(&mut logs.repairs, repairs) != repairs {
             logs.uncleanable.clear();
         }
-        for partition in broker.replicas.all() {
+        for partition in context.replicas.all() {
             let key = partition.key();
             there.insert(key);
             if logs.taken.contains(&key) || logs.uncleanable.contains(&key) {
@@ -237,9 +245,9 @@ impl LogCleaner {
         logs.uncleanable.retain(|key| there.contains(key));
         logs.retained.retain(|key, _| there.contains(key));
         logs.warned.retain(|key| there.contains(key));
-        broker.metrics.set_retained_expired(logs.retained.values().sum());
-        broker.metrics.set_uncleanable(logs.uncleanable.len());
-        broker.metrics.set_dirtiest(dirtiest_ratio);
+        context.metrics.set_retained_expired(logs.retained.values().sum());
+        context.metrics.set_uncleanable(logs.uncleanable.len());
+        context.metrics.set_dirtiest(dirtiest_ratio);
         let (partition, compaction, _) = dirtiest?;
         logs.taken.insert(partition.key());
         Some((partition, compaction))

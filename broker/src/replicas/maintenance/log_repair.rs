@@ -14,7 +14,7 @@ use milena_protocol::ids::{Offset, Uuid};
 use milena_storage::{DamagedRange, StorageError, inspect_damage};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::broker::Broker;
+use super::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use milena_protocol::partition::TopicIdPartition;
@@ -45,17 +45,17 @@ struct PendingLog {
 }
 
 /// Repairs logs until the runtime shuts down.
-pub async fn repair_logs(broker: Arc<Broker>) {
-    let board = &broker.metrics.observed.damage;
-    for directory in broker.replicas.directories() {
-        let metrics = broker.metrics.clone();
+pub async fn repair_logs(context: Arc<MaintenanceContext>) {
+    let board = &context.metrics.observed.damage;
+    for directory in context.replicas.directories() {
+        let metrics = context.metrics.clone();
         directory.on_suspected_log(move || metrics.observed.damage.changed.notify_one());
     }
     let mut pending: BTreeMap<TopicIdPartition, PendingLog> = BTreeMap::new();
     loop {
         let due_at = Instant::now();
         let new = || PendingLog { due_at, failures: 0, skip: None };
-        for key in broker.replicas.directories().iter().flat_map(|it| it.take_suspected_logs()) {
+        for key in context.replicas.directories().iter().flat_map(|it| it.take_suspected_logs()) {
             pending.entry(key).or_insert_with(new).due_at = due_at;
         }
         for (key, offsets) in board.take_skips() {
@@ -64,7 +64,7 @@ pub async fn repair_logs(broker: Arc<Broker>) {
         }
         let due = pending.extract_if(.., |_, log| log.due_at <= due_at);
         for (key, mut log) in due.collect::<Vec<_>>() {
-            if attempt(&broker, key, &mut log).await {
+            if attempt(&context, key, &mut log).await {
                 pending.insert(key, log);
             }
         }
@@ -77,19 +77,23 @@ pub async fn repair_logs(broker: Arc<Broker>) {
 }
 
 /// Inspects a log and repairs one range. Returns whether the log needs another attempt.
-async fn attempt(broker: &Broker, key: TopicIdPartition, log: &mut PendingLog) -> bool {
-    let (board, began) = (&broker.metrics.observed.damage, Instant::now());
-    let has_progressed = match broker.replicas.hosting(&key.topic_id, key.partition) {
-        Ok(partition) => match repair_partition(broker, &partition, log).await {
+async fn attempt(
+    context: &MaintenanceContext,
+    key: TopicIdPartition,
+    log: &mut PendingLog,
+) -> bool {
+    let (board, began) = (&context.metrics.observed.damage, Instant::now());
+    let has_progressed = match context.replicas.hosting(&key.topic_id, key.partition) {
+        Ok(partition) => match repair_partition(context, &partition, log).await {
             Some(has_progressed) => has_progressed,
             None => return false,
         },
         Err(_) => {
             // A log reports damage while it is opened, before its partition is hosted.
-            let image = broker.replicas.image();
+            let image = context.replicas.image();
             let replicas =
                 image.partition(key.topic_id, key.partition).map(|partition| &partition.replicas);
-            if !replicas.is_some_and(|replicas| replicas.contains(&broker.node_id)) {
+            if !replicas.is_some_and(|replicas| replicas.contains(&context.node_id)) {
                 // The scrubber owns the reports of the metadata log.
                 if key.topic_id != Uuid::METADATA_TOPIC {
                     board.publish(key, Vec::new());
@@ -113,12 +117,12 @@ async fn attempt(broker: &Broker, key: TopicIdPartition, log: &mut PendingLog) -
 
 /// Returns whether the log has changed; `None` if nothing is left to repair.
 async fn repair_partition(
-    broker: &Broker,
+    context: &MaintenanceContext,
     partition: &Partition,
     log: &mut PendingLog,
 ) -> Option<bool> {
-    let (board, key) = (&broker.metrics.observed.damage, partition.key());
-    let (reader, now) = (Arc::clone(partition.reader()), broker.clock.now());
+    let (board, key) = (&context.metrics.observed.damage, partition.key());
+    let (reader, now) = (Arc::clone(partition.reader()), context.clock.now());
     let mut damage = match blocking::spawn(move || inspect_damage(&reader, now)).await.ok()? {
         Ok(damage) => damage,
         Err(error) if error.is_transient() => return Some(false),
@@ -134,7 +138,7 @@ async fn repair_partition(
     if damage.is_empty() {
         return None;
     }
-    let mut sources = RepairSources::new(broker, partition);
+    let mut sources = RepairSources::new(context, partition);
     let mut has_progressed = false;
     for (range, report) in damage.iter().zip(&mut reports) {
         match sources.repair(range, log.skip.clone()).await {

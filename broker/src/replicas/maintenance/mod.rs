@@ -1,8 +1,13 @@
 //! The background work on logs: retention, compaction, scrubbing, repair, and moves between disks.
 
-pub mod directory_moves;
-pub mod log_cleaner;
+mod context;
+mod directory_moves;
+mod log_cleaner;
 pub mod log_directories;
-pub mod log_repair;
-pub mod retention;
+mod log_repair;
+mod retention;
 pub mod scrubber;
+mod tasks;
+
+pub use context::MaintenanceContext;
+pub use tasks::spawn_tasks;

@@ -8,7 +8,7 @@ use milena_cluster::configs::broker_keys;
 use milena_protocol::ids::Uuid;
 use tokio::time::Instant;
 
-use crate::broker::Broker;
+use super::context::MaintenanceContext;
 use crate::system::blocking;
 use crate::telemetry::names::TruncatedList;
 
@@ -22,8 +22,8 @@ const FREE_DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// Applies retention to all logs every `log.retention.check.interval.ms`, until the runtime shuts
 /// down. Logs on a full disk are checked every second, so that deleted records and changed settings
 /// free space immediately.
-pub async fn enforce_retention(broker: Arc<Broker>) {
-    let interval = broker.config.get(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS);
+pub async fn enforce_retention(context: Arc<MaintenanceContext>) {
+    let interval = context.config.get(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS);
     let mut due_at = Instant::now() + interval;
     let mut is_full = false;
     loop {
@@ -33,8 +33,8 @@ pub async fn enforce_retention(broker: Arc<Broker>) {
         if is_due {
             due_at = Instant::now() + interval;
         }
-        let broker = broker.clone();
-        match blocking::spawn(move || apply_retention(&broker, is_due)).await {
+        let context = context.clone();
+        match blocking::spawn(move || apply_retention(&context, is_due)).await {
             Ok(has_full_disk) => is_full = has_full_disk,
             Err(error) => {
                 tracing::error!(
@@ -47,16 +47,16 @@ pub async fn enforce_retention(broker: Arc<Broker>) {
 }
 
 /// Applies retention to all logs, or only to those on full disks. Returns whether a disk is full.
-fn apply_retention(broker: &Broker, to_all: bool) -> bool {
-    let directories = broker.replicas.directories().iter();
+fn apply_retention(context: &MaintenanceContext, to_all: bool) -> bool {
+    let directories = context.replicas.directories().iter();
     let full: Vec<Uuid> =
         directories.filter(|directory| directory.is_full()).map(|full| full.id()).collect();
     if full.is_empty() && !to_all {
         return false;
     }
-    let now = broker.clock.now();
+    let now = context.clock.now();
     let (mut segments, mut partitions) = (0, BTreeSet::new());
-    for partition in broker.replicas.all() {
+    for partition in context.replicas.all() {
         if !to_all && !full.contains(&partition.directory_id()) {
             continue;
         }

@@ -40,11 +40,8 @@ use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
 use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
-use crate::coordinators::producer_ids::ProducerIds;
-use crate::coordinators::{
-    CoordinatorResources, group_coordinators, transaction_coordinators, txn_markers,
-};
-use crate::diagnostics::clients::ClientRegistry;
+use crate::coordinators::{CoordinatorResources, Coordinators};
+use crate::diagnostics::Diagnostics;
 use crate::handlers;
 use crate::limits::ClientLimits;
 use crate::limits::memory_budget::MemoryBudget;
@@ -54,14 +51,8 @@ use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::{AuditLog, Authorizer};
-use crate::share::context::ShareContext;
-use crate::share::coordinators::share_coordinators;
-use crate::share::dead_letter_writer::DeadLetterWriter;
-use crate::share::partitions::SharePartitions;
-use crate::share::persister::SharePersister;
-use crate::share::sessions::ShareSessions;
-use crate::share::state_changes;
-use crate::system::clock::{SteadyClock, WallClock};
+use crate::share::{ShareGroups, state_changes};
+use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
 
 pub const TOPIC: &str = "t";
@@ -262,44 +253,22 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         replicas: replicas.clone(),
         controller: Arc::new(ActiveController::disconnected(node)),
     };
-    let share_coordinators = Arc::new(share_coordinators(&config, ground.clone()));
-    let share_states =
-        SharePersister::new(node, &config, &metadata, Arc::clone(&share_coordinators));
-    let share_states = Arc::new(share_states);
-    let share_partitions = Arc::new(SharePartitions::new(ShareContext {
-        node,
-        static_values: values,
-        metadata: metadata.clone(),
-        states: Arc::clone(&share_states),
-        letters: DeadLetterWriter::new(
-            Arc::clone(&ground.controller),
-            BrokerConnector::new(PeerPurpose::DeadLetters, &config, metadata.clone()),
-        ),
-        clock: SteadyClock::default(),
-        wall_clock: WallClock,
-    }));
-    Broker::new_cyclic(|this| Subsystems {
+    let share = ShareGroups::new(node, &config, &ground);
+    let change_states = state_changes::changer(share.states.clone());
+    let coordinators = Coordinators::new(node, &config, ground, None, change_states);
+    Broker::new(Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),
-        transactions: transaction_coordinators(
-            &config,
-            ground.clone(),
-            txn_markers::writer(this.clone()),
-        ),
-        groups: group_coordinators(&config, ground, state_changes::changer(this.clone())),
         replicas,
         controller,
         active_controller: ActiveController::disconnected(node),
         broker_clients: InterBrokerClients::new(&config, &metadata),
         quorum_link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
         readiness: Readiness::default(),
-        producer_ids: ProducerIds::default(),
         metadata,
-        share_coordinators,
-        share_states,
-        share_sessions: ShareSessions::new(0, Arc::clone(&share_partitions)),
-        share_partitions,
-        sessions: FetchSessionCache::new(100),
+        coordinators,
+        share,
+        fetch_sessions: FetchSessionCache::new(100),
         endpoints: AdvertisedEndpoints::default(),
         authorizer: Authorizer::default(),
         audit: AuditLog::default(),
@@ -308,9 +277,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         limits,
         request_budget: MemoryBudget::new(1 << 30),
         tracer: None,
-        clients: ClientRegistry::default(),
-        requests: Default::default(),
-        tasks: Default::default(),
+        diagnostics: Diagnostics::default(),
         metrics: Metrics::new(),
         clock: WallClock,
         config,

@@ -38,7 +38,7 @@ impl HttpRequestContext {
         let right = (AclOperation::Describe, AclResource::Group(id));
         self.check(ApiKey::DescribeGroups, right)?;
         // Looking for a coordinator would create the internal topic.
-        if self.broker.metadata.image().topic(self.broker.groups.topic()).is_none() {
+        if self.broker.metadata.image().topic(self.broker.coordinators.groups.topic()).is_none() {
             return Ok(None);
         }
         match groups::find(&self.admin(), id).await.map_err(|error| self.failure(error, right))? {

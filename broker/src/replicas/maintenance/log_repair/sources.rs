@@ -14,8 +14,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_storage::{DamagedRange, LogRepair, RepairError};
 
-use crate::broker::Broker;
 use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::replicas::maintenance::context::MaintenanceContext;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
 
@@ -46,14 +46,14 @@ enum SourceFailure {
 
 /// The other replicas of a partition, during one attempt.
 pub(super) struct RepairSources<'a> {
-    broker: &'a Broker,
+    context: &'a MaintenanceContext,
     partition: &'a Partition,
     connections: BTreeMap<NodeId, Result<Connection, String>>,
 }
 
 impl<'a> RepairSources<'a> {
-    pub(super) fn new(broker: &'a Broker, partition: &'a Partition) -> Self {
-        Self { broker, partition, connections: BTreeMap::new() }
+    pub(super) fn new(context: &'a MaintenanceContext, partition: &'a Partition) -> Self {
+        Self { context, partition, connections: BTreeMap::new() }
     }
 
     /// Repairs a range or a prefix of it. Offsets in `skip` are skipped if no replica has them.
@@ -110,12 +110,12 @@ impl<'a> RepairSources<'a> {
 
     /// Returns the other replicas, in-sync replicas first.
     fn replicas(&self) -> Vec<NodeId> {
-        let image = self.broker.replicas.image();
+        let image = self.context.replicas.image();
         let Some(partition) = image.partition(self.partition.topic_id(), self.partition.index())
         else {
             return Vec::new();
         };
-        let others = partition.replicas.iter().filter(|id| **id != self.broker.node_id);
+        let others = partition.replicas.iter().filter(|id| **id != self.context.node_id);
         let mut others: Vec<NodeId> = others.copied().collect();
         others.sort_by_key(|id| !partition.isr.contains(id));
         others
@@ -175,7 +175,7 @@ impl<'a> RepairSources<'a> {
     }
 
     async fn dial(&self, replica: NodeId) -> Result<Connection, String> {
-        let (config, metadata) = (&self.broker.config, &self.broker.metadata);
+        let (config, metadata) = (&self.context.config, &self.context.metadata);
         if !metadata.image().is_live(replica) {
             return Err("it is down".to_owned());
         }

@@ -1,0 +1,80 @@
+//! The group and transaction coordinators of a broker.
+
+use std::sync::Arc;
+
+use milena_cluster::group::{GroupCoordinator, ShareStatesEffect};
+use milena_cluster::transaction::TransactionCoordinator;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::NodeId;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::groups::group_coordinators;
+use super::leadership::{follow_leadership, load_transactions, maintain_groups};
+use super::producer_ids::ProducerIds;
+use super::resources::CoordinatorResources;
+use super::shard::CoordinatorShard;
+use super::shards::CoordinatorShards;
+use super::transactions::transaction_coordinators;
+use super::txn_markers::{self, MarkerContext};
+use super::txn_partition_batch::TxnPartitionBatch;
+use crate::config::Config;
+use crate::peers::{BatchingClient, BrokerConnector, PeerPurpose};
+use crate::replicas::ReplicaManager;
+use crate::request::tracer::Tracer;
+use crate::system::named_task::TaskBoard;
+
+/// The group and transaction coordinators of a broker.
+pub struct Coordinators {
+    pub groups: Arc<CoordinatorShards<GroupCoordinator>>,
+    pub transactions: Arc<CoordinatorShards<TransactionCoordinator>>,
+    /// The current block of producer ids.
+    pub producer_ids: ProducerIds,
+    /// Adds partitions to transactions whose coordinator is on another broker.
+    pub txn_partitions: BatchingClient<TxnPartitionBatch>,
+}
+
+impl Coordinators {
+    /// Creates the coordinators, without loading any. A group coordinator calls
+    /// `change_share_states` to create or delete the state of a share group's partitions.
+    pub fn new(
+        node_id: NodeId,
+        config: &Config,
+        resources: CoordinatorResources,
+        tracer: Option<Arc<Tracer>>,
+        change_share_states: impl Fn(Arc<CoordinatorShard<GroupCoordinator>>, ShareStatesEffect)
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        let connector = |purpose| BrokerConnector::new(purpose, config, resources.metadata.clone());
+        let groups = Arc::new(group_coordinators(config, resources.clone(), change_share_states));
+        let txn_partitions = BatchingClient::new(connector(PeerPurpose::TxnPartitions));
+        let markers = txn_markers::writer(Arc::new(MarkerContext {
+            node_id,
+            metadata: resources.metadata.clone(),
+            replicas: resources.replicas.clone(),
+            groups: groups.clone(),
+            leaders: BatchingClient::new(connector(PeerPurpose::TxnMarkers)),
+            tracer,
+        }));
+        let transactions = Arc::new(transaction_coordinators(config, resources, markers));
+        Self { groups, transactions, producer_ids: ProducerIds::default(), txn_partitions }
+    }
+
+    /// Starts the tasks that load coordinators and remove the offsets of deleted topics.
+    pub fn spawn_tasks(
+        &self,
+        replicas: &Arc<ReplicaManager>,
+        deleted_topics: UnboundedReceiver<Vec<Text>>,
+        tasks: &TaskBoard,
+    ) {
+        let Self { groups, transactions, .. } = self;
+        tasks.spawn("loading of transactions", load_transactions(transactions.clone()));
+        tasks.spawn(
+            "transaction coordinators",
+            follow_leadership(transactions.clone(), replicas.clone()),
+        );
+        tasks.spawn("group coordinators", follow_leadership(groups.clone(), replicas.clone()));
+        tasks.spawn("groups", maintain_groups(groups.clone(), deleted_topics));
+    }
+}

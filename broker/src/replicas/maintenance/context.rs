@@ -1,0 +1,30 @@
+//! The parts of a node that the maintenance tasks use.
+
+use std::sync::Arc;
+
+use milena_cluster::configs::ConfigResolver;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::ids::NodeId;
+
+use crate::config::Config;
+use crate::metadata::MetadataCache;
+use crate::replicas::replica_manager::ReplicaManager;
+use crate::system::clock::WallClock;
+use crate::telemetry::metrics::Metrics;
+
+/// The parts of a node that the maintenance tasks use.
+pub struct MaintenanceContext {
+    pub node_id: NodeId,
+    pub config: Config,
+    pub metadata: Arc<MetadataCache>,
+    pub replicas: Arc<ReplicaManager>,
+    pub metrics: Metrics,
+    pub clock: WallClock,
+}
+
+impl MaintenanceContext {
+    /// Returns a resolver for the dynamic configurations in an image.
+    pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
+        ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
+    }
+}

@@ -1,0 +1,70 @@
+//! The state of share groups on a broker.
+
+use std::sync::Arc;
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::share::coordinator::ShareCoordinator;
+use milena_protocol::ids::NodeId;
+
+use super::context::ShareContext;
+use super::coordinators::{load_share_states, share_coordinators};
+use super::dead_letter_recovery::write_pending_dead_letters;
+use super::dead_letter_writer::DeadLetterWriter;
+use super::partitions::SharePartitions;
+use super::persister::SharePersister;
+use super::sessions::ShareSessions;
+use crate::config::Config;
+use crate::coordinators::{CoordinatorResources, CoordinatorShards, follow_leadership};
+use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::replicas::ReplicaManager;
+use crate::system::clock::{SteadyClock, WallClock};
+use crate::system::named_task::TaskBoard;
+
+/// The state of share groups on a broker. Their membership belongs to the group coordinators.
+pub struct ShareGroups {
+    /// The share coordinators, which store the state of share partitions.
+    pub coordinators: Arc<CoordinatorShards<ShareCoordinator>>,
+    /// Reads and writes that state, on whichever broker it is stored.
+    pub states: Arc<SharePersister>,
+    /// The share partitions that this broker leads.
+    pub partitions: Arc<SharePartitions>,
+    /// The sessions of share group members.
+    pub sessions: ShareSessions,
+}
+
+impl ShareGroups {
+    /// Creates the state, without loading any coordinator or partition.
+    #[must_use]
+    pub fn new(node: NodeId, config: &Config, resources: &CoordinatorResources) -> Self {
+        let metadata = &resources.metadata;
+        let coordinators = Arc::new(share_coordinators(config, resources.clone()));
+        let states = Arc::new(SharePersister::new(node, config, metadata, coordinators.clone()));
+        let partitions = Arc::new(SharePartitions::new(ShareContext {
+            node,
+            static_values: config.static_values().clone(),
+            metadata: metadata.clone(),
+            states: states.clone(),
+            letters: DeadLetterWriter::new(
+                resources.controller.clone(),
+                BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata.clone()),
+            ),
+            clock: SteadyClock::default(),
+            wall_clock: WallClock,
+        }));
+        let slots = config.get(broker_keys::GROUP_SHARE_MAX_SHARE_SESSIONS).unsigned_abs();
+        let sessions = ShareSessions::new(slots as usize, partitions.clone());
+        Self { coordinators, states, partitions, sessions }
+    }
+
+    /// Starts the tasks that load share coordinators and write pending dead-letter records.
+    pub fn spawn_tasks(&self, config: &Config, replicas: &Arc<ReplicaManager>, tasks: &TaskBoard) {
+        let Self { coordinators, partitions, .. } = self;
+        tasks.spawn("loading of share groups", load_share_states(coordinators.clone()));
+        tasks
+            .spawn("share coordinators", follow_leadership(coordinators.clone(), replicas.clone()));
+        let metadata = partitions.context().metadata.clone();
+        let network = BrokerConnector::new(PeerPurpose::DeadLetters, config, metadata);
+        let recovery = write_pending_dead_letters(partitions.clone(), replicas.clone(), network);
+        tasks.spawn("pending dead letters", recovery);
+    }
+}
