@@ -15,7 +15,6 @@ pub mod reachability;
 pub mod registration;
 pub mod removal_notice;
 mod resolve_cluster;
-mod step_down_policy;
 mod voter_candidacy;
 mod voter_search;
 

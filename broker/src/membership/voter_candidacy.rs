@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use milena_cluster::quorum::{
-    AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest, ReplicaKey, Voter,
+    AddVoterRequest, DYNAMIC_VOTERS, RemoveVoterRequest, ReplicaKey, StepDownPolicy, Voter,
+    VoterAction, VoterSnapshot,
 };
 use milena_cluster::wire::{WireContext, WireMessage};
 use milena_protocol::error_code::ErrorCode;
@@ -15,10 +16,10 @@ use tokio::time::Instant;
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::JoinError;
 use super::duplicate_node_id::NamesakeWatch;
-use super::step_down_policy::{StepDownPolicy, VoterAction, VoterSnapshot};
 use crate::config::HostPort;
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
+use crate::system::clock::SteadyClock;
 use crate::system::entropy::new_uuid;
 
 /// The shortest pause between two attempts.
@@ -183,6 +184,7 @@ impl VoterCandidacy {
     async fn stays(&self, progress: &mut CandidacyProgress) -> Result<bool, ErrorCode> {
         let Some(limit) = self.limit else { return Ok(true) };
         let mut policy = StepDownPolicy::new(self.me.key.id, limit);
+        let clock = SteadyClock::default();
         loop {
             let snapshot = self.voters().await?;
             if !snapshot.voters.contains(&self.me.key.id) {
@@ -192,7 +194,7 @@ impl VoterCandidacy {
             if !progress.has_asked {
                 return Ok(true);
             }
-            match policy.decide(snapshot, Instant::now()) {
+            match policy.decide(snapshot, clock.now()) {
                 VoterAction::Stay => return Ok(true),
                 VoterAction::Wait => tokio::time::sleep(RETRY_INTERVAL).await,
                 VoterAction::HandOver => self.channel.local().resign(HAND_OVER_TIMEOUT).await,

@@ -24,6 +24,7 @@ mod rules;
 mod snapshot;
 mod state;
 mod step;
+mod step_down;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -44,6 +45,7 @@ pub use retention::{SnapshotRetention, StoredSnapshot};
 pub use roles::QuorumRole;
 pub use rules::{KraftRules, LogEnd, QuorumRules};
 pub use state::{BadQuorumState, QuorumState};
+pub use step_down::{StepDownPolicy, VoterAction, VoterSnapshot};
 pub use timing::QuorumTimeouts;
 pub use voter_search::{AddressVisit, VoterSearch};
 pub use voters::{

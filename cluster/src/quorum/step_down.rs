@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
-use tokio::time::Instant;
+
+use crate::time::MonotonicTime;
 
 /// How much longer a voter waits than the one with the next higher id: longer than the quorum takes
 /// to remove a voter.
@@ -11,15 +12,15 @@ const STEP_DOWN_DELAY: Duration = Duration::from_secs(2);
 
 /// The voters, as the leader sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct VoterSnapshot {
-    pub(super) voters: Vec<NodeId>,
+pub struct VoterSnapshot {
+    pub voters: Vec<NodeId>,
     /// Whether this node is the leader.
-    pub(super) is_leading: bool,
+    pub is_leading: bool,
 }
 
 /// The next action of a voter that was added at its own request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum VoterAction {
+pub enum VoterAction {
     /// It keeps its vote, because there are not too many voters.
     Stay,
     /// It waits, because other voters go first.
@@ -33,20 +34,22 @@ pub(super) enum VoterAction {
 /// Decides when this voter gives up its vote. The voter with the highest id goes at once. Each
 /// other one goes only if the same voters are still there after its delay, so that two voters that
 /// see each other do not both go. The leader is the last.
-pub(super) struct StepDownPolicy {
+pub struct StepDownPolicy {
     me: NodeId,
     limit: usize,
     /// The last snapshot, and since when it has been the same.
-    seen: Option<(VoterSnapshot, Instant)>,
+    seen: Option<(VoterSnapshot, MonotonicTime)>,
 }
 
 impl StepDownPolicy {
-    pub(super) fn new(me: NodeId, limit: usize) -> Self {
+    /// Creates the policy of the voter `me`, in a quorum that should have at most `limit` voters.
+    #[must_use]
+    pub fn new(me: NodeId, limit: usize) -> Self {
         Self { me, limit, seen: None }
     }
 
     /// The action at this moment.
-    pub(super) fn decide(&mut self, snapshot: VoterSnapshot, now: Instant) -> VoterAction {
+    pub fn decide(&mut self, snapshot: VoterSnapshot, now: MonotonicTime) -> VoterAction {
         let count = snapshot.voters.len();
         if count <= self.limit {
             return VoterAction::Stay;
@@ -57,7 +60,7 @@ impl StepDownPolicy {
         let known = self.seen.take().filter(|(seen, _)| *seen == snapshot);
         let since = known.map_or(now, |(_, since)| since);
         self.seen = Some((snapshot, since));
-        match (now.duration_since(since) >= STEP_DOWN_DELAY * before, is_leading) {
+        match (now.since(since) >= STEP_DOWN_DELAY * before, is_leading) {
             (false, _) => VoterAction::Wait,
             (true, true) => VoterAction::HandOver,
             (true, false) => VoterAction::StepDown,
@@ -73,7 +76,7 @@ mod tests {
     /// no policy. Each other node begins to decide after a number of quarters of the delay, or has
     /// decided to stay before.
     fn remaining(mut leader: NodeId, begins: [Option<u32>; 4]) -> Vec<NodeId> {
-        let begin = Instant::now();
+        let begin = MonotonicTime::default();
         let mut voters: Vec<NodeId> = (1..=5).map(NodeId).collect();
         let deciding = (2..=5).zip(begins);
         let deciding =
@@ -88,7 +91,7 @@ mod tests {
             for (_, policy) in deciding.iter_mut().filter(is_there) {
                 let snapshot =
                     VoterSnapshot { voters: seen.clone(), is_leading: policy.me == leading };
-                match policy.decide(snapshot, begin + STEP_DOWN_DELAY / 4 * quarter) {
+                match policy.decide(snapshot, begin.plus(STEP_DOWN_DELAY / 4 * quarter)) {
                     VoterAction::Stay | VoterAction::Wait => {}
                     VoterAction::HandOver => leader = NodeId(1),
                     VoterAction::StepDown => {
