@@ -1,5 +1,6 @@
 //! SaslHandshake (17) and SaslAuthenticate (36) from clients that need not authenticate: on a
-//! listener without SASL, or in a session that never expires. `network::login` handles the others.
+//! listener without SASL, or in a session that never expires. `network::authentication` handles the
+//! others.
 
 use milena_protocol::api::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};

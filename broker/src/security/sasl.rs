@@ -1,5 +1,5 @@
 //! A listener's SASL settings and message exchanges. The requests that carry these messages are in
-//! `network::login`.
+//! `network::authentication`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,11 @@
 //! Loggers and their levels, which can be changed while a process runs (KIP-412).
 //!
-//! A logger is a top-level module of the broker with everything in it. [`ROOT`] is everything that
-//! has no level of its own. A changed level holds until the process ends; the others come from the
-//! filter at start.
+//! A logger is a prefix of the targets of log lines. [`ROOT`] is everything that has no level of
+//! its own. A changed level holds until the process ends; the others come from the filter at start.
+//!
+//! Logger names are a stable interface. The target of a line is the path of its module, so a file
+//! that moves to another folder keeps its former path in a constant `LOGGER`, and passes
+//! `target: LOGGER` to every log macro.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +17,7 @@ use tracing_subscriber::filter::Targets;
 /// Kafka's name for the logger of everything that has no level of its own.
 pub const ROOT: &str = "root";
 
-/// All loggers: the modules that log.
+/// All loggers. A name is never removed.
 pub const LOGGERS: &[&str] = &[
     ROOT,
     "milena_broker",
@@ -184,7 +187,7 @@ fn level_of(targets: &Targets, logger: &str) -> LogLevel {
 mod tests {
     use std::collections::BTreeSet;
     use std::fs;
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     use super::*;
 
@@ -211,31 +214,60 @@ mod tests {
         assert_eq!(all(&levels), ["WARN", "WARN", "DEBUG"]);
     }
 
-    /// Otherwise a module's log level could not be changed.
     #[test]
-    fn every_module_that_logs_has_a_logger() {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut logging = BTreeSet::new();
-        for entry in fs::read_dir(&source).unwrap() {
-            let path = entry.unwrap().path();
-            if logs(&path) {
-                let name = path.file_stem().unwrap().to_str().unwrap();
-                logging.insert(format!("milena_broker::{name}"));
-            }
+    fn released_loggers_are_listed() {
+        let released = "background config debug drivers handlers inter_broker limits membership \
+                        metadata network node quorum_network registration replicas request \
+                        security share system traffic";
+        for name in released.split(' ') {
+            let logger = format!("milena_broker::{name}");
+            assert!(LOGGERS.contains(&logger.as_str()), "{logger} is missing");
         }
-        logging.retain(|module| !LOGGERS.contains(&module.as_str()));
-        assert!(logging.is_empty(), "levels::LOGGERS lacks {logging:?}");
     }
 
-    fn logs(path: &Path) -> bool {
+    /// Otherwise the level of the line could not be changed.
+    #[test]
+    fn every_log_line_belongs_to_a_listed_logger() {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let mut unlisted = BTreeSet::new();
+        for (file, code) in product_code(&source) {
+            let module = file.strip_prefix(&source).unwrap().iter().next().unwrap();
+            let module = module.to_str().unwrap().trim_end_matches(".rs");
+            let declared = code.split("LOGGER: &str = \"").skip(1);
+            let mut targets: Vec<String> =
+                declared.map(|rest| rest.split('"').next().unwrap().to_owned()).collect();
+            if has_line_without_target(&code) {
+                assert!(targets.is_empty(), "{}: a line lacks `target: LOGGER`", file.display());
+                targets.push(format!("milena_broker::{module}"));
+            }
+            for target in targets {
+                let logger = target.split("::").take(2).collect::<Vec<_>>().join("::");
+                if !LOGGERS.contains(&logger.as_str()) {
+                    unlisted.insert((logger, file.clone()));
+                }
+            }
+        }
+        assert!(unlisted.is_empty(), "levels::LOGGERS lacks {unlisted:?}");
+    }
+
+    /// Returns the source files under a path, each with its code up to its tests.
+    fn product_code(path: &Path) -> Vec<(PathBuf, String)> {
+        if path.file_stem().is_some_and(|name| name == "tests") {
+            return Vec::new();
+        }
         if path.is_dir() {
-            return fs::read_dir(path).unwrap().any(|entry| logs(&entry.unwrap().path()));
+            let entries = fs::read_dir(path).unwrap();
+            return entries.flat_map(|entry| product_code(&entry.unwrap().path())).collect();
         }
         let text = fs::read_to_string(path).unwrap();
-        let text = text.split("#[cfg(test)]").next().unwrap_or_default();
-        let is_test = path.file_stem().is_some_and(|name| name == "tests");
-        ["error", "warn", "info", "debug", "trace"]
-            .iter()
-            .any(|level| !is_test && text.contains(&format!("tracing::{level}!(")))
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        vec![(path.to_owned(), code.to_owned())]
+    }
+
+    fn has_line_without_target(code: &str) -> bool {
+        ["error", "warn", "info", "debug", "trace"].iter().any(|level| {
+            let call = format!("tracing::{level}!(");
+            code.split(&call).skip(1).any(|rest| !rest.trim_start().starts_with("target:"))
+        })
     }
 }

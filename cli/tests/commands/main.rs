@@ -2,6 +2,7 @@
 
 mod basics;
 mod dead_letters;
+mod loggers;
 mod manual;
 mod profiles;
 mod start;
