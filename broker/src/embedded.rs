@@ -161,7 +161,7 @@ fn serve(
     let environment = NodeEnvironment { end, ..NodeEnvironment::real() };
     let node = runtime.block_on(Node::start_on(environment, config, Instant::now()));
     let node = node.map_err(EmbeddedError::Start)?;
-    let controller = node.broker().controller.clone();
+    let controller = node.broker().controllers.local.clone();
     locks.extend(node.broker().replicas.directories().iter().map(|directory| directory.lock()));
     let stopped = || async {
         stop.notified().await;

@@ -46,7 +46,7 @@ pub async fn decide_with<A: Send + 'static>(
     if context.peer.session.as_ref().is_some_and(|session| session.end().is_some()) {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    let (controller, audit) = (broker.controller.clone(), broker.audit.clone());
+    let (controller, audit) = (broker.controllers.local.clone(), broker.security.audit.clone());
     let metadata = broker.metadata.clone();
     let context = context.clone();
     let decide = |authority: DecisionContext<'_>| {

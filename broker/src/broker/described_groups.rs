@@ -9,8 +9,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::{groups, resolve};
 use crate::broker::Broker;
-use crate::request::RequestContext;
-use crate::request::duplicates;
+use crate::request::{RequestContext, duplicates};
 use crate::security::AclOperation;
 
 const HIDDEN_TOPIC: &str =
@@ -72,7 +71,7 @@ pub async fn describe<G: DescribedGroup>(
         let head = group.head();
         if includes_operations && head.error_code.is_none() {
             *head.authorized_operations =
-                broker.authorizer.group_operations(&context.peer.requester, head.group_id);
+                broker.security.authorizer.group_operations(&context.peer.requester, head.group_id);
         }
         described.push(checked_topics(broker, context, group));
     }
@@ -89,7 +88,7 @@ pub fn checked_topics<G: DescribedGroup>(
 ) -> G {
     let may_see =
         |topic: &Text| resolve::check(broker, context, AclOperation::Describe, topic).is_ok();
-    if !broker.authorizer.is_enforced() || group.topics().into_iter().all(may_see) {
+    if !broker.security.authorizer.is_enforced() || group.topics().into_iter().all(may_see) {
         return group;
     }
     let id = std::mem::take(group.head().group_id);

@@ -42,8 +42,8 @@ where
     let is_read = is_read(R::KEY);
     let deadline = Instant::now() + if is_read { READ_TIMEOUT } else { CHANGE_TIMEOUT };
     loop {
-        if broker.controller.is_active() || context.peer.is_forwarded {
-            broker.authorizer.wait_for_acls(&context.peer.requester, deadline).await;
+        if broker.controllers.local.is_active() || context.peer.is_forwarded {
+            broker.security.authorizer.wait_for_acls(&context.peer.requester, deadline).await;
             return decide(broker, context, request).await;
         }
         let _stage = stages::begin("forward to the active controller");
@@ -62,9 +62,9 @@ where
             target: LOGGER, api = ?R::KEY, %error, "cannot forward to the active controller"
         );
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
-            broker.active_controller.log_forwarding_rejection();
+            broker.controllers.active.log_forwarding_rejection();
         }
-        let gives_up = is_final(error) || !broker.active_controller.rest(deadline).await;
+        let gives_up = is_final(error) || !broker.controllers.active.rest(deadline).await;
         if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {
             // `decide` fails each part of the request with the error that this controller is not
             // active.
@@ -100,7 +100,7 @@ async fn ask<R: Request>(
         request_principal: Some(context.peer.requester.principal.to_bytes()),
         client_host_address: address_bytes(context.peer.remote.ip()),
     };
-    let answer = broker.active_controller.ask(&envelope).await?;
+    let answer = broker.controllers.active.ask(&envelope).await?;
     if !answer.error_code.is_none() {
         return Err(answer.error_code);
     }

@@ -33,7 +33,7 @@ pub fn visible_topics(broker: &Arc<Broker>, context: &RequestContext) -> TopicFi
     TopicFilter::new(move |topic| {
         let resource = AclResource::Topic(topic);
         broker.upgrade().is_some_and(|broker| {
-            broker.authorizer.sees(&requester, AclOperation::Describe, resource)
+            broker.security.authorizer.sees(&requester, AclOperation::Describe, resource)
         })
     })
 }
@@ -81,7 +81,7 @@ pub fn check(
     operation: AclOperation,
     group: &str,
 ) -> Result<(), ErrorCode> {
-    if broker.authorizer.allows(context.origin(), operation, AclResource::Group(group)) {
+    if broker.security.authorizer.allows(context.origin(), operation, AclResource::Group(group)) {
         Ok(())
     } else {
         Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
@@ -119,7 +119,7 @@ pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
     let (requester, resource) = (&context.peer.requester, AclResource::Group(group));
     tokio::select! {
         biased;
-        () = broker.authorizer.until_denied(requester, operation, resource) => {
+        () = broker.security.authorizer.until_denied(requester, operation, resource) => {
             Err(ErrorCode::GROUP_AUTHORIZATION_FAILED)
         }
         response = call_group_coordinator(broker, group, request) => response,

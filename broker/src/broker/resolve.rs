@@ -83,7 +83,7 @@ pub fn existing_topic(broker: &Broker, key: TopicKey<'_>) -> Result<ResolvedTopi
 #[must_use]
 pub fn is_visible(broker: &Broker, context: &RequestContext, topic: &str) -> bool {
     let resource = AclResource::Topic(topic);
-    broker.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
+    broker.security.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
 }
 
 /// Authorizes an operation on a topic, which need not exist.
@@ -96,7 +96,7 @@ pub fn check(
     operation: AclOperation,
     topic: &str,
 ) -> Result<(), ErrorCode> {
-    if broker.authorizer.allows(context.origin(), operation, AclResource::Topic(topic)) {
+    if broker.security.authorizer.allows(context.origin(), operation, AclResource::Topic(topic)) {
         Ok(())
     } else {
         Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)

@@ -5,28 +5,24 @@ use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
 use super::readiness::Readiness;
 use crate::config::Config;
-use crate::controller::ControllerHandle;
-use crate::controller::active_controller::ActiveController;
+use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
 use crate::diagnostics::Diagnostics;
 use crate::limits::ClientLimits;
-use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::peers::InterBrokerClients;
 use crate::replicas::ReplicaManager;
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::tracer::Tracer;
-use crate::security::{AuditLog, AuthenticationGuard, Authorizer, Requester, Sessions, Visibility};
+use crate::security::{AuthenticationGuard, Requester, SecurityState, Visibility};
 use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
@@ -45,7 +41,7 @@ impl Deref for Broker {
     }
 }
 
-/// The subsystems of a broker.
+/// The subsystems of a broker. A feature adds one field.
 pub struct Subsystems {
     /// The configuration at startup.
     pub config: Config,
@@ -55,14 +51,10 @@ pub struct Subsystems {
     pub metadata: Arc<MetadataCache>,
     /// The partitions of which this broker has a replica.
     pub replicas: Arc<ReplicaManager>,
-    /// The controller on this node, which need not be the active one.
-    pub controller: ControllerHandle,
-    /// The connection to the active controller for client requests.
-    pub active_controller: ActiveController,
+    /// The controller on this node, and the active one.
+    pub controllers: Controllers,
     /// Clients for requests to other brokers.
-    pub broker_clients: InterBrokerClients,
-    /// The cluster id and listener name used in quorum messages.
-    pub quorum_link: WireContext,
+    pub peers: InterBrokerClients,
     /// The group and transaction coordinators.
     pub coordinators: Coordinators,
     /// Share coordinators, partitions and sessions.
@@ -71,18 +63,10 @@ pub struct Subsystems {
     pub fetch_sessions: FetchSessionCache,
     /// The broker addresses advertised to clients.
     pub endpoints: AdvertisedEndpoints,
-    /// The key for delegation token secrets; `None` if tokens are disabled.
-    pub token_key: Option<TokenKey>,
-    /// Authorizes the operations of principals.
-    pub authorizer: Authorizer,
-    /// Records denied requests and changes, with their principals.
-    pub audit: AuditLog,
-    /// The authenticated sessions, which end when their credentials do.
-    pub users: Arc<Sessions>,
-    /// Connection limits.
+    /// Authorization, the audit log and authenticated sessions.
+    pub security: SecurityState,
+    /// Quotas, connection limits and memory budgets.
     pub limits: Arc<ClientLimits>,
-    /// The memory budget for requests, shared by all connections.
-    pub request_budget: MemoryBudget,
     pub metrics: Metrics,
     /// Records request spans; `None` without a collector.
     pub tracer: Option<Arc<Tracer>>,
@@ -109,21 +93,21 @@ impl Broker {
     /// Guards the authentication of a client on a listener.
     #[must_use]
     pub fn guard<'a>(&'a self, listener: &'a str, address: IpAddr) -> AuthenticationGuard<'a> {
-        let (audit, throttle) = (&self.audit, self.limits.passwords());
+        let (audit, throttle) = (&self.security.audit, self.limits.passwords());
         AuthenticationGuard { audit, throttle, listener, address }
     }
 
     /// What a requester may see of the data that this node collects.
     #[must_use]
     pub fn visibility<'a>(&'a self, requester: &'a Requester) -> Visibility<'a> {
-        Visibility::new(&self.authorizer, requester, self.metadata.image_owned())
+        Visibility::new(&self.security.authorizer, requester, self.metadata.image_owned())
     }
 
     /// Whether clients can be sent to a leader: the controller has not fenced it, and this broker
     /// has not just lost its connection to it.
     #[must_use]
     pub fn is_leader_available(&self, image: &MetadataImage, leader: NodeId) -> bool {
-        let has_controller = || self.controller.knows_leader();
+        let has_controller = || self.controllers.local.knows_leader();
         image.is_live(leader) && !self.replicas.shared().absent().contains(leader, has_controller)
     }
 }

@@ -60,7 +60,7 @@ async fn ask_for(
         return Ok(answer);
     }
     asked.fresh_producer_id = Some(
-        broker.coordinators.producer_ids.next(&broker.metadata, &broker.active_controller).await?,
+        broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await?,
     );
     coordinator.ask(TransactionRequest::Ask(asked)).await
 }

@@ -93,7 +93,8 @@ pub async fn execute(
         }
         CaCommand::Revoke { node_id } => {
             let id = NodeId(node_id);
-            let is_voter = broker.controller.quorum().members.iter().any(|it| it.key.id == id);
+            let is_voter =
+                broker.controllers.local.quorum().members.iter().any(|it| it.key.id == id);
             if is_voter || broker.metadata.image().broker(id).is_some() {
                 return Err(invalid(format!("node {id} is a broker or a voter: remove it first")));
             }
@@ -101,7 +102,7 @@ pub async fn execute(
         }
     };
     if let Some(change) = change {
-        broker.audit.changed(context.origin(), change);
+        broker.security.audit.changed(context.origin(), change);
     }
     Ok(())
 }
@@ -173,7 +174,7 @@ pub async fn on_voter_removed(broker: &Broker, context: &RequestContext, node: N
         return;
     }
     match revoke_unless_broker(broker, node).await {
-        Ok(Some(change)) => broker.audit.changed(context.origin(), change),
+        Ok(Some(change)) => broker.security.audit.changed(context.origin(), change),
         Ok(None) => {}
         // A leader that has removed its own vote resigns. The command then asks its successor.
         Err(error) => tracing::info!(
@@ -194,6 +195,6 @@ async fn revoke_unless_broker(
             TrustRegistry::decide(controller.image(), |it| it.on_voter_removed(node.0, is_broker));
         ControllerDecision { records, answer }
     };
-    let is_revoked = broker.controller.call(revoke).await?;
+    let is_revoked = broker.controllers.local.call(revoke).await?;
     Ok(is_revoked.then(|| AuditedChange::new(format!("NODE:{node}"), "certificate revoked")))
 }

@@ -28,28 +28,32 @@ pub(super) async fn change_registry<A: Send + 'static>(
         let (records, answer) = TrustRegistry::decide(controller.image(), |it| change(it, now.0));
         ControllerDecision { records, answer }
     };
-    broker.controller.call(decide).await
+    broker.controllers.local.call(decide).await
 }
 
 /// Waits until this node's view has everything that the active controller, which must be on this
 /// node, has decided.
 pub(super) async fn catch_up(broker: &Broker) -> Result<(), ErrorCode> {
-    broker.controller.call(|_, _| ControllerDecision { records: Vec::new(), answer: () }).await
+    broker
+        .controllers
+        .local
+        .call(|_, _| ControllerDecision { records: Vec::new(), answer: () })
+        .await
 }
 
 /// The voters and the nodes that are alive, as the active controller on this node sees them.
 pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, ErrorCode> {
-    let response = broker.controller.ask(QuorumRequest::DescribeQuorum).await?;
+    let response = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await?;
     let ResponseBody::DescribeQuorum(quorum) = response.body else {
         return Err(ErrorCode::NOT_CONTROLLER);
     };
     let since = broker.clock.now().0 - ALIVE_MS;
     let replicas = quorum.voters.iter().chain(&quorum.observers);
     let fetching = replicas.filter(|it| it.last_fetch_at.0 >= since).map(|it| it.key.id);
-    let image = broker.controller.committed().await?;
+    let image = broker.controllers.local.committed().await?;
     let unfenced = image.brokers().filter(|it| !it.fenced).map(|it| it.id);
     let alive = fetching.chain(unfenced).chain([broker.node_id]).map(|id| id.0).collect();
-    Ok(ClusterNodes { voters: voters(&broker.controller), alive })
+    Ok(ClusterNodes { voters: voters(&broker.controllers.local), alive })
 }
 
 fn voters(controller: &ControllerHandle) -> BTreeSet<i32> {
@@ -98,14 +102,14 @@ pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> 
             });
             ControllerDecision { records, answer }
         };
-        broker.controller.call(initialize).await.map_err(|code| code.to_string())?;
+        broker.controllers.local.call(initialize).await.map_err(|code| code.to_string())?;
         tracing::info!("issuing a separate identity to each node");
         return Ok(true);
     };
     let mut reconciled = view.registry.clone();
     reconciled.reconcile(&nodes, broker.clock.now().0);
     if reconciled != view.registry {
-        let controller = broker.controller.clone();
+        let controller = broker.controllers.local.clone();
         let reconcile = move |registry: &mut TrustRegistry, now_ms| {
             // On the controller's thread, so that a vote that was just removed is not restored.
             nodes.voters = voters(&controller);

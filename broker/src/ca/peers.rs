@@ -83,7 +83,7 @@ impl CaPeers<'_> {
     /// The active controller, the voters, the servers that this node has joined, then brokers.
     fn addresses(&self) -> Vec<String> {
         let broker = self.broker;
-        let (quorum, image) = (broker.controller.quorum(), broker.metadata.image());
+        let (quorum, image) = (broker.controllers.local.quorum(), broker.metadata.image());
         let voters = quorum.members.iter().filter(|voter| voter.key.id != broker.node_id);
         let leader = Some(&quorum.leader_endpoints).filter(|_| !quorum.is_leading);
         let endpoints =

@@ -63,7 +63,8 @@ impl From<String> for Interruption {
 pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
     let lifetime = broker.config.get(broker_keys::MILENA_CERTIFICATE_LIFETIME_MS);
     let idle_interval = IDLE_INTERVAL.min(lifetime / 10);
-    let (mut registry, mut quorum) = (broker.config.nodes.watch(), broker.controller.watch());
+    let (mut registry, mut quorum) =
+        (broker.config.nodes.watch(), broker.controllers.local.watch());
     let role = |view: &QuorumView| (view.has_leader_contact, view.is_leading, view.members.clone());
     let (mut cut_off_since, mut failing_since) = (None, None);
     let (mut pause, mut failures) = (RETRY_INTERVALS.0, LogSuppressor::default());
@@ -73,7 +74,7 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
         let (has_contact, is_leading, _) = seen;
         if has_contact && cut_off_since.take().is_some() {
             // Without the active controller, nodes that are not in the registry were admitted.
-            broker.users.recheck(CredentialKind::Node);
+            broker.security.sessions.recheck(CredentialKind::Node);
         }
         let is_cut_off =
             !has_contact && cut_off_since.get_or_insert_with(Instant::now).elapsed() >= QUERY_AFTER;
@@ -256,7 +257,7 @@ impl Pass<'_> {
         entry: &NodeEntry,
     ) -> Result<(), Interruption> {
         let files = IdentityFiles(self.files);
-        let quorum = self.broker.controller.quorum();
+        let quorum = self.broker.controllers.local.quorum();
         let votes = quorum.members.iter().any(|voter| voter.key.id == self.broker.node_id);
         if !votes && !entry.is_voter && self.view.registry.voters_have_ca_key() {
             return Ok(run_blocking_in_place(|| files.delete_ca_keys())?);

@@ -83,7 +83,7 @@ fn audit_join(
             let origin = RequestOrigin { requester: &requester, api: RequestedApi::Ca };
             let change =
                 AuditedChange::new(format!("JOIN_TOKEN:{token}"), format!("used: {result}"));
-            broker.audit.changed(origin, change);
+            broker.security.audit.changed(origin, change);
         }
         Err(reason) => {
             // The audit log only counts repetitions. Someone has a copy of a real token here.
@@ -138,7 +138,7 @@ impl Service<'_> {
 
     /// Continues only on the active controller, with an up-to-date view.
     async fn as_controller(&self) -> Outcome<()> {
-        let quorum = self.broker.controller.quorum();
+        let quorum = self.broker.controllers.local.quorum();
         if quorum.is_leading {
             return catch_up(self.broker).await.map_err(undecided);
         }
@@ -298,6 +298,6 @@ impl Service<'_> {
         let principal = Principal::parse(NODE_PRINCIPAL).unwrap_or_else(Principal::anonymous);
         let requester = Requester { principal, address: self.caller.address };
         let origin = RequestOrigin { requester: &requester, api: RequestedApi::Ca };
-        self.broker.audit.changed(origin, change);
+        self.broker.security.audit.changed(origin, change);
     }
 }

@@ -33,6 +33,7 @@ mod recover;
 mod restore;
 mod shared_detector;
 mod snapshot_schedule;
+mod state;
 #[cfg(test)]
 mod tests;
 mod thread;
@@ -47,3 +48,4 @@ pub use recover::OfflineMetadata;
 pub use restore::{RestoreOptions, restore};
 pub use shared_detector::SharedDetector;
 pub use snapshot_schedule::SnapshotRules;
+pub use state::Controllers;

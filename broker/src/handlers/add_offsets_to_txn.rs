@@ -29,8 +29,9 @@ async fn add(
     request: AddOffsetsToTxnRequest,
 ) -> Result<AddOffsetsToTxnResponse, ErrorCode> {
     let id = request.transactional_id.clone();
-    let allows =
-        |operation, resource| broker.authorizer.allows(context.origin(), operation, resource);
+    let allows = |operation, resource| {
+        broker.security.authorizer.allows(context.origin(), operation, resource)
+    };
     if !allows(AclOperation::Write, AclResource::TransactionalId(&id)) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }

@@ -16,8 +16,7 @@ use milena_protocol::api::add_partitions_to_txn::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use crate::broker::Broker;
-use crate::broker::{resolve, transactions};
+use crate::broker::{Broker, resolve, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -44,7 +43,7 @@ pub async fn handle(
             ..Default::default()
         };
     }
-    if !broker.authorizer.allows(
+    if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::ClusterAction,
         AclResource::Cluster,
@@ -70,7 +69,7 @@ async fn add(
         topic_results: transactions::results(&transaction.topics, |_, _| code),
     };
     let resource = AclResource::TransactionalId(&transaction.transactional_id);
-    if !broker.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+    if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
         return all(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     let is_denied = |topic: &&str| {

@@ -11,8 +11,7 @@ use milena_protocol::api::alter_client_quotas::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -34,8 +33,11 @@ async fn decide(
         let refused = Err(ControllerError::new(code, ""));
         response(&request, request.entries.iter().map(|_| refused.clone()))
     };
-    if !broker.authorizer.allows(context.origin(), AclOperation::AlterConfigs, AclResource::Cluster)
-    {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::AlterConfigs,
+        AclResource::Cluster,
+    ) {
         return refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let alterations: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();

@@ -23,8 +23,11 @@ pub async fn handle(
     context: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let is_allowed =
-        broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster);
+    let is_allowed = broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Alter,
+        AclResource::Cluster,
+    );
     let answered = blocking::spawn(move || {
         answer(&request, |topic, index, path| {
             if !is_allowed {

@@ -17,8 +17,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use crate::broker::Broker;
-use crate::broker::{client_change, groups, resolve};
+use crate::broker::{Broker, client_change, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};
@@ -53,7 +52,7 @@ pub fn tell(
             let (topic, which) = (&topic.topic_name, TruncatedList(altered.iter()));
             let change = format!("offsets set of topic {topic}, partitions {which}");
             let resource = audit::resource(AclResourceType::Group, group);
-            broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+            broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
         }
     }
 }

@@ -16,8 +16,7 @@ use milena_protocol::metadata_record::{
     RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, Principal};
 
@@ -40,7 +39,7 @@ fn keep_own_session(
 ) {
     let (peer, requester) = (&context.peer, &context.peer.requester);
     let Some(session) = peer.session.as_ref().filter(|_| !peer.is_forwarded) else { return };
-    if !broker.authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster) {
+    if !broker.security.authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster) {
         return;
     }
     let user = &*requester.principal.name;
@@ -61,7 +60,11 @@ async fn decide(
     context: RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    if !broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Alter,
+        AclResource::Cluster,
+    ) {
         return refused(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let changes = changes(&request);

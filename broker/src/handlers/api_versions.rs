@@ -80,7 +80,7 @@ pub fn advertised(broker: &Broker, scope: ListenerScope, version: i16) -> ApiVer
         .collect();
     let image = broker.metadata.image();
     // The level of `kraft.version` is in the quorum's records, not in the image.
-    let of_quorum = (KRAFT_VERSION, broker.controller.kraft_version());
+    let of_quorum = (KRAFT_VERSION, broker.controllers.local.kraft_version());
     ApiVersionsResponse {
         api_keys,
         supported_features: SUPPORTED

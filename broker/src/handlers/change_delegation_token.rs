@@ -15,8 +15,7 @@ use milena_protocol::api::renew_delegation_token::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -63,7 +62,7 @@ async fn decide_expiry(
     let period = period(request.expiry_time_period_ms);
     // Permission to remove a user includes expiring its tokens. Without an authorizer, Kafka's rule
     // applies.
-    let (requester, authorizer) = (&context.peer.requester, &broker.authorizer);
+    let (requester, authorizer) = (&context.peer.requester, &broker.security.authorizer);
     let is_administrator = authorizer.is_enforced()
         && authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster);
     let expire =
@@ -103,10 +102,11 @@ async fn try_change(
     if !requester.may_use_tokens() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let key = broker.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key =
+        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     // Secrets are not stored, so each token's must be computed. Keep that work off the controller
     // thread.
-    let image = broker.controller.committed().await?;
+    let image = broker.controllers.local.committed().await?;
     let token = image.tokens().find(|token| key.is_secret_of(secret, &token.token_id));
     let id = token.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?.token_id.clone();
     let requester = requester.to_string();

@@ -13,8 +13,7 @@ use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 
-use crate::broker::Broker;
-use crate::broker::{groups, resolve};
+use crate::broker::{Broker, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
@@ -31,7 +30,7 @@ pub async fn handle(
         for topic in request.subscribed_topic_names.iter().flatten() {
             resolve::check(&broker, &context, AclOperation::Describe, topic)?;
         }
-        let visible_topics = match broker.authorizer.is_enforced() {
+        let visible_topics = match broker.security.authorizer.is_enforced() {
             true => groups::visible_topics(&broker, &context),
             false => TopicFilter::default(),
         };

@@ -13,8 +13,7 @@ use milena_protocol::api::broker_registration::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -97,7 +96,8 @@ where
     R: ControllerApi + Send + 'static,
     R::Response: Send,
 {
-    let decided = broker.controller.call_for_node(|authority| decide(request, authority)).await;
+    let decided =
+        broker.controllers.local.call_for_node(|authority| decide(request, authority)).await;
     decided.unwrap_or_else(R::fail)
 }
 
@@ -124,7 +124,7 @@ where
 }
 
 fn may(broker: &Broker, context: &RequestContext, operation: AclOperation) -> bool {
-    broker.authorizer.allows(context.origin(), operation, AclResource::Cluster)
+    broker.security.authorizer.allows(context.origin(), operation, AclResource::Cluster)
 }
 
 fn decide<R: ControllerApi>(

@@ -11,8 +11,7 @@ use milena_protocol::api::create_acls::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::AccessControlEntryRecord;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 use crate::system::entropy::new_uuid;
@@ -40,10 +39,14 @@ async fn decide(
         results: vec![fault(error_code, message.map(str::to_owned)); count],
         ..Default::default()
     };
-    if !broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Alter,
+        AclResource::Cluster,
+    ) {
         return refused(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
-    if !broker.authorizer.is_enforced() {
+    if !broker.security.authorizer.is_enforced() {
         return refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let acls: Vec<Acl> = request.creations.iter().map(new_acl).collect();

@@ -14,8 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::DelegationTokenRecord;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, Principal};
 use crate::system::entropy::new_uuid;
@@ -100,13 +99,16 @@ async fn create(
     let owner = owner.to_string();
     let is_own = owner == requester.principal.to_string();
     let user = AclResource::User(&owner);
-    if !is_own && !broker.authorizer.allows(context.origin(), AclOperation::CreateTokens, user) {
+    if !is_own
+        && !broker.security.authorizer.allows(context.origin(), AclOperation::CreateTokens, user)
+    {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
     }
     if request.renewers.iter().any(|renewer| renewer.principal_type != USER) {
         return Err(ErrorCode::INVALID_PRINCIPAL_TYPE);
     }
-    let key = broker.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key =
+        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let renewers = request.renewers.iter();
     let max_lifetime = u64::try_from(request.max_lifetime_ms).ok().filter(|millis| *millis > 0);
     let token = NewToken {

@@ -19,8 +19,7 @@ use milena_protocol::api::create_topics::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward, resolve, throttle};
+use crate::broker::{Broker, client_change, forward, resolve, throttle};
 use crate::config::ConfigWarning;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -43,13 +42,13 @@ async fn decide(
     let validate_only = request.validate_only;
     let requester = &context.peer.requester;
     let may_create_all =
-        broker.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
+        broker.security.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
     let may_create = |name: &str| {
         may_create_all || resolve::check(&broker, &context, AclOperation::Create, name).is_ok()
     };
     let may_see_configs = |name: &str| {
         let resource = AclResource::Topic(name);
-        broker.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
+        broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
     let (allowed, refused): (Vec<_>, Vec<_>) =
         request.topics.into_iter().partition(|topic| may_create(&topic.name));

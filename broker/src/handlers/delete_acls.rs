@@ -8,8 +8,7 @@ use milena_protocol::api::delete_acls::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource, NO_AUTHORIZER};
 
@@ -36,10 +35,14 @@ async fn decide(
         };
         DeleteAclsResponse { filter_results: vec![result; count], ..Default::default() }
     };
-    if !broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Alter,
+        AclResource::Cluster,
+    ) {
         return refused(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
-    if !broker.authorizer.is_enforced() {
+    if !broker.security.authorizer.is_enforced() {
         return refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let filters = request.filters.iter().map(AclFilter::try_from);

@@ -8,8 +8,7 @@ use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
 };
 
-use crate::broker::Broker;
-use crate::broker::{client_change, groups};
+use crate::broker::{Broker, client_change, groups};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};
@@ -33,7 +32,7 @@ pub async fn handle(
 pub fn tell(broker: &Broker, context: &RequestContext, response: &DeleteGroupsResponse) {
     for deleted in response.results.iter().filter(|result| result.error_code.is_none()) {
         let resource = audit::resource(AclResourceType::Group, &deleted.group_id);
-        broker.audit.changed(context.origin(), AuditedChange::new(resource, "deleted"));
+        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, "deleted"));
     }
 }
 

@@ -120,5 +120,5 @@ pub fn audit_deletion(
 ) {
     let resource = audit::resource(AclResourceType::Topic, topic);
     let change = format!("records before offset {before} deleted in partition {index}");
-    broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+    broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
 }

@@ -15,8 +15,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, groups, resolve};
+use crate::broker::{Broker, client_change, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};
@@ -46,7 +45,7 @@ pub fn tell(
     for topic in response.responses.iter().filter(|topic| topic.error_code.is_none()) {
         let change = format!("offsets deleted of topic {}", topic.topic_name);
         let resource = audit::resource(AclResourceType::Group, group);
-        broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
     }
 }
 

@@ -19,8 +19,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Uuid;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward, throttle};
+use crate::broker::{Broker, client_change, forward, throttle};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -150,14 +149,14 @@ impl DeletionPermissions {
     fn new(broker: Arc<Broker>, context: &RequestContext) -> Self {
         let requester = &context.peer.requester;
         let may_delete_all =
-            broker.authorizer.sees(requester, AclOperation::Delete, AclResource::Cluster);
+            broker.security.authorizer.sees(requester, AclOperation::Delete, AclResource::Cluster);
         Self { broker, context: context.clone(), may_delete_all }
     }
 
     fn allows(&self, operation: AclOperation, topic: &str) -> bool {
         let resource = AclResource::Topic(topic);
         self.may_delete_all
-            || self.broker.authorizer.allows(self.context.origin(), operation, resource)
+            || self.broker.security.authorizer.allows(self.context.origin(), operation, resource)
     }
 
     /// Why the client may not delete a topic. Missing topics are left to the controller, except

@@ -23,10 +23,14 @@ pub fn handle(
         error_message: message.map(Into::into),
         ..Default::default()
     };
-    if !broker.authorizer.allows(context.origin(), AclOperation::Describe, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
-    if !broker.authorizer.is_enforced() {
+    if !broker.security.authorizer.is_enforced() {
         return fault(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let Ok(filter) = AclFilter::try_from(&request) else {

@@ -21,7 +21,7 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    let described = if broker.authorizer.allows(
+    let described = if broker.security.authorizer.allows(
         context.origin(),
         AclOperation::DescribeConfigs,
         AclResource::Cluster,

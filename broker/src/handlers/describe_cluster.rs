@@ -49,7 +49,7 @@ pub async fn handle(
         controller_id,
         brokers,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            broker.authorizer.cluster_operations(&context.peer.requester)
+            broker.security.authorizer.cluster_operations(&context.peer.requester)
         } else {
             i32::MIN
         },
@@ -68,8 +68,9 @@ fn check_controller_access(
         ListenerScope::Controllers => true,
         ListenerScope::All => endpoint_type == CONTROLLERS,
     };
-    let may =
-        |operation| broker.authorizer.allows(context.origin(), operation, AclResource::Cluster);
+    let may = |operation| {
+        broker.security.authorizer.allows(context.origin(), operation, AclResource::Cluster)
+    };
     if !asks_controller || may(AclOperation::Alter) {
         return Ok(());
     }
@@ -127,7 +128,7 @@ fn controllers(broker: &Broker, context: &RequestContext) -> DescribedNodes {
     let peer = &context.peer;
     // Without a leader the registrations in the image may be older than the voter set.
     let is_for_quorum = &*context.client_id == PeerPurpose::VOTERS_CLIENT_ID;
-    let view = broker.controller.quorum();
+    let view = broker.controllers.local.quorum();
     let image = broker.metadata.image_owned();
     let place = |voter: &Voter| {
         if let Some(moved) = view.moved.get(&voter.key.id).and_then(|moved| moved.first()) {

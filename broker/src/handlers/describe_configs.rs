@@ -157,7 +157,11 @@ fn observed(
         return None;
     }
     let value = observation(broker, key)?;
-    if !broker.authorizer.allows(context.origin(), AclOperation::Describe, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
         let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }

@@ -38,7 +38,8 @@ fn describe(
     if !requester.principal.may_use_tokens() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let key = broker.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key =
+        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let name = |kind: &str, name: &str| format!("{kind}:{name}");
     let owners: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| name(&owner.principal_type, &owner.principal_name)).collect()
@@ -48,7 +49,8 @@ fn describe(
     };
     let own_name = requester.principal.to_string();
     let may_see = |token: &&DelegationTokenRecord| {
-        let allows = |operation, resource| broker.authorizer.sees(requester, operation, resource);
+        let allows =
+            |operation, resource| broker.security.authorizer.sees(requester, operation, resource);
         let is_wanted = owners.as_ref().is_none_or(|owners| {
             token.renewers.iter().chain([&token.owner]).any(|name| owners.contains(name.as_str()))
         });

@@ -9,10 +9,8 @@ use milena_protocol::api::describe_groups::{
     DescribeGroupsGroup, DescribeGroupsRequest, DescribeGroupsResponse,
 };
 
-use crate::broker::Broker;
-use crate::broker::groups;
-use crate::request::RequestContext;
-use crate::request::duplicates;
+use crate::broker::{Broker, groups};
+use crate::request::{RequestContext, duplicates};
 use crate::security::AclOperation;
 
 /// Describes groups, each by its own coordinator.
@@ -31,8 +29,10 @@ pub async fn handle(
             ..Default::default()
         });
         if request.include_authorized_operations && described.error_code.is_none() {
-            described.authorized_operations =
-                broker.authorizer.group_operations(&context.peer.requester, &described.group_id);
+            described.authorized_operations = broker
+                .security
+                .authorizer
+                .group_operations(&context.peer.requester, &described.group_id);
         }
         groups.push(described);
     }

@@ -12,8 +12,7 @@ use milena_protocol::api::describe_quorum::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use crate::broker::Broker;
-use crate::broker::forward;
+use crate::broker::{Broker, forward};
 use crate::controller::metadata_log::TOPIC;
 use crate::request::RequestContext;
 use crate::request::duplicates::NamedPartitions;
@@ -33,15 +32,19 @@ async fn decide(
     context: RequestContext,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    if !broker.authorizer.allows(context.origin(), AclOperation::Describe, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeQuorumResponse { error_code, ..Default::default() };
     }
-    let response = match broker.controller.ask(quorum::QuorumRequest::DescribeQuorum).await {
+    let response = match broker.controllers.local.ask(quorum::QuorumRequest::DescribeQuorum).await {
         Ok(response) => response,
         Err(error_code) => return DescribeQuorumResponse { error_code, ..Default::default() },
     };
-    let view = broker.controller.quorum();
+    let view = broker.controllers.local.quorum();
     let mut named = NamedPartitions::default();
     let topics = request.topics.iter().map(|topic| {
         let mut indexes: Vec<_> = topic.partitions.iter().map(|it| it.partition_index).collect();

@@ -18,8 +18,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
-use crate::broker::Broker;
-use crate::broker::resolve;
+use crate::broker::{Broker, resolve};
 use crate::request::RequestContext;
 use crate::security::AclOperation;
 
@@ -79,7 +78,8 @@ pub async fn handle(
             } else {
                 ErrorCode::INVALID_TOPIC_EXCEPTION
             };
-            let operations = broker.authorizer.topic_operations(&context.peer.requester, name);
+            let operations =
+                broker.security.authorizer.topic_operations(&context.peer.requester, name);
             response.topics.push(fault(name, code, operations));
             continue;
         };
@@ -151,6 +151,7 @@ fn describe(
         is_internal: topic.is_internal(),
         partitions,
         topic_authorized_operations: broker
+            .security
             .authorizer
             .topic_operations(&context.peer.requester, topic.name()),
     }

@@ -22,12 +22,15 @@ pub async fn handle(
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
     for id in duplicates::distinct(request.transactional_ids) {
         let resource = AclResource::TransactionalId(&id);
-        let described =
-            if broker.authorizer.allows(context.origin(), AclOperation::Describe, resource) {
-                describe(&broker, &id).await
-            } else {
-                Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-            };
+        let described = if broker.security.authorizer.allows(
+            context.origin(),
+            AclOperation::Describe,
+            resource,
+        ) {
+            describe(&broker, &id).await
+        } else {
+            Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+        };
         let mut described =
             described.unwrap_or_else(|error_code| DescribeTransactionsTransaction {
                 error_code,

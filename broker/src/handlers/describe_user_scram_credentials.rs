@@ -23,7 +23,11 @@ pub async fn handle(
     context: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    if !broker.authorizer.allows(context.origin(), AclOperation::Describe, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
         return DescribeUserScramCredentialsResponse {
             error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ..Default::default()

@@ -8,8 +8,7 @@ use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::transactions;
+use crate::broker::{Broker, transactions};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -22,7 +21,7 @@ pub async fn handle(
     let fault = |error_code| EndTxnResponse { error_code, ..Default::default() };
     let id = request.transactional_id.clone();
     let resource = AclResource::TransactionalId(&id);
-    if !broker.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+    if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
         return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     match transactions::ask(&broker, &id, context.version, ProducerRequest::EndTransaction(request))

@@ -38,14 +38,14 @@ async fn answer(
     request: EnvelopeRequest,
     start: StartForwarded,
 ) -> Result<Bytes, ErrorCode> {
-    if !broker.authorizer.allows(
+    if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::ClusterAction,
         AclResource::Cluster,
     ) {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    if !broker.controller.is_active() {
+    if !broker.controllers.local.is_active() {
         return Err(ErrorCode::NOT_CONTROLLER);
     }
     let principal = request.request_principal.as_ref().and_then(Principal::from_bytes);

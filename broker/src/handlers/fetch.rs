@@ -382,7 +382,7 @@ impl FetchOperation {
         let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
         let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
         !self.context.peer.may_act_as(follower)
-            || !self.broker.authorizer.allows(self.context.origin(), operation, resource)
+            || !self.broker.security.authorizer.allows(self.context.origin(), operation, resource)
     }
 
     /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.
@@ -394,7 +394,11 @@ impl FetchOperation {
     /// repair have.
     fn is_node(&self) -> bool {
         let requester = self.context.origin().requester;
-        self.broker.authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster)
+        self.broker.security.authorizer.sees(
+            requester,
+            AclOperation::ClusterAction,
+            AclResource::Cluster,
+        )
     }
 
     /// The topic, if the fetcher may read it. Nodes may read all.

@@ -20,8 +20,7 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::config::{ConfigWarning, unknown_cordoned_dirs};
 use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
@@ -105,7 +104,7 @@ fn alter_loggers(
     } else {
         broker_loggers::alter(broker.node_id, name, &resource.configs, validate_only, |change| {
             let change = AuditedChange::new(format!("BROKER_LOGGER:{name}"), change);
-            broker.audit.changed(context.origin(), change);
+            broker.security.audit.changed(context.origin(), change);
         })
     };
     let (error_code, message) = match result {
@@ -239,6 +238,6 @@ pub(super) fn check_config_permission(
         ConfigResource::GROUP => (AclResource::Group(name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
         _ => (AclResource::Cluster, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     };
-    let is_allowed = broker.authorizer.allows(context.origin(), operation, resource);
+    let is_allowed = broker.security.authorizer.allows(context.origin(), operation, resource);
     is_allowed.then_some(()).ok_or(denied)
 }

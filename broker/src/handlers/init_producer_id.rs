@@ -30,7 +30,7 @@ pub async fn handle(
     let requester = &context.peer.requester;
     if let Some(id) = request.transactional_id.clone() {
         let resource = AclResource::TransactionalId(&id);
-        if !broker.authorizer.allows(context.origin(), AclOperation::Write, resource) {
+        if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
             return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
         let ask = ProducerRequest::InitProducerId(request);
@@ -41,12 +41,13 @@ pub async fn handle(
         };
     }
     let (operation, resource) = (AclOperation::IdempotentWrite, AclResource::Cluster);
-    let may_write = broker.authorizer.allows_write_to_some_topic(requester)
-        || broker.authorizer.allows(context.origin(), operation, resource);
+    let may_write = broker.security.authorizer.allows_write_to_some_topic(requester)
+        || broker.security.authorizer.allows(context.origin(), operation, resource);
     if !may_write {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    match broker.coordinators.producer_ids.next(&broker.metadata, &broker.active_controller).await {
+    match broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await
+    {
         Ok(producer_id) => InitProducerIdResponse {
             producer_id,
             producer_epoch: ProducerEpoch(0),

@@ -26,7 +26,7 @@ pub async fn handle(
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
     let image = broker.metadata.image_owned();
-    if !broker.authorizer.allows(
+    if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::DescribeConfigs,
         AclResource::Cluster,

@@ -35,7 +35,7 @@ pub async fn handle(
         }
     }
     let requester = &context.peer.requester;
-    let authorizer = &broker.authorizer;
+    let authorizer = &broker.security.authorizer;
     if !authorizer.sees(requester, AclOperation::Describe, AclResource::Cluster) {
         groups.retain(|group| {
             let resource = AclResource::Group(&group.group_id);

@@ -10,8 +10,7 @@ use milena_protocol::api::list_partition_reassignments::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::forward;
+use crate::broker::{Broker, forward};
 use crate::controller::DecisionContext;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -32,12 +31,16 @@ async fn decide(
 ) -> ListPartitionReassignmentsResponse {
     let fault =
         |error_code| ListPartitionReassignmentsResponse { error_code, ..Default::default() };
-    if !broker.authorizer.allows(context.origin(), AclOperation::Describe, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let list = move |DecisionContext { controller, .. }: DecisionContext<'_>| ControllerDecision {
         records: Vec::new(),
         answer: list_reassignments(controller.image(), &request),
     };
-    broker.controller.call_with(list).await.unwrap_or_else(fault)
+    broker.controllers.local.call_with(list).await.unwrap_or_else(fault)
 }

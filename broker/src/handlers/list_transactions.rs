@@ -44,7 +44,7 @@ pub async fn handle(
     }
     all.transaction_states.retain(|listed| {
         let resource = AclResource::TransactionalId(&listed.transactional_id);
-        broker.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
+        broker.security.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)
     });
     let listed = std::mem::take(&mut all.transaction_states);
     match run_blocking_in_place(|| filter.apply(listed)) {

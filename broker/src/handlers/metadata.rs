@@ -21,8 +21,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 
-use crate::broker::Broker;
-use crate::broker::resolve;
+use crate::broker::{Broker, resolve};
 use crate::metadata::MetadataCache;
 use crate::replicas::unreachable_leaders::UnreachableLeaders;
 use crate::request::RequestContext;
@@ -93,7 +92,7 @@ pub async fn handle(
         controller_id,
         topics,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            broker.authorizer.cluster_operations(&context.peer.requester)
+            broker.security.authorizer.cluster_operations(&context.peer.requester)
         } else {
             i32::MIN
         },
@@ -253,7 +252,7 @@ impl TopicDescriber<'_> {
                 })
                 .collect(),
             topic_authorized_operations: if self.with_operations {
-                self.broker.authorizer.topic_operations(requester, topic.name())
+                self.broker.security.authorizer.topic_operations(requester, topic.name())
             } else {
                 i32::MIN
             },

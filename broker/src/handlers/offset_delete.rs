@@ -15,8 +15,7 @@ use milena_protocol::api::offset_delete::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, groups, resolve};
+use crate::broker::{Broker, client_change, groups, resolve};
 use crate::request::RequestContext;
 use crate::security::audit::{self, AuditedChange};
 use crate::security::{AclOperation, AclResourceType};
@@ -52,7 +51,7 @@ pub fn tell(
             let (topic, which) = (&topic.name, TruncatedList(deleted.iter()));
             let change = format!("offsets deleted of topic {topic}, partitions {which}");
             let resource = audit::resource(AclResourceType::Group, group);
-            broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+            broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
         }
     }
 }

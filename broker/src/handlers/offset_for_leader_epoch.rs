@@ -23,8 +23,11 @@ pub fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let requester = &context.peer.requester;
     // Clients are authorized per topic, so lacking this permission is not a denial.
-    let is_node =
-        broker.authorizer.sees(requester, AclOperation::ClusterAction, AclResource::Cluster);
+    let is_node = broker.security.authorizer.sees(
+        requester,
+        AclOperation::ClusterAction,
+        AclResource::Cluster,
+    );
     let topics = request
         .topics
         .into_iter()

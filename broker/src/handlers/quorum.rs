@@ -71,14 +71,14 @@ pub async fn relay<M: WireMessage>(
     carrier: M::Carrier,
     to_request: fn(M) -> QuorumRequest,
 ) -> <M::Carrier as Request>::Response {
-    if !broker.authorizer.allows(
+    if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::ClusterAction,
         AclResource::Cluster,
     ) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    let message = match M::from_api_request(carrier, &broker.quorum_link) {
+    let message = match M::from_api_request(carrier, &broker.controllers.link) {
         Ok(message) => to_request(message),
         Err(code) => return M::error_response(code),
     };
@@ -86,8 +86,8 @@ pub async fn relay<M: WireMessage>(
     if message.sender().is_some_and(|node| node.0 >= 0 && !context.peer.may_act_as(node)) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    match broker.controller.ask(message).await {
-        Ok(response) => M::to_api_response(&response, &broker.quorum_link),
+    match broker.controllers.local.ask(message).await {
+        Ok(response) => M::to_api_response(&response, &broker.controllers.link),
         Err(code) => M::error_response(code),
     }
 }

@@ -12,8 +12,7 @@ use milena_protocol::api::unregister_controller::{
 use milena_protocol::error_code::ErrorCode;
 
 use super::controller_decision;
-use crate::broker::Broker;
-use crate::broker::forward;
+use crate::broker::{Broker, forward};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
 
@@ -25,9 +24,12 @@ pub async fn handle(
 ) -> UnregisterControllerResponse {
     let decide = |broker: Arc<Broker>, context: RequestContext, request| async move {
         let UnregisterControllerRequest { controller_id } = request;
-        let may =
-            broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster);
-        let members = broker.controller.quorum().members;
+        let may = broker.security.authorizer.allows(
+            context.origin(),
+            AclOperation::Alter,
+            AclResource::Cluster,
+        );
+        let members = broker.controllers.local.quorum().members;
         if may && members.iter().any(|voter| voter.key.id == controller_id) {
             let message =
                 format!("Controller {controller_id} is a voter: remove it from the quorum first");

@@ -9,8 +9,7 @@ use milena_protocol::api::update_features::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::security::{AclOperation, AclResource};
@@ -34,7 +33,11 @@ async fn decide(
         error_message: message.map(Into::into),
         ..Default::default()
     };
-    if !broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster) {
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Alter,
+        AclResource::Cluster,
+    ) {
         return fault(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     let version = context.version;
@@ -86,11 +89,12 @@ async fn change(
 ) -> Result<FeatureUpdateResults, ErrorCode> {
     let (of_quorum, others): (Vec<_>, Vec<_>) =
         updates.into_iter().partition(|update| update.name == KRAFT_VERSION);
-    let (node, current) = (broker.node_id, broker.controller.kraft_version());
+    let (node, current) = (broker.node_id, broker.controllers.local.kraft_version());
     let checked = of_quorum.first().map(|update| check_kraft_version(update, current, node));
     let is_refused = matches!(checked, Some(Err(_)));
     let dry = validate_only || is_refused;
-    let voters: Vec<_> = broker.controller.quorum().members.iter().map(|it| it.key.id).collect();
+    let voters: Vec<_> =
+        broker.controllers.local.quorum().members.iter().map(|it| it.key.id).collect();
     let mut results = client_change::decide(broker, context, move |controller, _| {
         let rejected = others.iter().find_map(|update| {
             Some((update.name.clone(), Err(controller.check_voters(update, &voters).err()?)))
@@ -122,7 +126,7 @@ async fn upgrade_quorum(
     context: &RequestContext,
     level: i16,
 ) -> Result<(), ErrorCode> {
-    let (controller, audit) = (broker.controller.clone(), broker.audit.clone());
+    let (controller, audit) = (broker.controllers.local.clone(), broker.security.audit.clone());
     let context = context.clone();
     let upgraded = client_change::to_its_end(async move {
         controller.upgrade_kraft_version(level).await?;

@@ -23,8 +23,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Uuid};
 use tokio::time::{Instant, sleep};
 
-use crate::broker::Broker;
-use crate::broker::{client_change, forward};
+use crate::broker::{Broker, client_change, forward};
 use crate::ca;
 use crate::config::HostPort;
 use crate::peers::{NodeDialer, PeerIdentity, PeerPurpose, identify_controller};
@@ -73,7 +72,7 @@ pub async fn remove(
 }
 
 fn may_change(broker: &Broker, context: &RequestContext) -> bool {
-    broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
+    broker.security.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
 }
 
 /// Checks that the new voter serves Vote requests at its address, as Apache Kafka does. An
@@ -83,9 +82,9 @@ async fn check_listener(
     request: &AddRaftVoterRequest,
 ) -> Result<(), (ErrorCode, String)> {
     let id = request.voter_id;
-    let votes = broker.controller.quorum().members.iter().any(|voter| voter.key.id == id);
+    let votes = broker.controllers.local.quorum().members.iter().any(|voter| voter.key.id == id);
     let mut listeners = request.listeners.iter();
-    let listener = listeners.find(|listener| *listener.name == *broker.quorum_link.listener);
+    let listener = listeners.find(|listener| *listener.name == *broker.controllers.link.listener);
     let Some(listener) = listener.filter(|_| !votes) else {
         // The quorum rejects the request in that case.
         return Ok(());
@@ -97,7 +96,7 @@ async fn check_listener(
     })?;
     if connection.served(ApiKey::Vote).is_some() {
         let member = ReplicaKey { id, directory_id: Uuid::ZERO };
-        let identity = identify_controller(&connection, &broker.quorum_link, member).await;
+        let identity = identify_controller(&connection, &broker.controllers.link, member).await;
         if matches!(identity, Ok(PeerIdentity::Different)) {
             let message = format!("the node at {place} is not node {id} of this cluster");
             return Err((ErrorCode::INVALID_REQUEST, message));
@@ -122,7 +121,7 @@ async fn change<M: WireMessage>(
     if !may_change(&broker, &context) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    let request = match M::from_api_request(carrier, &broker.quorum_link) {
+    let request = match M::from_api_request(carrier, &broker.controllers.link) {
         Ok(message) => to_request(message),
         Err(code) => return M::error_response(code),
     };
@@ -138,7 +137,7 @@ async fn change<M: WireMessage>(
     let changed = client_change::to_its_end(async move {
         let response = call_quorum(&broker, request).await?;
         if response.error.is_none() {
-            broker.audit.changed(context.origin(), AuditedChange::of_cluster(what));
+            broker.security.audit.changed(context.origin(), AuditedChange::of_cluster(what));
             if let Some(node) = removed {
                 ca::on_voter_removed(&broker, &context, node).await;
             }
@@ -146,7 +145,7 @@ async fn change<M: WireMessage>(
         Ok(response)
     });
     match changed.await.unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR)) {
-        Ok(response) => M::to_api_response(&response, &answering.quorum_link),
+        Ok(response) => M::to_api_response(&response, &answering.controllers.link),
         Err(code) => M::error_response(code),
     }
 }
@@ -159,7 +158,7 @@ async fn call_quorum(
     upgrade(broker).await?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     loop {
-        let response = broker.controller.ask(request.clone()).await?;
+        let response = broker.controllers.local.ask(request.clone()).await?;
         if response.error != ErrorCode::REQUEST_TIMED_OUT || Instant::now() >= deadline {
             return Ok(response);
         }
@@ -170,10 +169,10 @@ async fn call_quorum(
 /// Writes the voter of a quorum that this node formed by itself into the log, if it is not there
 /// yet.
 async fn upgrade(broker: &Broker) -> Result<(), ErrorCode> {
-    let view = broker.controller.quorum();
+    let view = broker.controllers.local.quorum();
     let is_own = broker.config.quorum.voters.is_empty() && view.is_leading;
     if !is_own || view.kraft_version >= DYNAMIC_VOTERS {
         return Ok(());
     }
-    broker.controller.upgrade_kraft_version(DYNAMIC_VOTERS).await
+    broker.controllers.local.upgrade_kraft_version(DYNAMIC_VOTERS).await
 }

@@ -43,8 +43,12 @@ pub async fn handle(
 ) -> WriteTxnMarkersResponse {
     let requester = &context.peer.requester;
     let resource = AclResource::Cluster;
-    let may_write = broker.authorizer.sees(requester, AclOperation::Alter, resource)
-        || broker.authorizer.allows(context.origin(), AclOperation::ClusterAction, resource);
+    let may_write = broker.security.authorizer.sees(requester, AclOperation::Alter, resource)
+        || broker.security.authorizer.allows(
+            context.origin(),
+            AclOperation::ClusterAction,
+            resource,
+        );
     let deadline = Instant::now() + MARKER_TIMEOUT;
     // All markers are appended before the first one is waited for.
     let mut begun = Vec::with_capacity(request.markers.len());

@@ -109,7 +109,7 @@ impl Caller<'_> {
         if applies_rule && !request.is_authorized(self) {
             return RelayOutcome::Denied;
         }
-        let clients = &self.broker.broker_clients;
+        let clients = &self.broker.peers;
         let pool = match R::KEY {
             // The leader waits for its followers, which must not delay other callers.
             ApiKey::DeleteRecords => clients.records.apart(),
@@ -126,7 +126,7 @@ impl Caller<'_> {
     }
 
     fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
-        self.broker.authorizer.sees(&self.context.peer.requester, operation, resource)
+        self.broker.security.authorizer.sees(&self.context.peer.requester, operation, resource)
     }
 
     /// Replaces each group that names a hidden topic with an error.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
 
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
+use super::memory_budget::MemoryBudget;
 use super::quota_meters::QuotaMeters;
 use super::response_budget::ResponseBudget;
 use crate::request::ConnectionPeer;
@@ -25,6 +26,7 @@ pub struct ClientLimits {
     connections: Arc<ConnectionQuotas>,
     quotas: Arc<QuotaMeters>,
     passwords: PasswordThrottle,
+    requests: MemoryBudget,
     responses: Arc<ResponseBudget>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
     changes: Arc<AtomicU64>,
@@ -35,6 +37,7 @@ impl ClientLimits {
     #[must_use]
     pub fn new(
         max_request_bytes: usize,
+        request_budget_bytes: usize,
         idle_timeout: Duration,
         listeners: Vec<String>,
         resolver: &ConfigResolver<'_>,
@@ -50,6 +53,7 @@ impl ClientLimits {
             connections,
             quotas: Arc::new(QuotaMeters::new(resolver)),
             passwords: PasswordThrottle::new(delay),
+            requests: MemoryBudget::new(request_budget_bytes),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
             changes: Arc::default(),
         }
@@ -103,6 +107,12 @@ impl ClientLimits {
     #[must_use]
     pub fn passwords(&self) -> &PasswordThrottle {
         &self.passwords
+    }
+
+    /// The memory budget for requests, shared by all connections.
+    #[must_use]
+    pub fn requests(&self) -> &MemoryBudget {
+        &self.requests
     }
 
     /// The memory for responses that clients have not read.

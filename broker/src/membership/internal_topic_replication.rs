@@ -101,7 +101,7 @@ async fn begin(
         allow_replication_factor_change: true,
         topics,
     };
-    let answer = broker.active_controller.decided(request).await?;
+    let answer = broker.controllers.active.decided(request).await?;
     let each = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let codes: Vec<ErrorCode> = each.map(|partition| partition.error_code).collect();
     let partitions = codes.iter().filter(|code| code.is_none()).count();

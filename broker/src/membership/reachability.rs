@@ -61,7 +61,7 @@ async fn check_repeatedly(network: BrokerConnector, node: NodeId) {
 /// Records when the node has been without a quorum leader for too long. Runs until the controller
 /// thread exits.
 pub async fn watch_leader_contact(broker: Arc<Broker>) {
-    let mut view = broker.controller.watch();
+    let mut view = broker.controllers.local.watch();
     let has_contact = |view: &QuorumView| view.has_leader_contact;
     while view.wait_for(|view| !has_contact(view)).await.is_ok() {
         if timeout(MAX_TIME_WITHOUT_LEADER, view.wait_for(has_contact)).await.is_err() {

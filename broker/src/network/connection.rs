@@ -96,7 +96,7 @@ pub async fn serve(
     refused: &RejectedClients,
 ) {
     let AdmittedConnection { stream, mut peer, buffer, session, credentials } = admitted;
-    peer.session = broker.users.open(credentials);
+    peer.session = broker.security.sessions.open(credentials);
     let peer = Arc::new(peer);
     let address = peer.remote;
     let listener = peer.listener.clone();
@@ -114,7 +114,7 @@ pub async fn serve(
         broker.share.sessions.disconnected(*connection);
     }
     if let Some((node, epoch)) = peer.heartbeats_for.get().copied() {
-        let (controller, metadata) = (broker.controller.clone(), broker.metadata.clone());
+        let (controller, metadata) = (broker.controllers.local.clone(), broker.metadata.clone());
         tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
     }
     log_closed(&closed, address, &listener, refused);
@@ -230,7 +230,7 @@ impl<'a> ClientConnection<'a> {
             session: None,
             has_asked: false,
             buffer: FrameBuffer::default(),
-            memory: MemoryReservation::new(&broker.request_budget),
+            memory: MemoryReservation::new(broker.limits.requests()),
             pending: VecDeque::new(),
             ready: Vec::new(),
             ready_bytes: 0,

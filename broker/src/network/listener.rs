@@ -19,9 +19,8 @@ use crate::broker::Broker;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
 use crate::limits::memory_budget::MemoryBudget;
 use crate::request::{ConnectionPeer, ListenerScope};
-use crate::system::descriptors;
 use crate::system::log_suppressor::LogSuppressor;
-use crate::system::tasks;
+use crate::system::{descriptors, tasks};
 
 /// The pause after an error; new clients wait in the backlog.
 const FAILED_PAUSE: Duration = Duration::from_millis(100);
@@ -140,7 +139,7 @@ pub async fn accept(broker: Arc<Broker>, mut bound: BoundListener) -> io::Result
     };
     let context = Arc::new(context);
     if let Some(tokens) = context.security.sasl.as_ref().and_then(|sasl| sasl.tokens.clone()) {
-        tasks::spawn(tokens.revoke_with_keys(broker.users.clone()));
+        tasks::spawn(tokens.revoke_with_keys(broker.security.sessions.clone()));
         tasks::spawn(async move { tokens.keep_keys_current().await });
     }
     let mut failures = LogSuppressor::default();

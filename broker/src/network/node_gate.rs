@@ -95,7 +95,7 @@ impl NodeGate {
     /// connection when the node is removed; `None` if the node is not admitted.
     pub async fn admit(&self, certificate: NodeCertificate) -> Option<Credential> {
         let (nodes, controller) =
-            (self.broker.config.nodes.clone(), self.broker.controller.clone());
+            (self.broker.config.nodes.clone(), self.broker.controllers.local.clone());
         let is_admitted = move |view: &TrustView| match view.standing(&certificate) {
             NodeStanding::Member => true,
             NodeStanding::Revoked => false,

@@ -34,7 +34,7 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
                 tracing::info!(
                     target: LOGGER, "a truststore or certificate revocation list has changed"
                 );
-                broker.users.recheck(CredentialKind::Certificate);
+                broker.security.sessions.recheck(CredentialKind::Certificate);
             }
             for problem in problems.difference(&reported) {
                 tracing::warn!(

@@ -35,7 +35,7 @@ const RETENTION_MS: &str = "7776000000";
 /// Writes events until the runtime shuts down, if an audit topic is configured.
 pub async fn write_events(broker: Arc<Broker>) {
     let (topic, events) =
-        (broker.config.get(broker_keys::MILENA_AUDIT_TOPIC), broker.audit.take_events());
+        (broker.config.get(broker_keys::MILENA_AUDIT_TOPIC), broker.security.audit.take_events());
     let (Some(topic), Some(mut events)) = (topic, events) else { return };
     let mut writer = AuditTopicWriter::new(broker, &topic);
     let mut waiting = Vec::with_capacity(MAX_BATCH);
@@ -60,10 +60,10 @@ struct AuditTopicWriter {
 impl AuditTopicWriter {
     fn new(broker: Arc<Broker>, topic: &str) -> Self {
         let config = &broker.config;
-        let listener = &broker.quorum_link.listener;
+        let listener = &broker.controllers.link.listener;
         Self {
             topic: topic.into(),
-            controller: ActiveController::new(broker.controller.clone(), listener, config),
+            controller: ActiveController::new(broker.controllers.local.clone(), listener, config),
             network: BrokerConnector::new(PeerPurpose::Audit, config, broker.metadata.clone()),
             producer: None,
             failures: LogSuppressor::default(),

@@ -12,20 +12,19 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
-use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::PublishTargets;
+use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
 use crate::limits::ClientLimits;
-use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::peers::InterBrokerClients;
 use crate::replicas::ReplicaManager;
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::tracer::Tracer;
 use crate::security::tokens::token_key;
-use crate::security::{AuditLog, Authorizer};
+use crate::security::{AuditLog, Authorizer, SecurityState};
 use crate::share::{ShareGroups, state_changes};
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
@@ -40,6 +39,7 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
     let resolver = ConfigResolver { node, static_values, image: &image };
     let limits = ClientLimits::new(
         config.get(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+        request_budget(config),
         idle_timeout(config),
         config.listeners.iter().map(|listener| listener.name.clone()).collect(),
         &resolver,
@@ -92,21 +92,24 @@ pub(super) fn new_broker(
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
         replicas,
-        active_controller: to_controller(),
-        broker_clients: InterBrokerClients::new(config, &metadata),
-        controller: controller.clone(),
-        quorum_link: link.clone(),
+        peers: InterBrokerClients::new(config, &metadata),
+        controllers: Controllers {
+            local: controller.clone(),
+            active: to_controller(),
+            link: link.clone(),
+        },
         metadata,
         coordinators,
         share,
         fetch_sessions: FetchSessionCache::new(sessions),
         endpoints: AdvertisedEndpoints::new(resources.node_id, config.advertised_listeners.clone()),
-        token_key: token_key(config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY)),
-        authorizer,
-        audit,
-        users,
+        security: SecurityState {
+            authorizer,
+            audit,
+            sessions: users,
+            token_key: token_key(config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY)),
+        },
         limits,
-        request_budget: MemoryBudget::new(request_budget(config)),
         tracer,
         diagnostics: Diagnostics::default(),
         metrics,

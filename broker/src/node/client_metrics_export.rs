@@ -53,8 +53,11 @@ pub async fn send_to_collector(broker: Arc<Broker>) {
 pub async fn write_to_topic(broker: Arc<Broker>) {
     let Some(topic) = broker.config.get(broker_keys::MILENA_CLIENT_METRICS_TOPIC) else { return };
     let (topic, config): (Arc<str>, _) = (topic.into(), &broker.config);
-    let controller =
-        ActiveController::new(broker.controller.clone(), &broker.quorum_link.listener, config);
+    let controller = ActiveController::new(
+        broker.controllers.local.clone(),
+        &broker.controllers.link.listener,
+        config,
+    );
     let network = BrokerConnector::new(PeerPurpose::Metrics, config, broker.metadata.clone());
     let outbox = &broker.metrics.observed.clients.for_topic;
     outbox.open();

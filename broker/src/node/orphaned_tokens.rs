@@ -29,7 +29,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Runs until the runtime ends; returns at once if delegation tokens are disabled.
 pub async fn expire_orphaned_tokens(broker: Arc<Broker>) {
-    let Some(key) = &broker.token_key else { return };
+    let Some(key) = &broker.security.token_key else { return };
     let mut before = broker.metadata.image_owned();
     if has_only_scram_users(&broker.config) {
         let is_node = |name: &str| Principal::parse(name).is_some_and(|it| it.is_of_nodes());

@@ -74,7 +74,7 @@ impl Node {
         let tasks = &broker.diagnostics.tasks;
         let lifecycle = lifecycle.map(Arc::new);
         let mut removal = pin!(removal(&broker, lifecycle.clone()));
-        tasks.spawn("session expiry", broker.users.clone().end_expired());
+        tasks.spawn("session expiry", broker.security.sessions.clone().end_expired());
         // Members of the quorum have to reach each other before there is a controller to join.
         let is_for_quorum = |bound: &BoundListener| bound.scope != ListenerScope::Brokers;
         let (for_quorum, for_clients): (Vec<_>, Vec<_>) =
@@ -122,11 +122,11 @@ impl Node {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
         tasks::spawn(decoy_secret::keep_decoy_secret(
-            broker.controller.clone(),
+            broker.controllers.local.clone(),
             broker.metadata.clone(),
         ));
         tasks::spawn(secure::complete_administrator(broker.clone()));
-        tasks::spawn(broker.audit.clone().summarize_suppressed());
+        tasks::spawn(broker.security.audit.clone().summarize_suppressed());
         tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
         tasks.spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
@@ -241,8 +241,11 @@ fn start_replication(broker: &Arc<Broker>) {
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
     tasks.spawn("partition event digest", async move { shared.digest().tell().await });
-    let controller =
-        ActiveController::new(broker.controller.clone(), &broker.quorum_link.listener, config);
+    let controller = ActiveController::new(
+        broker.controllers.local.clone(),
+        &broker.controllers.link.listener,
+        config,
+    );
     tasks.spawn("ISR changes", isr_changes::run(broker.replicas.clone(), Arc::new(controller)));
 }
 
@@ -257,7 +260,7 @@ fn start_background_tasks(
     maintenance::spawn_tasks(logs, tasks);
     let reporter = broker.clone();
     tasks.spawn("directory assignments", async move {
-        let (replicas, controller) = (&reporter.replicas, &reporter.active_controller);
+        let (replicas, controller) = (&reporter.replicas, &reporter.controllers.active);
         publish_directory_assignments(reporter.node_id, replicas, controller).await;
     });
     broker.coordinators.spawn_tasks(&broker.replicas, deleted_topics, tasks);
@@ -266,22 +269,22 @@ fn start_background_tasks(
 
 /// Starts the tasks that detect brokers and controllers that have exited or hang.
 fn start_failure_detection(broker: &Broker) {
-    let (controller, metadata) = (&broker.controller, &broker.metadata);
+    let (controller, metadata) = (&broker.controllers.local, &broker.metadata);
     let tasks = &broker.diagnostics.tasks;
     let liveness = broker_liveness::check_all_brokers(controller.clone(), metadata.clone());
     tasks.spawn("liveness of other brokers", liveness);
-    let listener = broker.quorum_link.listener.clone();
+    let listener = broker.controllers.link.listener.clone();
     let watch = PeerWatch::new(&broker.config, controller.clone(), metadata.clone(), listener);
     tasks.spawn("failure detection", watch_peers(watch));
 }
 
 /// Starts the tasks with which a node checks itself: the scrubber and the stall watch.
 fn start_self_checks(broker: &Broker, logs: Arc<MaintenanceContext>) {
-    let (context, controller) = (logs.clone(), broker.controller.clone());
+    let (context, controller) = (logs.clone(), broker.controllers.local.clone());
     let metadata_pass = move || scrub_metadata(context.clone(), controller.clone());
     broker.diagnostics.tasks.spawn("scrubber", scrubber::scrub_logs(logs, metadata_pass));
     stall_watch::start(WatchedNode {
-        controller: broker.controller.clone(),
+        controller: broker.controllers.local.clone(),
         replicas: broker.replicas.clone(),
         requests: broker.diagnostics.requests.clone(),
         metrics: broker.metrics.clone(),
@@ -329,7 +332,7 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
             );
         }
     }
-    if broker.controller.quorum().members.len() > 1 {
-        broker.controller.resign(CONTROLLER_HAND_OVER_TIMEOUT).await;
+    if broker.controllers.local.quorum().members.len() > 1 {
+        broker.controllers.local.resign(CONTROLLER_HAND_OVER_TIMEOUT).await;
     }
 }

@@ -82,7 +82,7 @@ fn start(config: Config) -> RunningNode {
         let runtime = Runtime::new().unwrap();
         let node = Node::start_on(NodeEnvironment::real(), config, Instant::now());
         let node = runtime.block_on(node).unwrap();
-        let controller = node.broker().controller.clone();
+        let controller = node.broker().controllers.local.clone();
         started.send(Arc::clone(node.broker())).unwrap();
         let stopped = || {
             let stopped = ends(told.clone(), NodeEnd::Stop);
@@ -176,7 +176,7 @@ async fn write_while_a_broker_ends(how: NodeEnd) {
         assignments: Vec::new(),
         configs: Vec::new(),
     };
-    brokers[0].active_controller.create_topic(topic).await.unwrap();
+    brokers[0].controllers.active.create_topic(topic).await.unwrap();
     // The coordinators may learn of the topic later than the broker that calls them.
     until(&brokers[1], "the topic", |image| image.topic("t").is_some()).await;
     let topic_id = brokers[1].metadata.image().topic("t").unwrap().id();

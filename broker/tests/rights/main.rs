@@ -189,7 +189,7 @@ fn state(node: &RunningNode) -> String {
     let image = format!("{:?}", broker.metadata.image());
     // The node itself writes metadata now and then, which moves the offset alone.
     let image = image.split_once("topics:").map(|(_, content)| content.to_owned());
-    let quorum = broker.controller.quorum();
+    let quorum = broker.controllers.local.quorum();
     let logs: Vec<String> = broker
         .replicas
         .all()

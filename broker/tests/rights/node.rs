@@ -110,7 +110,7 @@ impl RunningNode {
     fn create(&self, entries: Vec<AccessControlEntryRecord>) {
         let records = entries.into_iter().map(Into::into).collect();
         let add = move |_: &Controller, _| ControllerDecision { records, answer: () };
-        self.runtime.block_on(self.broker.controller.call(add)).unwrap();
+        self.runtime.block_on(self.broker.controllers.local.call(add)).unwrap();
     }
 }
 

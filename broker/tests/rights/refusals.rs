@@ -59,7 +59,7 @@ fn create(node: &RunningNode, names: &[&str]) -> Vec<Names> {
 #[test]
 fn a_forged_vote_changes_no_epoch() {
     let node = RunningNode::start();
-    let before = node.broker.controller.quorum();
+    let before = node.broker.controllers.local.quorum();
     let voter = before.members[0].key;
     let request = VoteRequest {
         cluster_id: Some(node.broker.cluster_id.clone()),
@@ -80,7 +80,7 @@ fn a_forged_vote_changes_no_epoch() {
     };
     let answer = node.user("mallory").ask(2, &request);
     assert_eq!(answer.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    let after = node.broker.controller.quorum();
+    let after = node.broker.controllers.local.quorum();
     assert_eq!((after.epoch, after.leader), (before.epoch, before.leader));
     // The request itself is well formed: from a node it advances the epoch.
     let answer = node.admin().ask(2, &request);

@@ -26,7 +26,7 @@ impl<T: DeserializeOwned> FromRequest<Arc<Broker>> for ConsoleForm<T> {
             return Err(Failure::forbidden(message).into());
         }
         let (parts, content) = request.into_parts();
-        let mut share = MemoryReservation::new(&broker.request_budget);
+        let mut share = MemoryReservation::new(broker.limits.requests());
         let bytes = body::collect(content, MAX_FORM_BYTES, &mut share).await?;
         let request = Request::from_parts(parts, Body::from(bytes.freeze()));
         let Form(fields) = Form::from_request(request, broker)

@@ -23,7 +23,7 @@ pub async fn show(
 ) -> PageResult {
     let diagnosis = at.diagnose(PATIENCE).await?;
     let image = at.broker.metadata.image_owned();
-    let quorum = at.broker.controller.quorum();
+    let quorum = at.broker.controllers.local.quorum();
     let live = image.brokers().filter(|broker| !broker.fenced).count();
     let partitions: usize = image.topics().map(|topic| topic.partitions().len()).sum();
     let controller = match quorum.leader {

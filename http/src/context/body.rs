@@ -31,7 +31,7 @@ impl<T: DeserializeOwned, const MAX: usize> FromRequest<Arc<Broker>> for JsonBod
 
     async fn from_request(request: Request, broker: &Arc<Broker>) -> Result<Self, Failure> {
         check_media_type(request.headers())?;
-        let mut share = MemoryReservation::new(&broker.request_budget);
+        let mut share = MemoryReservation::new(broker.limits.requests());
         let bytes = collect(request.into_body(), MAX, &mut share).await?;
         parse(&bytes).map(Self)
     }

@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 use milena_broker::broker::Broker;
 use milena_broker::in_process::{self, Reach};
-use milena_broker::peers::BrokerConnectionPool;
-use milena_broker::peers::{BrokerConnector, PeerPurpose};
+use milena_broker::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
 use milena_broker::request::{ConnectionPeer, ListenerScope};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
@@ -50,7 +49,7 @@ pub async fn query_unfiltered<R: ReadOnlyQuery>(
     request: &R,
     version: i16,
 ) -> Option<R::Response> {
-    broker.broker_clients.questions.ask(to, request, version).await
+    broker.peers.questions.ask(to, request, version).await
 }
 
 /// Returns an admin client for queries of other brokers that no caller makes. It has no permissions
@@ -68,7 +67,7 @@ pub struct FetchConnections(BrokerConnectionPool);
 impl FetchConnections {
     /// The connections that all requests share.
     pub fn shared(broker: &Broker) -> Self {
-        Self(broker.broker_clients.records.clone())
+        Self(broker.peers.records.clone())
     }
 
     /// Separate connections, for fetches that wait.
@@ -97,7 +96,7 @@ impl NodeAccess<'_> {
     /// # Errors
     /// If the record cannot be queued.
     pub async fn produce(&self, record: NewRecord) -> Result<Delivery, ClientError> {
-        self.0.broker_clients.forwarder.send(record).await
+        self.0.peers.forwarder.send(record).await
     }
 }
 

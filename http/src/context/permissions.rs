@@ -48,7 +48,7 @@ impl HttpRequestContext {
         (operation, resource): Right<'_>,
     ) -> Result<(), Failure> {
         let origin = RequestOrigin { requester: self.requester(), api: api.into() };
-        if self.broker.authorizer.allows(origin, operation, resource) {
+        if self.broker.security.authorizer.allows(origin, operation, resource) {
             return Ok(());
         }
         Err(self.missing_permission((operation, resource)))
@@ -57,7 +57,7 @@ impl HttpRequestContext {
     /// Returns whether a list may show a resource to the caller.
     #[must_use]
     pub fn may_see(&self, resource: AclResource<'_>) -> bool {
-        self.broker.authorizer.sees(self.requester(), AclOperation::Describe, resource)
+        self.broker.security.authorizer.sees(self.requester(), AclOperation::Describe, resource)
     }
 
     /// What the caller may see of the data that this node collects.
@@ -70,7 +70,7 @@ impl HttpRequestContext {
     pub fn audit(&self, api: impl Into<RequestedApi>, resource: AclResource<'_>, change: String) {
         let origin = RequestOrigin { requester: self.requester(), api: api.into() };
         let resource = audit::resource(resource.resource_type(), resource.name());
-        self.broker.audit.changed(origin, AuditedChange::new(resource, change));
+        self.broker.security.audit.changed(origin, AuditedChange::new(resource, change));
     }
 
     /// Converts a handler's error code to a result. `right` is the permission that the handler

@@ -35,7 +35,7 @@ pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState
 
 /// Returns the progress of each replica of the metadata quorum, if this node is its leader.
 async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
-    let answer = broker.controller.ask(QuorumRequest::DescribeQuorum).await;
+    let answer = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await;
     let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = answer else {
         return Vec::new();
     };
@@ -54,7 +54,7 @@ async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
 
 fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
     let image = broker.metadata.image_owned();
-    let quorum = broker.controller.quorum();
+    let quorum = broker.controllers.local.quorum();
     let shared = broker.replicas.shared();
     let (isr_changes, throttles, now) =
         (shared.isr_changes(), shared.throttles(), shared.clock().now());
@@ -106,7 +106,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
             epoch: quorum.epoch,
             voted_for: quorum.voted_for,
             role: quorum.role,
-            pace: broker.controller.pace(),
+            pace: broker.controllers.local.pace(),
             high_watermark: quorum.high_watermark,
             log_end_offset: quorum.log_end_offset,
             voters: quorum.members.len(),
@@ -128,7 +128,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         throttled_clients: broker.limits.quotas().throttled(),
         client_series: broker.resolver(&image).broker(broker_keys::MILENA_CLIENT_METRICS_SERIES),
         fetch_sessions: broker.fetch_sessions.count(),
-        request_bytes_held: broker.request_budget.held_bytes(),
+        request_bytes_held: broker.limits.requests().held_bytes(),
     }
 }
 

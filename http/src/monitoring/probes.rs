@@ -12,8 +12,7 @@ use utoipa::ToSchema;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
-use crate::monitoring::node_state;
-use crate::monitoring::visible_metrics;
+use crate::monitoring::{node_state, visible_metrics};
 use milena_admin::health::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
 use milena_broker::security::{AclOperation, AclResource, RequestedApi};
 use milena_broker::system::blocking;
@@ -61,7 +60,7 @@ impl HttpRequestContext {
             return Err("this broker is fenced; see its log for why its heartbeats fail".to_owned());
         }
         if broker.readiness.is_cut_off()
-            || !is_broker && !broker.controller.quorum().has_leader_contact
+            || !is_broker && !broker.controllers.local.quorum().has_leader_contact
         {
             return Err("this node knows no leader of the metadata quorum".to_owned());
         }

@@ -79,7 +79,7 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
     let mut objects = JsonObjectSplitter::default();
     let mut chunks = request.into_body();
     if length.is_some_and(|length| length <= MAX_RECORD_BODY_BYTES) {
-        let mut share = MemoryReservation::new(&at.broker.request_budget);
+        let mut share = MemoryReservation::new(at.broker.limits.requests());
         let whole = body::collect(chunks, MAX_RECORD_BODY_BYTES, &mut share).await?;
         if whole.iter().all(u8::is_ascii_whitespace) {
             return Err(no_record());
@@ -95,7 +95,7 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
         state: StreamState::Fresh,
     };
     if asks_first && exchange.objects.held_bytes() == 0 {
-        exchange.read_more(&mut MemoryReservation::new(&at.broker.request_budget)).await?;
+        exchange.read_more(&mut MemoryReservation::new(at.broker.limits.requests())).await?;
     }
     // A body that was read completely stays allocated until its last record is reported.
     let whole_bytes = exchange.objects.held_bytes();
@@ -139,7 +139,7 @@ impl ProduceStream {
     /// Returns the reports for the next records; `None` after the last.
     async fn next_reports(&mut self) -> Option<Bytes> {
         let broker = self.broker.clone();
-        let mut share = MemoryReservation::new(&broker.request_budget);
+        let mut share = MemoryReservation::new(broker.limits.requests());
         if let Err(failure) = body::reserve_budget(&mut share, self.objects.held_bytes()).await {
             self.state = StreamState::Ended;
             return Some(report(vec![Err(failure)]).await);

@@ -155,7 +155,8 @@ impl RecordSubscription {
         if self.has_failed {
             return None;
         }
-        let denied = call.broker.authorizer.until_denied(call.requester(), operation, resource);
+        let denied =
+            call.broker.security.authorizer.until_denied(call.requester(), operation, resource);
         tokio::select! {
             biased;
             () = denied => {}

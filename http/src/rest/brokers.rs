@@ -94,7 +94,7 @@ impl BrokerView {
                 loads.entry(*replica).or_default().replicas += 1;
             }
         }
-        Self { image, controller: call.broker.controller.quorum().leader, loads }
+        Self { image, controller: call.broker.controllers.local.quorum().leader, loads }
     }
 }
 

@@ -127,7 +127,7 @@ impl HttpRequestContext {
     /// or else its broker registration.
     fn registered_address(&self, node: NodeId) -> Option<HostPort> {
         let image = self.broker.metadata.image_owned();
-        let name = &self.broker.quorum_link.listener;
+        let name = &self.broker.controllers.link.listener;
         let controller = image.controllers().find(|known| known.controller_id == node);
         let endpoints = controller.map_or(&[][..], |known| &known.end_points);
         if let Some(endpoint) = endpoints.iter().find(|endpoint| *endpoint.name == **name) {
@@ -196,7 +196,7 @@ pub async fn add(
                 "no address is known for node {node}: set the address field"
             ))
         })?;
-    let listener = Listener { name: at.broker.quorum_link.listener.to_string(), host, port };
+    let listener = Listener { name: at.broker.controllers.link.listener.to_string(), host, port };
     at.change_voters(status, Some(VoterChange::Add(observer, listener))).await
 }
 

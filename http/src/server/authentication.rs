@@ -91,7 +91,7 @@ impl Logins {
             broker: broker.clone(),
             passwords: PasswordCheck::new(broker),
             tokens: broker.config.http_tokens(),
-            sessions: broker.users.clone(),
+            sessions: broker.security.sessions.clone(),
             pause_after_failure: broker.config.get(pause),
             refused: RejectedClients::default(),
         }

@@ -75,7 +75,7 @@ pub fn serve(node: &mut Node) {
         let context = ListenerContext {
             listener: bound.listener,
             security: broker.config.http_security.clone(),
-            sessions: broker.users.clone(),
+            sessions: broker.security.sessions.clone(),
             broker: broker.clone(),
             refused: RejectedClients::default(),
         };

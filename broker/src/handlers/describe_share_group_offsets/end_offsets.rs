@@ -61,7 +61,7 @@ async fn ask(
     let topic = ListOffsetsTopic { name: topic.name().clone(), partitions: each.collect() };
     let request =
         ListOffsetsRequest { replica_id: NodeId::NONE, topics: vec![topic], ..Default::default() };
-    let answer = broker.broker_clients.questions.ask(leader, &request, VERSION).await;
+    let answer = broker.peers.questions.ask(leader, &request, VERSION).await;
     let answered = answer.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);
     found.extend(answered.map(|partition| {
         let end = match partition.error_code {

@@ -12,8 +12,7 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::broker::Broker;
-use crate::broker::client_change;
+use crate::broker::{Broker, client_change};
 use crate::ca::{self, CA_COMMAND_KEY};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -39,7 +38,11 @@ pub(super) async fn decide(
     // Commands of a node that was removed while they waited must not run.
     let has_ended = context.peer.session.as_ref().is_some_and(|session| session.end().is_some());
     let is_allowed = !has_ended
-        && broker.authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster);
+        && broker.security.authorizer.allows(
+            context.origin(),
+            AclOperation::Alter,
+            AclResource::Cluster,
+        );
     let result = match command {
         _ if !is_allowed => failure(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
         Err(_) => Err((ErrorCode::INVALID_REQUEST, format!("{CA_COMMAND_KEY} is malformed"))),

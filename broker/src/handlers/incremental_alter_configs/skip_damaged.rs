@@ -68,7 +68,7 @@ fn skip(
     if !validate_only {
         let change = format!("skip damaged offsets {start} to {} of partition {index}", end - 1);
         let resource = audit::resource(AclResourceType::Topic, name);
-        broker.audit.changed(context.origin(), AuditedChange::new(resource, change));
+        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
         board.request_skip(log, Offset(start)..Offset(end));
     }
     Ok(())

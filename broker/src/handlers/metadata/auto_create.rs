@@ -26,8 +26,9 @@ pub async fn create_missing(
     names: impl Iterator<Item = &Text>,
 ) -> BTreeSet<Text> {
     let image = broker.metadata.image_owned();
-    let allows =
-        |operation, resource| broker.authorizer.allows(context.origin(), operation, resource);
+    let allows = |operation, resource| {
+        broker.security.authorizer.allows(context.origin(), operation, resource)
+    };
     let missing: BTreeSet<&Text> = names
         .filter(|name| image.topic(name).is_none())
         .filter(|name| allows(AclOperation::Describe, AclResource::Topic(name)))
@@ -37,7 +38,7 @@ pub async fn create_missing(
     }
     let requester = &context.peer.requester;
     let may_create_all =
-        broker.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
+        broker.security.authorizer.sees(requester, AclOperation::Create, AclResource::Cluster);
     let (missing, denied): (BTreeSet<&Text>, BTreeSet<&Text>) = missing
         .into_iter()
         .partition(|name| may_create_all || allows(AclOperation::Create, AclResource::Topic(name)));

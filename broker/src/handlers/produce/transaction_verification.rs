@@ -21,9 +21,8 @@ use milena_protocol::ids::PartitionIndex;
 use milena_protocol::record::Batch;
 
 use super::batches::{FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches};
-use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
-use crate::broker::transactions;
+use crate::broker::{Broker, transactions};
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
@@ -100,7 +99,7 @@ pub fn status(
     };
     let may_write = |id: &&Text| {
         let resource = AclResource::TransactionalId(id);
-        broker.authorizer.allows(context.origin(), AclOperation::Write, resource)
+        broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource)
     };
     let Some(id) = request.transactional_id.as_ref().filter(may_write) else {
         return VerificationStatus::Refused(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);

@@ -89,7 +89,7 @@ fn stalls(broker: &Broker) -> Section {
 }
 
 fn node(broker: &Broker) -> Section {
-    let (quorum, image) = (broker.controller.quorum(), broker.metadata.image_owned());
+    let (quorum, image) = (broker.controllers.local.quorum(), broker.metadata.image_owned());
     let rows = [
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("node", broker.node_id.to_string()),
@@ -101,7 +101,7 @@ fn node(broker: &Broker) -> Section {
         ("registered brokers", image.brokers().count().to_string()),
         ("partitions on this node", broker.replicas.count().to_string()),
         ("partitions not opened yet", broker.replicas.waiting_count().to_string()),
-        ("request bytes in memory", broker.request_budget.held_bytes().to_string()),
+        ("request bytes in memory", broker.limits.requests().held_bytes().to_string()),
     ];
     Section::new("Node", ["WHAT", "VALUE"], rows.map(|(what, value)| [what.to_owned(), value]))
 }

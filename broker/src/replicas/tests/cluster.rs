@@ -38,19 +38,18 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
-use crate::controller::ControllerHandle;
 use crate::controller::active_controller::ActiveController;
+use crate::controller::{ControllerHandle, Controllers};
 use crate::coordinators::{CoordinatorResources, Coordinators};
 use crate::diagnostics::Diagnostics;
 use crate::handlers;
 use crate::limits::ClientLimits;
-use crate::limits::memory_budget::MemoryBudget;
 use crate::metadata::MetadataCache;
 use crate::network::listener;
 use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use crate::replicas::fetch_session::FetchSessionCache;
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
-use crate::security::{AuditLog, Authorizer};
+use crate::security::SecurityState;
 use crate::share::{ShareGroups, state_changes};
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
@@ -244,8 +243,13 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
     ));
     let image = MetadataImage::default();
     let resolver = ConfigResolver { node, static_values: &values, image: &image };
-    let limits =
-        Arc::new(ClientLimits::new(1 << 20, Duration::from_secs(600), Vec::new(), &resolver));
+    let limits = Arc::new(ClientLimits::new(
+        1 << 20,
+        1 << 30,
+        Duration::from_secs(600),
+        Vec::new(),
+        &resolver,
+    ));
     let metadata = Arc::new(MetadataCache::new(Arc::new(image)));
     let controller = ControllerHandle::disconnected(node);
     let ground = CoordinatorResources {
@@ -260,22 +264,20 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         node_id: node,
         cluster_id: "cluster".into(),
         replicas,
-        controller,
-        active_controller: ActiveController::disconnected(node),
-        broker_clients: InterBrokerClients::new(&config, &metadata),
-        quorum_link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
+        controllers: Controllers {
+            local: controller,
+            active: ActiveController::disconnected(node),
+            link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
+        },
+        peers: InterBrokerClients::new(&config, &metadata),
         readiness: Readiness::default(),
         metadata,
         coordinators,
         share,
         fetch_sessions: FetchSessionCache::new(100),
         endpoints: AdvertisedEndpoints::default(),
-        authorizer: Authorizer::default(),
-        audit: AuditLog::default(),
-        token_key: None,
-        users: Arc::default(),
+        security: SecurityState::default(),
         limits,
-        request_budget: MemoryBudget::new(1 << 30),
         tracer: None,
         diagnostics: Diagnostics::default(),
         metrics: Metrics::new(),

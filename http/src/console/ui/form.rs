@@ -137,7 +137,7 @@ impl<'a> Form<'a> {
         context: &HttpRequestContext,
         (operation, resource): (AclOperation, AclResource<'_>),
     ) -> Self {
-        if !context.broker.authorizer.sees(context.requester(), operation, resource) {
+        if !context.broker.security.authorizer.sees(context.requester(), operation, resource) {
             let kind = match resource {
                 AclResource::Cluster => "the cluster",
                 AclResource::Topic(_) => "this topic",

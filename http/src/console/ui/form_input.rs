@@ -139,7 +139,7 @@ impl FromRequest<Arc<Broker>> for FormInput {
             return Err(Failure::forbidden(message).into());
         }
         let (parts, content) = request.into_parts();
-        let mut reservation = MemoryReservation::new(&broker.request_budget);
+        let mut reservation = MemoryReservation::new(broker.limits.requests());
         let bytes = body::collect(content, MAX_FORM_BYTES, &mut reservation).await?.freeze();
         if bytes.split(|byte| *byte == b'&').nth(MAX_FIELDS).is_some() {
             let message = format!("a form may have at most {MAX_FIELDS} fields");

@@ -195,7 +195,11 @@ impl HttpRequestContext {
     }
 
     fn may_read(&self, topic: &str) -> bool {
-        self.broker.authorizer.sees(self.requester(), AclOperation::Read, AclResource::Topic(topic))
+        self.broker.security.authorizer.sees(
+            self.requester(),
+            AclOperation::Read,
+            AclResource::Topic(topic),
+        )
     }
 }
 
