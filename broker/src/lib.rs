@@ -2,28 +2,140 @@
 //!
 //! This crate has all the I/O and none of the rules: `milena_cluster` decides what may happen,
 //! `milena_storage` what a log keeps, and `milena_protocol` what bytes mean.
+//!
+//! Applications use [`embedded`], the only stable module. The other public modules re-export, by
+//! purpose, what Milena's HTTP server, command line and tests need, and may change in any release.
 
 #![forbid(unsafe_code)]
 
-pub mod broker;
-pub mod ca;
-pub mod config;
-pub mod controller;
-pub mod coordinators;
-pub mod diagnostics;
+mod broker;
+mod ca;
+mod config;
+mod controller;
+mod coordinators;
+mod diagnostics;
+mod handlers;
+mod in_process;
+mod limits;
+mod membership;
+mod metadata;
+mod network;
+mod node;
+mod peers;
+mod replicas;
+mod request;
+mod security;
+mod share;
+mod system;
+mod telemetry;
+
 #[warn(missing_docs)]
 pub mod embedded;
-pub mod handlers;
-pub mod in_process;
-pub mod limits;
-pub mod membership;
-pub mod metadata;
-pub mod network;
-pub mod node;
-pub mod peers;
-pub mod replicas;
-pub mod request;
-pub mod security;
-pub mod share;
-pub mod system;
-pub mod telemetry;
+
+/// Starting and running a node: [`server::Node`], its errors, and the setup of a secure node.
+pub mod server {
+    pub use crate::node::{
+        BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
+        make_secure, make_secure_by_token,
+    };
+    pub use crate::system::environment::{NodeEnvironment, ThreadingMode};
+}
+
+/// Loading and validating the configuration of a node.
+pub mod settings {
+    pub use crate::config::{
+        ADMINISTRATOR, Config, ConfigError, ConfigSources, ConfigWarning, HostPort, HttpListener,
+        ListenerSecurity, Secret, SecureFiles, SettingSource, nearest,
+    };
+}
+
+/// Serving requests inside the process: the state of a broker, the context of a request, the
+/// handlers of Kafka's APIs, and in-process clients.
+pub mod api {
+    pub use crate::broker::Broker;
+    pub use crate::broker::throttle::HandlingTime;
+    pub use crate::handlers::{
+        describe_cluster, describe_configs, describe_log_dirs, fetch, list_transactions, metadata,
+        produce,
+    };
+    pub use crate::in_process::{Reach, client, with_caller};
+    pub use crate::network::dispatch;
+    pub use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose, takes_connections};
+    pub use crate::replicas::partition::Partition;
+    pub use crate::request::{
+        ConnectionPeer, ListenerScope, RequestContext, ResponseAction, StartedRequest, api_table,
+    };
+}
+
+/// Authentication, authorization and auditing, for servers that run beside the Kafka listeners.
+pub mod access {
+    pub use crate::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
+    pub use crate::security::decoys::user_decoy;
+    pub use crate::security::sasl::{SaslSettings, scram_credential};
+    pub use crate::security::token_verifier::TokenVerifier;
+    pub use crate::security::{
+        AclOperation, AclResource, AclResourceType, Credential, Principal, RequestOrigin,
+        RequestedApi, Requester, Session, SessionEnd, Sessions, Visibility, audit,
+    };
+}
+
+/// The connection limits, quotas and memory budgets that such servers share with the listeners.
+pub mod admission {
+    pub use crate::limits::connection_quotas::{
+        ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
+    };
+    pub use crate::limits::memory_budget::{MEMORY_WAIT_TIMEOUT, MemoryReservation};
+    pub use crate::limits::quota_meters::ClientQuota;
+    pub use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
+    pub use crate::network::admission::is_disconnect;
+    pub use crate::network::rejected_clients::RejectedClients;
+}
+
+/// Logging, metrics, and what a node observes about itself and its clients.
+pub mod monitoring {
+    pub use crate::ca::certificates::expiring_certificates;
+    pub use crate::handlers::describe_configs::visible_observations::{
+        hide_in_client, hide_in_client_details,
+    };
+    pub use crate::telemetry::client_metrics::{
+        ClientDetails, ClientSummary, ReportedValue, connected_clients, merge_details,
+    };
+    pub use crate::telemetry::logging;
+    pub use crate::telemetry::metrics::Metrics;
+    pub use crate::telemetry::observations::{
+        CLIENT_KEY, CLIENTS_KEY, OBSERVATIONS_KEY, TOPIC_HISTORY_KEY, TOPIC_RATES_KEY,
+        is_observation,
+    };
+    pub use crate::telemetry::otlp::attribute::attribute;
+    pub use crate::telemetry::scrape::ExpositionFormat;
+    pub use crate::telemetry::state::{
+        CertificateState, GroupPartitionState, GroupState, GroupsState, LogDirectoryState,
+        NodeState, PartitionState, QuorumReplicaState, QuorumState, ThrottledClient,
+    };
+    pub use crate::telemetry::topic_rates::TopicRate;
+}
+
+/// What the command line needs beyond the Kafka protocol: a node's files, its debug socket, and
+/// the built-in CA.
+pub mod tools {
+    pub use crate::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
+    pub use crate::ca::identity::{
+        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, issue_token,
+    };
+    pub use crate::ca::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
+    pub use crate::controller::metadata_log::DIRECTORY;
+    pub use crate::controller::{FatalError, OfflineMetadata};
+    pub use crate::handlers::incremental_alter_configs::skip_damaged::SKIP_DAMAGED_KEY;
+    pub use crate::membership::BootstrapRecord;
+    pub use crate::node::debug::{NodeReport, Section, socket};
+}
+
+/// Operating system services: clocks, random ids, threads, files and signals.
+pub mod os {
+    pub use crate::system::clock::WallClock;
+    pub use crate::system::entropy::new_uuid;
+    pub use crate::system::log_suppressor::LogSuppressor;
+    pub use crate::system::stop_signal::stop_signal;
+    pub use crate::system::threads::{ThreadState, UNINTERRUPTIBLE, threads_of};
+    pub use crate::system::{blocking, descriptors, private_file, service_manager};
+}

@@ -16,7 +16,7 @@ use running::ClusterValues;
 
 use crate::connect::Connect;
 use crate::output::{CliError, print_failure, write_json};
-use milena_broker::config::{
+use milena_broker::settings::{
     Config, ConfigError, ConfigSources, ConfigWarning, SettingSource, nearest,
 };
 

@@ -13,7 +13,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use milena_auth::{properties, text};
-use milena_broker::config::{Config, ConfigSources, SecureFiles};
+use milena_broker::settings::{Config, ConfigSources, SecureFiles};
 
 use crate::output::print_stderr;
 
@@ -28,7 +28,7 @@ const PACKAGED_CONFIG: &str = "/etc/milena/server.properties";
 pub fn files() -> SecureFiles {
     let configured = |file| Config::secure_files(&ConfigSources::of_process(file, Vec::new())).ok();
     let default = configured(None).unwrap_or_else(|| SecureFiles::of(Path::new("")));
-    if milena_broker::node::debug::socket::exists(default.directory()) {
+    if milena_broker::tools::socket::exists(default.directory()) {
         return default;
     }
     let packaged = PACKAGED.map(|path| SecureFiles::of(Path::new(path)));

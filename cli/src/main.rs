@@ -62,12 +62,10 @@ use crate::user::UserCommand;
 use crate::watch::Watch;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use milena_broker::config::ConfigSources;
-use milena_broker::node::StartupBanner;
-use milena_broker::node::{Node, ServeError, StartError};
-use milena_broker::system::descriptors;
-use milena_broker::system::service_manager;
-use milena_broker::telemetry::logging;
+use milena_broker::monitoring::logging;
+use milena_broker::os::{descriptors, service_manager};
+use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
+use milena_broker::settings::ConfigSources;
 use milena_client::settings::ProfileName;
 use milena_http::StartupServer;
 

@@ -8,8 +8,8 @@ use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 
 use milena_admin::health::NodeObservations;
-use milena_broker::system::clock::WallClock;
-use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
+use milena_broker::monitoring::OBSERVATIONS_KEY;
+use milena_broker::os::WallClock;
 
 /// The timeout for a broker's response.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(2);

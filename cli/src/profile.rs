@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::properties::write_entry;
 use milena_auth::redact;
-use milena_broker::system::private_file;
+use milena_broker::os::private_file;
 use milena_client::settings::{
     BOOTSTRAP_SERVERS, ClientSettings, Environment, ProfileName, Profiles, PropertiesFile,
 };

@@ -11,10 +11,8 @@ use serde_json::json;
 
 use crate::confirmation;
 use crate::output::{CliError, counted, format_count, write_json};
-use milena_broker::controller::metadata_log::DIRECTORY;
-use milena_broker::controller::{FatalError, OfflineMetadata};
-use milena_broker::membership::BootstrapRecord;
-use milena_broker::system::clock::WallClock;
+use milena_broker::os::WallClock;
+use milena_broker::tools::{BootstrapRecord, DIRECTORY, FatalError, OfflineMetadata};
 
 /// The default size of a segment of the metadata log.
 const SEGMENT_BYTES: u32 = 1 << 30;

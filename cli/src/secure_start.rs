@@ -5,9 +5,9 @@ use std::fmt;
 use std::io::{IsTerminal as _, stdout};
 
 use milena_auth::join_token::JoinToken;
-use milena_broker::ca::identity::NewAdministrator;
-use milena_broker::config::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
-use milena_broker::node::{SecureError, check_secure, make_secure, make_secure_by_token};
+use milena_broker::server::{SecureError, check_secure, make_secure, make_secure_by_token};
+use milena_broker::settings::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
+use milena_broker::tools::NewAdministrator;
 
 use crate::address::with_port;
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_broker::broker::Broker;
-use milena_broker::config::{Config, ConfigSources, Secret};
-use milena_broker::node::Node;
-use milena_broker::system::environment::NodeEnvironment;
+use milena_broker::api::Broker;
+use milena_broker::server::{Node, NodeEnvironment};
+use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::topics::NewTopic;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::share::state::{

@@ -1,6 +1,6 @@
 //! Generates `docs/rights.md` from the cases tested here.
 
-use milena_broker::request::api_table;
+use milena_broker::api::api_table;
 
 use crate::cases::{Case, Need, Refusal, cases};
 

@@ -10,8 +10,8 @@ mod refusals;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use milena_broker::request::api_table;
-use milena_broker::security::{AclOperation, AclResourceType};
+use milena_broker::access::{AclOperation, AclResourceType};
+use milena_broker::api::api_table;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,

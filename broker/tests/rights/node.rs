@@ -7,14 +7,13 @@ use std::sync::mpsc::channel;
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
-use milena_broker::broker::Broker;
-use milena_broker::config::{Config, ConfigSources, Secret};
-use milena_broker::network::dispatch;
-use milena_broker::node::Node;
-use milena_broker::request::{ConnectionPeer, ListenerScope, ResponseAction, StartedRequest};
-use milena_broker::security::{AclOperation, AclResourceType, Principal, Requester};
-use milena_broker::system::entropy::new_uuid;
-use milena_broker::system::environment::NodeEnvironment;
+use milena_broker::access::{AclOperation, AclResourceType, Principal, Requester};
+use milena_broker::api::{
+    Broker, ConnectionPeer, ListenerScope, ResponseAction, StartedRequest, dispatch,
+};
+use milena_broker::os::new_uuid;
+use milena_broker::server::{Node, NodeEnvironment};
+use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_protocol::acl::{AclPatternType, AclPermission};
 use milena_protocol::api::find_coordinator::FindCoordinatorRequest;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 
 use bytes::Bytes;
-use milena_broker::security::{AclOperation, AclResourceType, Principal};
-use milena_broker::system::entropy::new_uuid;
+use milena_broker::access::{AclOperation, AclResourceType, Principal};
+use milena_broker::os::new_uuid;
 use milena_cluster::controller::brokers::{BrokerRegistration, UncheckedRegistration};
 use milena_cluster::controller::features::SUPPORTED;
 use milena_cluster::metadata::image::EndpointImage;

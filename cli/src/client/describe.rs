@@ -3,8 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_broker::telemetry::client_metrics::{ClientDetails, ReportedValue, merge_details};
-use milena_broker::telemetry::observations::CLIENT_KEY;
+use milena_broker::monitoring::{CLIENT_KEY, ClientDetails, ReportedValue, merge_details};
 use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};

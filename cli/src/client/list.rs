@@ -3,8 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_broker::telemetry::client_metrics::{ClientSummary, connected_clients};
-use milena_broker::telemetry::observations::CLIENTS_KEY;
+use milena_broker::monitoring::{CLIENTS_KEY, ClientSummary, connected_clients};
 use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};

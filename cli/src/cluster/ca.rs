@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use milena_auth::authority::ca_fingerprint;
-use milena_broker::ca::{CaCommand, CaStatus};
+use milena_broker::tools::{CaCommand, CaStatus};
 use milena_client::admin::Admin;
 use milena_cluster::trust::{CaCertificate, CaState, RotationRejection, RotationStage};
 use serde_json::json;

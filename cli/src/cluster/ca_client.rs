@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_broker::ca::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
+use milena_broker::tools::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use milena_protocol::error_code::ErrorCode;

@@ -26,7 +26,7 @@ use milena_admin::health::{
     ClusterHealthCheck, Diagnosis, ExpectedCount, Finding, LONG_TRANSACTION, NodeObservations,
     PartitionHealth, ReplicaPlacement, UnavailableBroker, UnavailableBrokers, active_voters,
 };
-use milena_broker::peers::takes_connections;
+use milena_broker::api::takes_connections;
 use milena_cluster::transaction::TransactionState;
 
 /// The maximum number of topics in one request for settings.

@@ -19,7 +19,7 @@ use milena_admin::format::node_ids::join_ids;
 use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_admin::reassignment::MigrationObserver;
 use milena_admin::voters::check_changeable;
-use milena_broker::ca::CaCommand;
+use milena_broker::tools::CaCommand;
 
 /// The steps that were carried out.
 #[derive(Default)]

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use milena_broker::ca::CaCommand;
-use milena_broker::ca::identity::{IssuedToken, issue_token};
-use milena_broker::config::{HostPort, SecureFiles};
+use milena_broker::settings::{HostPort, SecureFiles};
+use milena_broker::tools::{CaCommand, IssuedToken, issue_token};
 use milena_client::admin::Admin;
 
 use super::ca_client;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
-use milena_broker::ca::CaCommand;
+use milena_broker::tools::CaCommand;
 use milena_client::admin::{Admin, Listener, QuorumStatus};
 use milena_protocol::ids::NodeId;
 
@@ -14,7 +14,7 @@ use super::quorum;
 use crate::connect::block_on;
 use crate::outage::{self, await_controller};
 use crate::output::{CliError, write_json};
-use milena_broker::config::HostPort;
+use milena_broker::settings::HostPort;
 
 /// The arguments of `milena cluster voters`.
 #[derive(Args, Clone, Debug)]

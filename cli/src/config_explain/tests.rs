@@ -8,8 +8,8 @@ use serde_json::Value;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use super::*;
-use milena_broker::config::{ConfigWarning, Secret};
-use milena_broker::telemetry::logging::{LogFormat, subscriber};
+use milena_broker::monitoring::logging::{LogFormat, subscriber};
+use milena_broker::settings::{ConfigWarning, Secret};
 
 fn secret(text: &str) -> Secret<String> {
     Secret::new(text.to_owned())

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use milena_broker::node::debug::{NodeReport, socket};
-use milena_broker::system::threads::{ThreadState, threads_of};
+use milena_broker::os::{ThreadState, threads_of};
+use milena_broker::tools::{NodeReport, socket};
 
 use super::findings::is_stopped;
 use super::process::ProcessReport;

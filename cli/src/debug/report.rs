@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use milena_admin::format::names::{Name, NameKind};
-use milena_broker::node::debug::Section;
-use milena_broker::system::threads::ThreadState;
+use milena_broker::os::ThreadState;
+use milena_broker::tools::Section;
 
 use super::evidence::Evidence;
 use super::findings::findings;

@@ -18,7 +18,7 @@ use crate::table::Table;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::groups::{self, SHARE, STREAMS};
 use milena_admin::health::HeldLetters;
-use milena_broker::system::clock::WallClock;
+use milena_broker::os::WallClock;
 
 /// The arguments of `milena group describe`.
 #[derive(Args, Clone, Debug)]

@@ -9,7 +9,7 @@ use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 
 use super::record_style::RecordStyle;
 use crate::output::{CliError, print_failure};
-use milena_broker::system::stop_signal::stop_signal;
+use milena_broker::os::stop_signal;
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);

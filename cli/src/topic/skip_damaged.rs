@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::health::DamageReport;
-use milena_broker::handlers::incremental_alter_configs::skip_damaged::SKIP_DAMAGED_KEY;
+use milena_broker::tools::SKIP_DAMAGED_KEY;
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::api::incremental_alter_configs::{

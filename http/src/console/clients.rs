@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use milena_admin::format::node_ids::join_ids;
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::telemetry::client_metrics::ClientSummary;
-use milena_broker::telemetry::state::ThrottledClient;
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::monitoring::{ClientSummary, ThrottledClient};
 use serde::Deserialize;
 
 use super::fields::ConsoleQuery;

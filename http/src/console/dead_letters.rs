@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::format::counts::counted;
-use milena_broker::peers::PeerPurpose;
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::api::PeerPurpose;
 use milena_client::dead_letters::{
     DeadLetter, DeadLetterLimits, DeadLetterTopic, NOTES_TOPIC, SentBack,
 };

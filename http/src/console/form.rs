@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::Form;
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
-use milena_broker::broker::Broker;
-use milena_broker::limits::memory_budget::MemoryReservation;
+use milena_broker::admission::MemoryReservation;
+use milena_broker::api::Broker;
 use serde::de::DeserializeOwned;
 
 use super::ui::{MAX_FORM_BYTES, PageFailure, is_from_own_page};

@@ -28,7 +28,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::response::Redirect;
 use axum::routing::{get, post};
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 
 use self::ui::MAX_FORM_BYTES;
 use crate::context::erased_handler::erased;

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
-use milena_broker::security::{AclResource, RequestedApi};
+use milena_broker::access::{AclResource, RequestedApi};
 use milena_client::metadata::host_and_port;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;

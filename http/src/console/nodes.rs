@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::health::UnavailableBroker;
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_client::admin::Election;
 use milena_client::admin::{QuorumReplica, QuorumStatus};
 use milena_client::metadata::host_and_port;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use maud::{Markup, html};
 use milena_admin::health::{Diagnosis, Finding};
-use milena_broker::security::AclResource;
+use milena_broker::access::AclResource;
 use milena_protocol::ids::NodeId;
 
 use super::frame::{PageFrame, PageResult, chart, number, path_of};

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
-use milena_broker::security::{AclResource, RequestedApi};
+use milena_broker::access::{AclResource, RequestedApi};
 use milena_client::ClientError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;

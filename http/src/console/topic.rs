@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_broker::monitoring::TopicRate;
 use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::NodeId;

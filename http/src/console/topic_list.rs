@@ -7,7 +7,7 @@ use maud::html;
 use milena_admin::format::counts::counted;
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::health::PartitionHealth;
-use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
 use milena_protocol::ids::Uuid;

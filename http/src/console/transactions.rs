@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use maud::html;
 use milena_admin::format::duration::format_duration;
 use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, Timestamp};

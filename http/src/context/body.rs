@@ -13,8 +13,8 @@ use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
 
 use crate::context::error::Failure;
-use milena_broker::broker::Broker;
-use milena_broker::limits::memory_budget::MemoryReservation;
+use milena_broker::admission::MemoryReservation;
+use milena_broker::api::Broker;
 
 /// The maximum size of a body with records, and of one record in a stream, in bytes.
 pub const MAX_RECORD_BODY_BYTES: usize = 16 << 20;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_broker::security::Principal;
+use milena_broker::access::Principal;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 

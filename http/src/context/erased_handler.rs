@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 

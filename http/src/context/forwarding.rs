@@ -13,8 +13,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use crate::context::error::Failure;
 use crate::context::node_identity::{ReadOnlyQuery, query_unfiltered};
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::broker::Broker;
-use milena_broker::request::RequestContext;
+use milena_broker::api::{Broker, RequestContext};
 
 /// A request and the version in which to send it.
 #[derive(Debug)]

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_admin::health::NodeObservations;
 use milena_admin::transactions::CoordinatedTransactions;
-use milena_broker::telemetry::client_metrics::ClientSummary;
-use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_broker::monitoring::{ClientSummary, TopicRate};
 use milena_client::admin::{QuorumStatus, TopicPartition};
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
 use milena_protocol::codec::Text;

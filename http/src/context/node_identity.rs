@@ -12,10 +12,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_broker::broker::Broker;
-use milena_broker::in_process::{self, Reach};
-use milena_broker::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
-use milena_broker::request::{ConnectionPeer, ListenerScope};
+use milena_broker::api::{
+    self, Broker, BrokerConnectionPool, BrokerConnector, ConnectionPeer, ListenerScope,
+    PeerPurpose, Reach,
+};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
@@ -57,7 +57,7 @@ pub async fn query_unfiltered<R: ReadOnlyQuery>(
 pub fn node_admin(broker: &Arc<Broker>) -> Admin {
     let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
     let peer = ConnectionPeer::anonymous(LISTENER.into(), ListenerScope::Brokers, nowhere, nowhere);
-    Admin::new(in_process::client(broker, Arc::new(peer), "http", Reach::Unfiltered))
+    Admin::new(api::client(broker, Arc::new(peer), "http", Reach::Unfiltered))
 }
 
 /// Connections for fetches, which only [`NodeAccess::fetch`] can use.
@@ -120,7 +120,7 @@ impl HttpRequestContext {
         let broker = self.broker.clone();
         let connector = BrokerConnector::new(purpose, &broker.config, broker.metadata.clone());
         let caller = self.context::<MetadataRequest>().peer;
-        Ok(in_process::with_caller(&connector.client().await?, &broker, caller))
+        Ok(api::with_caller(&connector.client().await?, &broker, caller))
     }
 
     /// Returns an admin client for the operations that the command line runs too. Each request is
@@ -140,6 +140,6 @@ impl HttpRequestContext {
     fn admin_with(&self, reach: Reach) -> Admin {
         let context = self.context::<MetadataRequest>();
         let caller = self.as_kafka_client().map_or(context.peer, Arc::new);
-        Admin::new(in_process::client(&self.broker, caller, &context.client_id, reach))
+        Admin::new(api::client(&self.broker, caller, &context.client_id, reach))
     }
 }

@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 
 /// A request for a resource of this node's cluster.
 pub struct ClusterRequest<P> {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use milena_admin::OperationError;
-use milena_broker::security::audit::{self, AuditedChange};
-use milena_broker::security::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
+use milena_broker::access::audit::{self, AuditedChange};
+use milena_broker::access::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
 use milena_client::Refused;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;

@@ -1,7 +1,7 @@
 //! Enforces the caller's produce and fetch quotas. A remote broker sees this node as its client, so
 //! usage is counted here.
 
-use milena_broker::limits::quota_meters::ClientQuota;
+use milena_broker::admission::ClientQuota;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::fetch::FetchRequest;
 

@@ -23,11 +23,11 @@ use tokio::sync::Notify;
 use crate::context::connection::{Caller, ClientConnection, LISTENER};
 use crate::context::error::Failure;
 use crate::context::known_nodes::KnownNodes;
-use milena_broker::broker::Broker;
-use milena_broker::handlers::{describe_cluster, metadata};
-use milena_broker::limits::response_budget::{HeldResponse, MIN_COUNTED_BYTES};
-use milena_broker::request::{ConnectionPeer, ListenerScope, RequestContext};
-use milena_broker::security::{AclOperation, AclResource, Requester};
+use milena_broker::access::{AclOperation, AclResource, Requester};
+use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
+use milena_broker::api::{
+    Broker, ConnectionPeer, ListenerScope, RequestContext, describe_cluster, metadata,
+};
 
 /// A second prefix of all `/v3` paths, as in Confluent Cloud.
 pub const CLOUD_PREFIX: &str = "/kafka";

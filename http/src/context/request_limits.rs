@@ -10,10 +10,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use milena_broker::broker::Broker;
-use milena_broker::broker::throttle::HandlingTime;
-use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
-use milena_broker::limits::response_budget::HeldResponse;
+use milena_broker::admission::{HeldResponse, MEMORY_WAIT_TIMEOUT};
+use milena_broker::api::{Broker, HandlingTime};
 use milena_cluster::quota::QuotaKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

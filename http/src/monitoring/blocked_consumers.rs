@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 

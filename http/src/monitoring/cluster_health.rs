@@ -28,11 +28,12 @@ use milena_admin::health::{
     ClusterHealthCheck, Diagnosis, LONG_TRANSACTION, NodeObservations, ObservedName,
     PartitionHealth, ReplicaPlacement, UnavailableBroker, UnavailableBrokers,
 };
-use milena_broker::handlers::{describe_configs, describe_log_dirs, list_transactions};
-use milena_broker::peers::takes_connections;
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::system::clock::WallClock;
-use milena_broker::telemetry::observations::OBSERVATIONS_KEY;
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::api::{
+    describe_configs, describe_log_dirs, list_transactions, takes_connections,
+};
+use milena_broker::monitoring::OBSERVATIONS_KEY;
+use milena_broker::os::WallClock;
 
 /// How long an API request waits for a broker before counting it as unresponsive.
 const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);

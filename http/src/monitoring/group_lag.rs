@@ -12,8 +12,7 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::Batch;
 use milena_storage::LogReader;
 
-use milena_broker::broker::Broker;
-use milena_broker::replicas::partition::Partition;
+use milena_broker::api::{Broker, Partition};
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,9 +21,9 @@ use tokio::sync::Semaphore;
 
 use crate::monitoring::group_lag::{GroupOffset, local_range, read_age};
 use crate::monitoring::offset_ranges::OffsetRanges;
-use milena_broker::broker::Broker;
-use milena_broker::system::blocking;
-use milena_broker::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
+use milena_broker::api::Broker;
+use milena_broker::monitoring::{GroupPartitionState, GroupState, GroupsState};
+use milena_broker::os::blocking;
 
 /// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
 const MAX_ROWS: usize = 10_000;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use milena_admin::health::{NodeObservations, PartitionHealth};
-use milena_broker::broker::Broker;
-use milena_broker::ca::certificates::expiring_certificates;
-use milena_broker::telemetry::logging::problems_logged;
+use milena_broker::api::Broker;
+use milena_broker::monitoring::expiring_certificates;
+use milena_broker::monitoring::logging::problems_logged;
 use milena_protocol::api::ApiKey;
 use parking_lot::Mutex;
 

@@ -14,12 +14,12 @@ use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
 use milena_admin::health::PartitionHealth;
-use milena_broker::broker::Broker;
-use milena_broker::config::Config;
-use milena_broker::telemetry::state::{
+use milena_broker::api::Broker;
+use milena_broker::monitoring::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };
+use milena_broker::settings::Config;
 
 use crate::monitoring::group_scrape;
 

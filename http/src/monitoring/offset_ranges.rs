@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_admin::offsets::{OffsetRange, ranges_at_leaders};
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_protocol::api::metadata::MetadataTopic;

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use milena_broker::broker::Broker;
-use milena_broker::system::blocking;
-use milena_broker::telemetry::otlp::attribute::attribute;
-use milena_broker::telemetry::scrape::ExpositionFormat;
-use milena_broker::telemetry::state::NodeState;
+use milena_broker::api::Broker;
+use milena_broker::monitoring::{ExpositionFormat, NodeState, attribute};
+use milena_broker::os::blocking;
 use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
 

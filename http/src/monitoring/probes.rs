@@ -14,11 +14,9 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
 use crate::monitoring::{node_state, visible_metrics};
 use milena_admin::health::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::system::blocking;
-use milena_broker::telemetry::metrics::Metrics;
-use milena_broker::telemetry::scrape::ExpositionFormat;
-use milena_broker::telemetry::state::NodeState;
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::monitoring::{ExpositionFormat, Metrics, NodeState};
+use milena_broker::os::blocking;
 
 /// Scrapes that may run at the same time. Each holds all metrics in memory.
 static SCRAPES: Semaphore = Semaphore::const_new(4);

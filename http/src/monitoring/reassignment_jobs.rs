@@ -12,10 +12,9 @@ use milena_admin::reassignment::{
     ClusterSnapshot, MigrationError, MigrationObserver, PlacementGoal, PlannedMove, RATE_KEYS,
     REPLICA_LIST_KEYS, ReplicaMigration, ReplicationThrottle, remove_limits, set_rates,
 };
-use milena_broker::broker::Broker;
-use milena_broker::peers::PeerPurpose;
-use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::system::log_suppressor::LogSuppressor;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::{Broker, PeerPurpose};
+use milena_broker::os::LogSuppressor;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, Resource};
 use milena_client::error::Refused;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use milena_broker::telemetry::observations::{TOPIC_HISTORY_KEY, TOPIC_RATES_KEY};
-use milena_broker::telemetry::topic_rates::TopicRate;
+use milena_broker::monitoring::{TOPIC_HISTORY_KEY, TOPIC_RATES_KEY, TopicRate};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::system::blocking;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::os::blocking;
 use milena_protocol::api::ApiKey;
 use milena_schemas::payload::{KEY_HEADER, SchemaId, VALUE_HEADER};
 use milena_schemas::registry::{self, Decoded, Encoded, LogPart, SchemaLog, SchemaRegistry};

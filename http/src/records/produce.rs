@@ -22,8 +22,8 @@ use crate::context::error::Failure;
 use crate::context::node_identity::NodeAccess;
 use crate::context::request_context::HttpRequestContext;
 use milena_admin::format::timestamp;
-use milena_broker::handlers::produce::{self as here, ProduceOutcome};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::produce::{self as here, ProduceOutcome};
 
 /// Time limit for the acknowledgement, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;

@@ -26,10 +26,10 @@ use crate::context::error::Failure;
 use crate::context::forwarding::no_response;
 use crate::context::node_identity::FetchConnections;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::handlers::fetch;
-use milena_broker::limits::memory_budget::MEMORY_WAIT_TIMEOUT;
-use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::system::blocking;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
+use milena_broker::api::fetch;
+use milena_broker::os::blocking;
 
 /// The maximum bytes read for and returned in a page, apart from its first record.
 const PAGE_BYTES: usize = 1 << 20;

@@ -25,8 +25,8 @@ use crate::context::body::{self, MAX_RECORD_BODY_BYTES};
 use crate::context::error::{ErrorBody, Failure};
 use crate::context::path::{ClusterRequest, TopicPath};
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::broker::Broker;
-use milena_broker::limits::memory_budget::MemoryReservation;
+use milena_broker::admission::MemoryReservation;
+use milena_broker::api::Broker;
 
 /// The maximum number of records appended before the first acknowledgement is awaited.
 const MAX_IN_FLIGHT: usize = 256;

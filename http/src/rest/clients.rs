@@ -2,14 +2,11 @@
 
 use axum::Json;
 use futures_util::future::join_all;
-use milena_broker::handlers::describe_configs::visible_observations::{
-    hide_in_client, hide_in_client_details,
+use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::monitoring::{
+    CLIENT_KEY, CLIENTS_KEY, ClientDetails, ClientSummary, connected_clients, hide_in_client,
+    hide_in_client_details, merge_details,
 };
-use milena_broker::security::{AclOperation, AclResource, RequestedApi};
-use milena_broker::telemetry::client_metrics::{
-    ClientDetails, ClientSummary, connected_clients, merge_details,
-};
-use milena_broker::telemetry::observations::{CLIENT_KEY, CLIENTS_KEY};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 

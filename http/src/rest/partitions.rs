@@ -23,8 +23,8 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
 use crate::rest::brokers;
 use milena_admin::health::PartitionHealth;
-use milena_broker::broker::Broker;
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::api::Broker;
 
 /// The metadata of a partition.
 #[derive(Debug, Serialize, ToSchema)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
-use milena_broker::config::HostPort;
+use milena_broker::settings::HostPort;
 use milena_client::admin::{Listener, QuorumReplica, QuorumStatus};
 use milena_protocol::api::ApiKey;
 use milena_protocol::codec::Text;

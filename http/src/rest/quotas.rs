@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::http::StatusCode;
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -23,7 +23,7 @@ use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, Relationship, ResourceMetadata};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 
 /// How long to wait for a change by the active controller to reach this node.
 const LEARNING_TIMEOUT: Duration = Duration::from_secs(5);

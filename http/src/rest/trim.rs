@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use milena_admin::offsets::{Position, trim};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::ClientError;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;

@@ -23,11 +23,9 @@ use crate::context::error::Failure;
 use crate::server::claimed_identity::Claim;
 use crate::server::passwords::PasswordCheck;
 use crate::server::revocation;
-use milena_broker::broker::Broker;
-use milena_broker::network::rejected_clients::RejectedClients;
-use milena_broker::security::authentication_guard::THROTTLED;
-use milena_broker::security::token_verifier::TokenVerifier;
-use milena_broker::security::{Credential, Principal, Sessions};
+use milena_broker::access::{Credential, Principal, Sessions, THROTTLED, TokenVerifier};
+use milena_broker::admission::RejectedClients;
+use milena_broker::api::Broker;
 
 /// Served without authentication, ignoring any credentials. Otherwise a supervisor would restart a
 /// healthy node after a password change.

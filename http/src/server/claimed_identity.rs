@@ -3,7 +3,7 @@
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use milena_auth::basic::BasicLogin;
-use milena_broker::security::authentication_guard::UNKNOWN_MECHANISM;
+use milena_broker::access::UNKNOWN_MECHANISM;
 
 /// The parts of the header `Authorization` that are no secret.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 
 use crate::context::connection::ClientConnection;
 use crate::context::error::Failure;
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 
 /// The maximum length of a host name with its port, in bytes. Every link in a response repeats it.
 const MAX_HOST_BYTES: usize = 255 + ":65535".len();

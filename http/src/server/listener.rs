@@ -27,18 +27,16 @@ use crate::monitoring::otlp_metrics;
 use crate::server::authentication::Logins;
 use crate::server::routes;
 use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
-use milena_broker::broker::Broker;
-use milena_broker::config::{HttpListener, ListenerSecurity};
-use milena_broker::limits::connection_quotas::{
+use milena_broker::access::Sessions;
+use milena_broker::admission::{
     ConnectionCap, ConnectionLimits, ConnectionPermit, ConnectionPriority, ConnectionQuotas,
+    EVICTED, RejectedClients, is_disconnect,
 };
-use milena_broker::limits::response_budget::EVICTED;
-use milena_broker::network::admission::is_disconnect;
-use milena_broker::network::rejected_clients::RejectedClients;
-use milena_broker::node::Node;
-use milena_broker::security::Sessions;
-use milena_broker::system::descriptors::{self, DescriptorAllocation};
-use milena_broker::system::log_suppressor::LogSuppressor;
+use milena_broker::api::Broker;
+use milena_broker::os::LogSuppressor;
+use milena_broker::os::descriptors::{self, DescriptorAllocation};
+use milena_broker::server::Node;
+use milena_broker::settings::{HttpListener, ListenerSecurity};
 
 /// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use futures_util::StreamExt as _;
-use milena_broker::security::{Session, SessionEnd};
+use milena_broker::access::{Session, SessionEnd};
 
 use crate::context::error::Failure;
 

@@ -12,26 +12,19 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::console;
 use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
-use crate::context::request_context;
-use crate::context::request_limits;
-use crate::monitoring::cluster_health;
+use crate::context::{request_context, request_limits};
 use crate::monitoring::history::History;
-use crate::monitoring::probes;
+use crate::monitoring::{cluster_health, probes};
 use crate::records::{batch, page, stream, watch};
-use crate::rest::acls;
-use crate::rest::brokers;
-use crate::rest::clients;
-use crate::rest::clusters;
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
-use crate::rest::partitions;
-use crate::rest::quorum;
-use crate::rest::reassignments;
-use crate::rest::topics;
-use crate::rest::{access, quotas, trim, users};
+use crate::rest::{
+    access, acls, brokers, clients, clusters, partitions, quorum, quotas, reassignments, topics,
+    trim, users,
+};
 use crate::server::authentication::{self, Logins};
 use crate::server::host;
-use milena_broker::broker::Broker;
+use milena_broker::api::Broker;
 use milena_schemas::registry::SchemaRegistry;
 
 /// `utoipa_axum::routes!` with erased handlers, which must all be of one module.

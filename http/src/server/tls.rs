@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use milena_broker::config::ListenerSecurity;
-use milena_broker::security::{Credential, Principal};
+use milena_broker::access::{Credential, Principal};
+use milena_broker::settings::ListenerSecurity;
 
 /// The first byte of a TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use milena_broker::config::{Config, ConfigSources};
-use milena_broker::node::Node;
-use milena_broker::system::environment::{NodeEnvironment, ThreadingMode};
+use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
+use milena_broker::settings::{Config, ConfigSources};
 use milena_protocol::ids::Uuid;
 use milena_storage::Disk;
 use milena_storage::disk::{FaultDisk, OpenMode};
@@ -270,7 +269,7 @@ fn config(node: usize, root: &Path, bug: Option<PlantedBug>) -> Config {
         "metadata.log.max.record.bytes.between.snapshots=4000".to_owned(),
         format!("unclean.leader.election.enable={unclean}"),
     ];
-    let set = settings.map(milena_broker::config::Secret::new).into();
+    let set = settings.map(milena_broker::settings::Secret::new).into();
     Config::load(&ConfigSources { set, ..ConfigSources::default() })
         .expect("these settings are fine")
 }

@@ -1,7 +1,7 @@
 //! Cluster APIs and requests between nodes.
 
-use milena_broker::security::AclOperation::{Alter, Describe, DescribeConfigs};
-use milena_broker::security::AclResourceType::Cluster;
+use milena_broker::access::AclOperation::{Alter, Describe, DescribeConfigs};
+use milena_broker::access::AclResourceType::Cluster;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_raft_voter::AddRaftVoterRequest;
 use milena_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;

@@ -1,7 +1,7 @@
 //! Groups and their offsets.
 
-use milena_broker::security::AclOperation::{Delete, Describe, Read};
-use milena_broker::security::AclResourceType::{Cluster, Group, Topic, TransactionalId};
+use milena_broker::access::AclOperation::{Delete, Describe, Read};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic, TransactionalId};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
 use milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;

@@ -13,8 +13,8 @@ mod users;
 
 use std::fmt::Debug;
 
-use milena_broker::security::AclOperation::ClusterAction;
-use milena_broker::security::AclResourceType::Cluster;
+use milena_broker::access::AclOperation::ClusterAction;
+use milena_broker::access::AclResourceType::Cluster;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;

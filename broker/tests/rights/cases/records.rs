@@ -1,7 +1,7 @@
 //! Records and their offsets.
 
-use milena_broker::security::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
-use milena_broker::security::AclResourceType::{Cluster, Topic, TransactionalId};
+use milena_broker::access::AclOperation::{ClusterAction, Delete, Describe, Read, Write};
+use milena_broker::access::AclResourceType::{Cluster, Topic, TransactionalId};
 use milena_cluster::wire::TOPIC_ID;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::delete_records::{

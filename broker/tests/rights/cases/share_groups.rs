@@ -1,7 +1,7 @@
 //! Share groups and their offsets.
 
-use milena_broker::security::AclOperation::{Delete, Describe, Read};
-use milena_broker::security::AclResourceType::{Group, Topic};
+use milena_broker::access::AclOperation::{Delete, Describe, Read};
+use milena_broker::access::AclResourceType::{Group, Topic};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,

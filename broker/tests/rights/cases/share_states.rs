@@ -1,7 +1,7 @@
 //! Share partition state requests between brokers.
 
-use milena_broker::security::AclOperation::ClusterAction;
-use milena_broker::security::AclResourceType::Cluster;
+use milena_broker::access::AclOperation::ClusterAction;
+use milena_broker::access::AclResourceType::Cluster;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
 use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;

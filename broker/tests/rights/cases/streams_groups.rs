@@ -1,7 +1,7 @@
 //! Streams groups.
 
-use milena_broker::security::AclOperation::{Create, Describe, Read};
-use milena_broker::security::AclResourceType::{Cluster, Group, Topic};
+use milena_broker::access::AclOperation::{Create, Describe, Read};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
 use milena_protocol::api::streams_group_heartbeat::{

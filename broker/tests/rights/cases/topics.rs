@@ -1,9 +1,9 @@
 //! Topics and configurations.
 
-use milena_broker::security::AclOperation::{
+use milena_broker::access::AclOperation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs,
 };
-use milena_broker::security::AclResourceType::{Cluster, Group, Topic};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
 use milena_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -172,7 +172,7 @@ const GROUPS: i8 = 32;
 
 /// Configurations of a topic, of a group, and of all brokers.
 fn config_cases(
-    operation: milena_broker::security::AclOperation,
+    operation: milena_broker::access::AclOperation,
     place: &str,
     case: impl Fn(i8) -> Case,
 ) -> Vec<Case> {

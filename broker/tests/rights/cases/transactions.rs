@@ -1,9 +1,9 @@
 //! Transactions.
 
-use milena_broker::security::AclOperation::{
+use milena_broker::access::AclOperation::{
     Alter, ClusterAction, Describe, IdempotentWrite, Read, Write,
 };
-use milena_broker::security::AclResourceType::{Cluster, Group, Topic, TransactionalId};
+use milena_broker::access::AclResourceType::{Cluster, Group, Topic, TransactionalId};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use milena_protocol::api::add_partitions_to_txn::{

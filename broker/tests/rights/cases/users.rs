@@ -1,9 +1,9 @@
 //! Users: authentication, ACLs, quotas and tokens.
 
-use milena_broker::security::AclOperation::{
+use milena_broker::access::AclOperation::{
     Alter, AlterConfigs, CreateTokens, Describe, DescribeConfigs, DescribeTokens, Read,
 };
-use milena_broker::security::AclResourceType::{Cluster, DelegationToken, User};
+use milena_broker::access::AclResourceType::{Cluster, DelegationToken, User};
 use milena_protocol::acl::{ANY, AclPermission};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::alter_client_quotas::{AlterClientQuotasEntry, AlterClientQuotasRequest};

@@ -10,7 +10,7 @@ use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions, SharedR
 use milena_protocol::ids::PartitionIndex;
 use tokio::time::Instant;
 
-use milena_broker::system::entropy::new_uuid;
+use milena_broker::os::new_uuid;
 
 /// The size of a record's value, in bytes.
 pub const QUEUED_RECORD_BYTES: usize = 1024;

@@ -8,7 +8,7 @@ mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_broker::system::threads::ThreadState;
+use milena_broker::os::ThreadState;
 
 pub use self::capture::NoStacks;
 use self::program::Program;
@@ -63,7 +63,7 @@ fn functions(places: &[u64], names: &BTreeMap<u64, String>) -> Vec<String> {
 mod tests {
     use std::process::{Child, Command, Stdio};
 
-    use milena_broker::system::threads::threads_of;
+    use milena_broker::os::threads_of;
 
     use super::*;
 

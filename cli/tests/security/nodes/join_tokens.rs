@@ -8,8 +8,7 @@ use milena_auth::join_token::JoinToken;
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::{ClientConnection, StreamOwned};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
-use milena_broker::ca::identity::SHARED_JOIN_PROTOCOL;
-use milena_broker::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
+use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL};
 use milena_harness::process::broker::until;
 
 use crate::nodes::secure_nodes::SecureNode;

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 
 use super::button::ButtonStyle;
 use super::command;

@@ -7,8 +7,8 @@ use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::{HeaderMap, Method, StatusCode};
-use milena_broker::broker::Broker;
-use milena_broker::limits::memory_budget::MemoryReservation;
+use milena_broker::admission::MemoryReservation;
+use milena_broker::api::Broker;
 
 use super::page::PageFailure;
 use crate::context::body;

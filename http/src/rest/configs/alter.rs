@@ -10,7 +10,7 @@ use super::describe::config_not_found;
 use super::owner::ConfigTarget;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::security::AclOperation;
+use milena_broker::access::AclOperation;
 
 /// Configuration changes, which are applied atomically.
 #[derive(Debug, Deserialize, ToSchema)]

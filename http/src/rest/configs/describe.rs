@@ -1,7 +1,7 @@
 //! Configurations in responses.
 
-use milena_broker::security::AclOperation;
-use milena_broker::telemetry::observations::is_observation;
+use milena_broker::access::AclOperation;
+use milena_broker::monitoring::is_observation;
 use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource, ConfigSynonym};
 use serde::Serialize;
 use utoipa::ToSchema;

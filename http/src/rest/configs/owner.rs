@@ -1,6 +1,6 @@
 //! The resources that have configurations, with their paths and names.
 
-use milena_broker::security::AclResource;
+use milena_broker::access::AclResource;
 use milena_client::admin::{ConfigResource, Resource};
 use milena_protocol::ids::NodeId;
 

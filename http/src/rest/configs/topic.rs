@@ -13,8 +13,8 @@ use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicConfigPath, TopicPath};
 use crate::context::resource::List;
-use milena_broker::security::{AclOperation, AclResource};
-use milena_broker::system::entropy::new_uuid;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::os::new_uuid;
 
 fn topic(name: &str) -> ConfigTarget {
     ConfigTarget::Topic(name.to_owned())

@@ -6,7 +6,7 @@ use axum::Json;
 use milena_admin::format::counts::counted;
 use milena_admin::groups::reset::{self, PartitionReset, ResetRequest};
 use milena_admin::offsets::Positions;
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::groups::{self, GroupListing, SHARE, reads_topics};
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{DescribedGroup, GroupDetails, GroupMember, TopicPartition};
 use milena_protocol::api::ApiKey;
 

@@ -1,7 +1,7 @@
 //! Deleting committed offsets.
 
 use axum::http::StatusCode;
-use milena_broker::security::{AclOperation, AclResource};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::PartitionIndex;
 
