@@ -20,7 +20,6 @@ mod peer_security;
 mod protection;
 mod providers;
 mod reading;
-mod reference;
 mod secure;
 mod secure_clients;
 mod settings;
@@ -29,18 +28,18 @@ mod typed;
 
 pub use client_ca::ClientCa;
 pub use cordoned::{is_cordoned, unknown_cordoned_dirs};
-pub use error::{ConfigError, ConfigProblem, ConfigWarning};
+pub use error::{ConfigError, ConfigWarning};
 pub use listener_security::ListenerSecurity;
-pub use listeners::{ConfiguredVoter, HostPort, HttpListener, ListenerConfig, SecurityProtocol};
+pub use listeners::{ConfiguredVoter, HostPort, HttpListener};
 pub use load::nearest;
-pub use milena_auth::properties::{PropertyEntry, PropertyError, parse as parse_properties};
+pub use milena_auth::properties::parse as parse_properties;
 pub use milena_cluster::configs::Secret;
-pub use peer_security::PeerSecurity;
-pub use reference::markdown;
-pub use secure::{ADMINISTRATOR, CLIENT_LISTENER, NODE_LISTENER, SecureConflict, SecureFiles};
-pub use settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
+pub use secure::{ADMINISTRATOR, CLIENT_LISTENER, NODE_LISTENER, SecureFiles};
+pub use settings::SettingSource;
 pub use sources::ConfigSources;
-pub use typed::{Config, ProcessRoles, QuorumConfig};
+pub use typed::Config;
 
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;

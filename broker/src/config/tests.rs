@@ -11,6 +11,8 @@ use milena_cluster::configs::{RecordValidation, broker_keys};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::ids::NodeId;
 
+use super::reference::markdown;
+use super::typed::ProcessRoles;
 use super::*;
 
 #[derive(Default)]

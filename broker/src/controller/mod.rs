@@ -5,6 +5,9 @@
 //! Requests that arrive during a sync share the next one. Clients get their response once the
 //! decision is committed and this broker has applied it. While another node leads the quorum, the
 //! same thread appends the leader's records and publishes those that are committed.
+//!
+//! The tasks around the thread are here too: the connections between quorum members and to the
+//! active controller, failure detection, and scrubbing of the metadata log.
 
 pub mod active_controller;
 pub mod broker_liveness;
@@ -42,10 +45,8 @@ mod work_queue;
 pub use driver::{AppendTiming, ControllerDriver};
 pub use error::FatalError;
 pub use handle::{ControllerHandle, ControllerInbox, DecisionContext, QuorumView};
-pub use publish_queue::PublishCallback;
-pub use quorum_driver::{OutgoingRequest, QuorumOutbox};
+pub use quorum_driver::OutgoingRequest;
 pub use recover::OfflineMetadata;
 pub use restore::{RestoreOptions, restore};
-pub use shared_detector::SharedDetector;
 pub use snapshot_schedule::SnapshotRules;
 pub use state::Controllers;

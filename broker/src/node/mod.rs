@@ -21,4 +21,4 @@ pub use error::{ServeError, StartError};
 pub use ports::BoundHttpListener;
 pub use secure::{SecureError, check_secure, make_secure, make_secure_by_token};
 pub use start::Node;
-pub use startup_banner::{LoginOptions, StartupBanner, StartupMode};
+pub use startup_banner::StartupBanner;

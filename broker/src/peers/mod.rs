@@ -20,11 +20,10 @@ mod record_forwarder;
 
 pub use batched_request::BatchedRequest;
 pub use batching_client::{BatchingClient, MissingResponse};
-pub use broker_connector::{BrokerConnector, BrokerUnreachable};
+pub use broker_connector::BrokerConnector;
 pub use clients::InterBrokerClients;
 pub use connection_pool::BrokerConnectionPool;
 pub use dialer::NodeDialer;
 pub use identity::{PeerIdentity, identify_controller};
 pub use port_probe::{is_refused, takes_connections};
 pub use purpose::PeerPurpose;
-pub use record_forwarder::RecordForwarder;

@@ -1,4 +1,5 @@
-//! The partitions that this broker hosts: their logs, their roles, and the requests that wait.
+//! The partitions that this broker hosts: their logs, their roles, the requests that wait for
+//! them, and their maintenance.
 
 mod append_result;
 pub mod context;

@@ -22,7 +22,7 @@ mod visibility;
 pub use audit::AuditLog;
 pub use authentication_guard::AuthenticationGuard;
 pub use authorizer::{AclOperation, AclResource, AclResourceType, Authorizer, NO_AUTHORIZER};
-pub use credential::{Credential, CredentialCheck, CredentialKind};
+pub use credential::{Credential, CredentialKind};
 pub use node_directory::{NodeDirectory, TrustView};
 pub use origin::{RequestOrigin, RequestedApi};
 pub use principal::{Principal, Requester};

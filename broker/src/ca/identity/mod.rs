@@ -1,6 +1,6 @@
 //! The files and the client side of a cluster that issues its own certificates: `milena serve
 //! --secure` creates its CA, `milena cluster token` invites another node, and `milena serve --join
-//! TOKEN` gets that node's certificate (`docs/decisions/0012`). The server side is in `ca`.
+//! TOKEN` gets that node's certificate (`docs/decisions/0012`). The server side is `ca::service`.
 
 mod ca_connection;
 mod error;
@@ -20,4 +20,4 @@ pub use shared_join::{SHARED_JOIN_PROTOCOL, redeem_shared_token, shared_join_res
 pub use store::{
     NewAdministrator, certificate_hosts, create, read, renew_shared_certificate, write_client_files,
 };
-pub use token::{IssuedToken, TokenError, issue_token};
+pub use token::{IssuedToken, issue_token};

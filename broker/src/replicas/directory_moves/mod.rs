@@ -5,6 +5,6 @@ mod active_moves;
 mod replica_move;
 mod requested_moves;
 
-pub use active_moves::{ActiveMoves, MoveCounts};
-pub use replica_move::{MoveProgress, ReplicaMove};
+pub use active_moves::ActiveMoves;
+pub use replica_move::ReplicaMove;
 pub(super) use requested_moves::RequestedDirectories;

@@ -1,11 +1,10 @@
 //! Fetching the partitions that this broker follows.
 
 mod lanes;
-mod network;
+pub mod network;
 mod plan;
 mod session;
 mod task;
 
-pub use lanes::{FetcherLane, FetcherManager, LaneKey};
-pub use network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
+pub use lanes::FetcherManager;
 pub use task::{FetchRules, run};

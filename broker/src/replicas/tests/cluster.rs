@@ -30,7 +30,8 @@ use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation}
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::super::fetcher::{FetchRules, LeaderChannel, LeaderConnector, LeaderUnreachable};
+use super::super::fetcher::FetchRules;
+use super::super::fetcher::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
 use super::super::isr_changes::ControllerChannel;
 use super::super::partition::{AppendReceipt, Partition};
 use super::super::{ReplicaManager, fetcher, isr_changes};

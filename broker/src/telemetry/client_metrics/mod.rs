@@ -8,7 +8,6 @@ mod series;
 mod summary;
 
 pub use list::{connected_clients, merge_clients, merge_details};
-pub use outbox::{MetricsOutbox, PushedMetrics};
+pub use outbox::PushedMetrics;
 pub use receiver::ClientMetrics;
-pub use series::{ClientSeries, SeriesFamily};
-pub use summary::{BrokerLatency, ClientDetails, ClientFigures, ClientSummary, ReportedValue};
+pub use summary::{ClientDetails, ClientSummary, ReportedValue};
