@@ -11,7 +11,7 @@ use tokio::time::Instant;
 ///
 /// The leader reports when the voter last fetched. Clocks are not compared across nodes; only
 /// changes of that time matter. A new leader has no fetch times yet, so the watch restarts with it.
-pub(super) struct NamesakeWatch {
+pub(super) struct DuplicateIdWatch {
     /// How long the voter must be silent to count as lost.
     silence: Duration,
     /// The leader epoch, the voter's last fetch and the local time at the first observation.
@@ -20,7 +20,7 @@ pub(super) struct NamesakeWatch {
     pub(super) is_alive: bool,
 }
 
-impl NamesakeWatch {
+impl DuplicateIdWatch {
     pub(super) fn new(silence: Duration) -> Self {
         Self { silence, seen: None, is_alive: false }
     }
@@ -52,14 +52,14 @@ mod tests {
 
     const SILENCE: Duration = Duration::from_secs(4);
 
-    fn look(watch: &mut NamesakeWatch, epoch: i32, last_fetch: i64, now: Instant) -> bool {
+    fn look(watch: &mut DuplicateIdWatch, epoch: i32, last_fetch: i64, now: Instant) -> bool {
         watch.is_gone(LeaderEpoch(epoch), Timestamp(last_fetch), now)
     }
 
     /// A node whose disk was lost must be able to become a voter again.
     #[test]
-    fn a_namesake_that_never_fetches_is_gone() {
-        let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());
+    fn a_voter_with_the_same_id_that_never_fetches_is_gone() {
+        let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 1, 500, begin + SILENCE / 2));
         assert!(look(&mut watch, 1, 500, begin + SILENCE));
@@ -68,8 +68,8 @@ mod tests {
 
     /// Another node with the same id must not be able to remove a live voter.
     #[test]
-    fn a_namesake_that_fetches_is_alive() {
-        let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());
+    fn a_voter_with_the_same_id_that_fetches_is_alive() {
+        let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 1, 900, begin + SILENCE));
         assert!(watch.is_alive);
@@ -79,7 +79,7 @@ mod tests {
     /// A live voter must not count as lost just because a new leader has had no fetch from it yet.
     #[test]
     fn a_new_leader_begins_the_watch_anew() {
-        let (mut watch, begin) = (NamesakeWatch::new(SILENCE), Instant::now());
+        let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 2, -1, begin + SILENCE));
         assert!(!watch.is_alive, "another leader's time is no fetch");

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::bootstrap_record::BootstrapRecord;
 use super::discovery::JoinError;
-use super::duplicate_node_id::NamesakeWatch;
+use super::duplicate_node_id::DuplicateIdWatch;
 use crate::config::HostPort;
 use crate::controller::QuorumView;
 use crate::controller::active_controller::ActiveController;
@@ -61,7 +61,7 @@ pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
     let mut progress = CandidacyProgress::new(candidacy.fetch_timeout * SILENT_FETCH_TIMEOUTS);
     loop {
         let outcome = candidacy.advance(&mut progress).await;
-        if progress.namesake.is_alive {
+        if progress.duplicate.is_alive {
             return Err(JoinError::NodeIdTaken { id: candidacy.me.key.id });
         }
         match outcome {
@@ -85,7 +85,7 @@ pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
 
 /// The progress of a candidacy.
 struct CandidacyProgress {
-    namesake: NamesakeWatch,
+    duplicate: DuplicateIdWatch,
     /// The end of the log when it first named this node as a voter.
     named_at: Option<Offset>,
     /// Whether this node may have requested its vote itself, now or before a restart. A voter that
@@ -97,8 +97,8 @@ struct CandidacyProgress {
 
 impl CandidacyProgress {
     fn new(silence: Duration) -> Self {
-        let namesake = NamesakeWatch::new(silence);
-        Self { namesake, named_at: None, has_asked: true, has_left: false }
+        let duplicate = DuplicateIdWatch::new(silence);
+        Self { duplicate, named_at: None, has_asked: true, has_left: false }
     }
 }
 
@@ -156,7 +156,7 @@ impl VoterCandidacy {
         }
         if let Some(old) = same_node {
             // This is the node's own entry from a lost directory, or another node with its id.
-            if !self.is_gone(old, &mut progress.namesake).await? {
+            if !self.is_gone(old, &mut progress.duplicate).await? {
                 return Ok(false);
             }
             return self.remove(old.key).await.map(|()| false);
@@ -234,7 +234,11 @@ impl VoterCandidacy {
     }
 
     /// Whether a voter with this node's id has been silent for long enough to count as lost.
-    async fn is_gone(&self, old: &Voter, namesake: &mut NamesakeWatch) -> Result<bool, ErrorCode> {
+    async fn is_gone(
+        &self,
+        old: &Voter,
+        duplicate: &mut DuplicateIdWatch,
+    ) -> Result<bool, ErrorCode> {
         let status = self.status().await?;
         let is_old = |voter: &&QuorumReplica| {
             (voter.node_id, voter.directory_id) == (old.key.id, old.key.directory_id)
@@ -242,7 +246,7 @@ impl VoterCandidacy {
         let last_fetch = status.voters.iter().find(is_old).map(|voter| voter.last_fetch);
         // If it does not vote any more, there is nothing to remove.
         let Some(last_fetch) = last_fetch else { return Ok(false) };
-        Ok(namesake.is_gone(status.leader_epoch, last_fetch, Instant::now()))
+        Ok(duplicate.is_gone(status.leader_epoch, last_fetch, Instant::now()))
     }
 
     /// Records that this node is a voter. Any later removal is deliberate, so it does not apply

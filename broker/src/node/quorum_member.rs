@@ -32,7 +32,7 @@ use crate::system::tasks;
 const ENOUGH_VOTERS: usize = 3;
 
 /// What a controller needs to take part in the quorum.
-pub(super) struct QuorumSeat {
+pub(super) struct QuorumMember {
     registration: ControllerRegistration,
     /// The directory that holds the metadata log.
     directory_id: Uuid,
@@ -42,8 +42,8 @@ pub(super) struct QuorumSeat {
     candidacy: Option<VoterCandidacy>,
 }
 
-impl QuorumSeat {
-    /// Creates the seat of a controller node. `to_controller` opens connections to the active
+impl QuorumMember {
+    /// Creates the quorum member of a controller node. `to_controller` opens connections to the active
     /// controller.
     pub(super) fn new(
         config: &Config,

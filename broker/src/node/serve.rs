@@ -61,8 +61,9 @@ impl Node {
         on_ready: impl FnOnce(&StartupBanner),
     ) -> Result<(), ServeError> {
         let mut banner = self.banner();
-        let Self { broker, lifecycle, quorum_seat, bound, http_listeners, deleted_topics, .. } =
-            self;
+        let Self {
+            broker, lifecycle, quorum_member, bound, http_listeners, deleted_topics, ..
+        } = self;
         drop(http_listeners);
         // Open it before anything that may hang. It closes when the node stops.
         let _debug_socket = open_debug_socket(&broker);
@@ -104,7 +105,7 @@ impl Node {
             }
         }
         start_failure_detection(&broker);
-        let candidacy = quorum_seat.and_then(|seat| seat.take(broker.metadata.clone()));
+        let candidacy = quorum_member.and_then(|member| member.take(broker.metadata.clone()));
         tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
         tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {

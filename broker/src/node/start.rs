@@ -23,7 +23,7 @@ use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
-use super::quorum_member::{QuorumSeat, own_voter, restore};
+use super::quorum_member::{QuorumMember, own_voter, restore};
 use super::resources::{NodeResources, check_metadata_directory};
 use super::secure;
 use crate::broker::Broker;
@@ -49,7 +49,7 @@ pub struct Node {
     /// None on a node that is only a controller.
     pub(super) lifecycle: Option<BrokerLifecycle>,
     /// None on a node that is only a broker.
-    pub(super) quorum_seat: Option<QuorumSeat>,
+    pub(super) quorum_member: Option<QuorumMember>,
     pub(super) bound: Vec<BoundListener>,
     /// The sockets of `http.listeners`, until the caller takes them.
     pub(super) http_listeners: Vec<BoundHttpListener>,
@@ -151,8 +151,8 @@ impl Node {
         let me = own_voter(&config, &resources);
         tasks::spawn(VoterLocator::new(me, link.clone(), controller.clone(), &config).run());
         let to_controller = || ActiveController::new(controller.clone(), &link.listener, &config);
-        let quorum_seat =
-            roles.controller.then(|| QuorumSeat::new(&config, &resources, &link, to_controller));
+        let quorum_member =
+            roles.controller.then(|| QuorumMember::new(&config, &resources, &link, to_controller));
         let lifecycle = registration.map(|registration| {
             broker_lifecycle(&config, &resources, &targets, registration, features, to_controller())
         });
@@ -163,7 +163,7 @@ impl Node {
         Ok(Self {
             broker,
             lifecycle,
-            quorum_seat,
+            quorum_member,
             bound: resources.bound,
             http_listeners,
             served_http: Vec::new(),
