@@ -37,7 +37,7 @@ while [ "$SECONDS" -lt "$duration" ]; do
     fi
     sleep 10
     looks=$((looks + 1))
-    if curl --silent "$console" | grep -o 'Unusual on this node.*' | sed 's/<[^>]*>/ /g'; then
+    if curl --silent "$console" | grep -o 'Anomalies on this node.*' | sed 's/<[^>]*>/ /g'; then
         alarms=$((alarms + 1))
     fi
 done

@@ -1,6 +1,9 @@
 //! Settings and headers on the command line, and values of settings as text.
 
+use milena_admin::format::setting::{missing_unit_warning, remove_unit};
 use milena_client::admin::{ConfigEntry, ConfigSource};
+
+use crate::output::print_stderr;
 
 /// Parses KEY=VALUE.
 pub fn setting(text: &str) -> Result<(String, String), String> {
@@ -8,6 +11,17 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err(format!("{text:?} is not a setting; use KEY=VALUE, such as retention.ms=60000")),
     }
+}
+
+/// Parses KEY=VALUE for a topic, and converts a value with a unit, such as `7d`, to a number. Warns
+/// if the unit seems to be missing. The broker rejects invalid values.
+pub fn topic_setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = setting(text)?;
+    if let Some(warning) = missing_unit_warning(&name, &value) {
+        print_stderr(format_args!("warning: {warning}"));
+    }
+    let value = remove_unit(&name, &value).unwrap_or(value);
+    Ok((name, value))
 }
 
 /// Formats the value of a setting, masking secrets.

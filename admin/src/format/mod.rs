@@ -5,4 +5,5 @@ pub mod counts;
 pub mod duration;
 pub mod names;
 pub mod node_ids;
+pub mod setting;
 pub mod timestamp;

@@ -10,7 +10,7 @@ use crate::cluster::drain::ProgressReporter;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, print_failure, write_json};
-use crate::setting::setting;
+use crate::setting::{setting, topic_setting};
 use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 
 /// The arguments of `milena topic alter`. The changes apply to each topic in turn.
@@ -21,7 +21,7 @@ pub struct Alter {
     #[arg(required = true)]
     names: Vec<String>,
     /// Overrides a setting for the topics.
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting, group = "change")]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = topic_setting, group = "change")]
     set: Vec<(String, String)>,
     /// Removes an override, so that the default applies.
     #[arg(short, long, value_name = "KEY", group = "change")]

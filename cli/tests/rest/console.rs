@@ -54,14 +54,20 @@ fn every_page_shows_names_and_records_as_text() {
         ("/console", "The cluster is healthy."),
         ("/console/topics", "orders"),
         ("/console/topics?search=ord&sort=size&page=0", "orders"),
-        ("/console/topics/orders", "retention.ms"),
+        ("/console/topics/orders", "Retention time"),
+        ("/console/topics/orders/partitions", "3 partitions"),
+        ("/console/topics/orders/settings", "retention.ms"),
+        ("/console/cluster", "Metrics"),
+        ("/console/cluster/disks", "Capacity"),
+        ("/console/cluster/repairs", "No damage found"),
+        ("/console/moves", "No reassignments in progress"),
         ("/console/topics/orders/records", "&lt;b onclick="),
         ("/console/topics/orders/records?partition=0&from=oldest&json=id%3D7", "&lt;b onclick="),
         ("/console/groups", "&lt;b onclick="),
         ("/console/groups/%3Cb%20onclick%3D%22x%22%3E%26%27", "&lt;b onclick="),
         ("/console/transactions", "transactional producers"),
         ("/console/nodes", "Metadata quorum"),
-        ("/console/clients", "connections to this node"),
+        ("/console/clients", " connection"),
         ("/console/access", "every client may do everything"),
     ] {
         let page = page(&rest, path);
@@ -114,7 +120,7 @@ async fn programs_are_named() {
     let address = rest.process.address.as_str();
     let client = Client::connect(ClientOptions::new(address)).await.unwrap();
     let clients = page(&rest, "/console/clients");
-    assert!(clients.contains("<td>milena"), "{clients}");
+    assert!(clients.contains("<bdi>milena"), "{clients}");
     drop(client);
 }
 
@@ -146,7 +152,7 @@ fn forms_change_topics_and_only_own_pages_send_them() {
 
     submit(&rest, "/console/topics", "name=orders&partitions=2&replicas=");
     submit(&rest, "/console/topics/orders/partitions", "count=3");
-    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1000");
+    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1s");
     submit(&rest, "/console/topics/orders/records", "partition=2&key=k&value=v");
     let (_, topic) = rest.get(&rest.at("/topics/orders"));
     assert_eq!(topic["partitions_count"], 3);

@@ -79,29 +79,27 @@ fn migration(page: &str) -> &str {
 fn a_node_is_emptied_and_gets_its_replicas_back() {
     let mut cluster = filled();
     let preview = page(cluster.node(1), "/console/nodes/3/drain");
-    assert!(preview.contains("2 partitions move") && preview.contains("2 to node 1"), "{preview}");
+    assert!(preview.contains("2 partitions will be reassigned: 2 to node 1"), "{preview}");
     assert_eq!(replicas(&cluster), [[2, 3]; 2], "a look changes nothing");
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
     until("they move", || {
         let moves = page(&cluster.nodes[0], "/console/moves");
-        moves.contains("2 partitions move") && moves.contains("up to 1 B/s")
+        moves.matches("<progress").count() == 2 && moves.contains(">1 B/s<")
     });
     submit(cluster.node(1), "/console/moves/limit", "rate=2000");
-    until("another limit", || {
-        page(&cluster.nodes[0], "/console/moves").contains("up to 2.00 kB/s")
-    });
+    until("another limit", || page(&cluster.nodes[0], "/console/moves").contains(">2.00 kB/s<"));
     submit(cluster.node(1), "/console/moves/cancel", "all=yes");
     until("it has stopped, and its limit is gone", || {
         let moves = page(&cluster.nodes[0], "/console/moves");
-        moves.contains("it was stopped") && moves.contains("may use the whole network")
+        moves.contains("it was stopped") && moves.contains(">Unthrottled<")
     });
     assert_eq!(replicas(&cluster), [[2, 3]; 2]);
 
     submit(cluster.node(1), "/console/nodes/3/drain", "rate=");
     until("it is empty", || replicas(&cluster) == [[1, 2]; 2]);
     until("the page says so", || {
-        page(&cluster.nodes[0], "/console/nodes/3").contains("2 partitions moved")
+        page(&cluster.nodes[0], "/console/nodes/3").contains("2 partitions reassigned")
     });
     let moves = page(cluster.node(1), "/console/moves");
     submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
@@ -110,7 +108,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     let refused = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
     assert!(refused.status == 400 && refused.body.contains("the live brokers are 1, 2, 3"));
     until("the other node's traffic is shown", || {
-        page(&cluster.nodes[0], "/console/topics/orders").contains("Records written per second")
+        page(&cluster.nodes[0], "/console/topics/orders").contains("Throughput over time")
     });
 }
 
@@ -153,9 +151,10 @@ fn a_node_that_hangs_is_named() {
     let hung = cluster.node(leader).pause();
     let records = page(cluster.node(1), "/console/topics/orders/records");
     assert!(records.contains("does not answer"), "{records}");
+    until("the overview", || !page(cluster.node(1), "/console").contains("is healthy"));
     for path in ["/console", "/console/nodes", &format!("/console/nodes/{leader}")] {
         // For a moment it may only be slow.
-        until(path, || page(cluster.node(1), path).contains("not answer"));
+        until(path, || page(cluster.node(1), path).contains("Not responding"));
     }
     drop(hung);
 }

@@ -47,9 +47,13 @@ fn filled(template: &str) -> String {
         ("{partitions}", "2"),
         ("{replicas}", "1"),
         ("{count}", "5"),
-        ("{name}=", "retention.ms="),
+        ("{cleanup.policy}", "delete"),
+        ("{min.insync.replicas}", "1"),
+        ("{retention.ms}", "7d"),
+        ("{retention.bytes}", "1GB"),
+        ("{settings}", "segment.bytes=512MiB"),
         ("{name}", "new"),
-        ("{value}", "1000"),
+        ("{value}", "36000000"),
         ("{partition}", "0"),
         ("{key}", "k"),
     ];
@@ -73,6 +77,10 @@ fn commands_on_pages_work() {
         "/console",
         "/console/topics",
         "/console/topics/orders",
+        "/console/topics/orders/settings?search=retention.ms",
+        "/console/nodes",
+        "/console/cluster/disks",
+        "/console/clients",
         "/console/topics/orders/records",
         "/console/topics/orders/records?partition=1&from=oldest",
         "/console/topics/orders/records?from=offset&at=0",
@@ -108,7 +116,9 @@ fn commands_on_pages_work() {
     }
     let (last, forms): (Vec<_>, Vec<_>) =
         forms.iter().partition(|form| form.contains("topic delete"));
-    assert!(forms.len() == 4 && last.len() == 1, "{forms:?}");
+    for expected in ["topic create", "--partitions={count}", "--set=", "--unset=", "txn abort"] {
+        assert!(forms.iter().any(|form| form.contains(expected)), "{expected}: {forms:?}");
+    }
     for form in forms.into_iter().chain(last) {
         run(&rest, &filled(form));
     }

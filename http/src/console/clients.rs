@@ -1,151 +1,156 @@
-//! The clients page: wait times, throttled clients, and the brokers that clients find slow.
+//! The clients page: latencies, throttled clients, and the brokers that clients find slow.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_admin::format::node_ids::join_ids;
-use milena_broker::access::{AclOperation, AclResource, RequestedApi};
+use milena_broker::access::RequestedApi;
 use milena_broker::monitoring::{ClientSummary, ThrottledClient};
-use serde::Deserialize;
+use milena_protocol::ids::NodeId;
 
-use super::fields::ConsoleQuery;
-use super::frame::{PageFrame, PageResult, cell, number, text_field};
+use super::cluster::header::{node_link, unresponsive_alert};
+use super::ui::format::{NONE, count, millis, number, percent};
+use super::ui::{
+    Page, PageResult, Section, Table, TableQuery, empty_state, long_text, path_of, section,
+    user_link, user_text,
+};
+use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 
-/// The maximum number of clients on the page.
-const ROWS: usize = 300;
-
-/// Which clients to show.
-#[derive(Debug, Default, Deserialize)]
-pub struct ClientQuery {
-    /// A substring of the client id, group, library or address.
-    #[serde(default)]
-    search: String,
-}
-
-/// Shows the clients.
-pub async fn show(
-    at: HttpRequestContext,
-    ConsoleQuery(query): ConsoleQuery<ClientQuery>,
-) -> PageResult {
-    let right = (AclOperation::Describe, AclResource::Cluster);
-    at.check(RequestedApi::Http("/console/clients"), right)?;
-    let search = query.search.trim();
-    let mut known = at.cluster_clients().await;
-    let slowest = slowest_brokers(&known.clients);
-    known.clients.retain(|client| {
-        let group = client.group_id.as_deref().unwrap_or_default();
-        let texts = [&client.client_id, group, &client.software_name, &client.address];
-        texts.iter().any(|text| text.contains(search))
-    });
-    let throttled = at.broker.limits.quotas().throttled();
-    let frame = PageFrame {
-        section: "/console/clients",
-        title: "Clients".to_owned(),
-        command: "milena client list".to_owned(),
-        is_live: true,
+/// Shows the clients of all nodes.
+pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+    context.check(RequestedApi::Http("/console/clients"), DESCRIBE_CLUSTER)?;
+    let known = context.cluster_clients().await;
+    let throttled = context.broker.limits.quotas().throttled();
+    let latencies = broker_latencies(&known.clients);
+    let connections: usize = known.clients.iter().map(|client| client.connections).sum();
+    let summary =
+        format!("{}, {}", count(known.clients.len(), "client"), count(connections, "connection"));
+    let content = html! {
+        (unresponsive_alert(&known.silent, "Its clients are missing from this list."))
+        (clients(&query, known.clients))
+        @if !throttled.is_empty() {
+            (section("Throttled by this node in the last minute", &html! {},
+                &throttled_clients(&query.prefixed("throttled."), throttled)))
+        }
+        @if !latencies.is_empty() {
+            (section("Produce latency by broker, as producers measure it", &html! {},
+                &brokers(&query.prefixed("brokers."), latencies)))
+        }
     };
-    Ok(frame.with(&html! {
-        @if !known.silent.is_empty() {
-            p.problem role="alert" { "Without the clients of node " (join_ids(&known.silent)) }
-        }
-        @if !throttled.is_empty() { (throttled_clients(&throttled)) }
-        @if !slowest.is_empty() { (brokers(&slowest)) }
-        form.bar method="get" role="search" {
-            (text_field("Client, group, library or address contains", "search", search, ""))
-            button { "Show" }
-        }
-        p { (number(at.broker.metrics.connections() as i64)) " connections to this node" }
-        (clients(&known.clients))
-    }))
+    let page = Page::new(Section::Clients, "Clients").description(&summary);
+    Ok(page.command("milena client list").live().render(&context, &content))
 }
 
-/// Returns each broker's produce latency averaged over its producers, with the number of producers,
-/// slowest first.
-fn slowest_brokers(clients: &[ClientSummary]) -> Vec<(i32, f64, usize)> {
-    let mut sums: BTreeMap<i32, (f64, usize)> = BTreeMap::new();
-    for broker in clients.iter().flat_map(|one| &one.figures.brokers) {
-        let (sum, count) = sums.entry(broker.broker_id).or_default();
-        *sum += broker.latency_ms;
-        *count += 1;
+/// The produce latencies that producers report for a broker.
+#[derive(Default)]
+struct BrokerLatency {
+    total_ms: f64,
+    producers: usize,
+}
+
+impl BrokerLatency {
+    fn mean_ms(&self) -> f64 {
+        self.total_ms / self.producers as f64
     }
-    let mean = |(node, (sum, count)): (i32, (f64, usize))| (node, sum / count as f64, count);
-    let mut brokers: Vec<_> = sums.into_iter().map(mean).collect();
-    brokers.sort_by(|one, other| other.1.total_cmp(&one.1));
-    brokers
 }
 
-fn brokers(slowest: &[(i32, f64, usize)]) -> Markup {
-    html! {
-        h2 { "How long producers wait for brokers" }
-        table {
-            thead { tr { th { "Node" } th.number { "Mean answer" } th.number { "Producers" } } }
-            tbody {
-                @for (node, latency, producers) in slowest.iter().take(ROWS) {
-                    tr {
-                        td { a href={ "/console/nodes/" (node) } { (node) } }
-                        td.number { (millis(Some(*latency))) }
-                        td.number { (number(*producers as i64)) }
+fn broker_latencies(clients: &[ClientSummary]) -> Vec<(i32, BrokerLatency)> {
+    let mut latencies: BTreeMap<i32, BrokerLatency> = BTreeMap::new();
+    for broker in clients.iter().flat_map(|client| &client.figures.brokers) {
+        let latency = latencies.entry(broker.broker_id).or_default();
+        latency.total_ms += broker.latency_ms;
+        latency.producers += 1;
+    }
+    latencies.into_iter().collect()
+}
+
+fn brokers(query: &TableQuery, latencies: Vec<(i32, BrokerLatency)>) -> Markup {
+    Table::new("Produce latency by broker", query, latencies)
+        .default_sort("latency")
+        .text("Broker")
+        .number("Mean latency")
+        .sort("latency", |(_, latency)| latency.mean_ms().into())
+        .number("Producers")
+        .render(|(node, latency)| {
+            vec![
+                node_link(NodeId(*node)),
+                html! { (millis(latency.mean_ms())) },
+                html! { (number(latency.producers)) },
+            ]
+        })
+}
+
+fn throttled_clients(query: &TableQuery, throttled: Vec<ThrottledClient>) -> Markup {
+    Table::new("Throttled clients", query, throttled)
+        .text("User")
+        .text("Client id")
+        .text("Quota")
+        .number("Last throttle time")
+        .sort("time", |client| client.wait.as_secs_f64().into())
+        .render(|client| {
+            vec![
+                long_text(&client.user),
+                long_text(&client.client_id),
+                html! { (format!("{:?}", client.kind)) },
+                html! { (millis(client.wait.as_millis() as f64)) },
+            ]
+        })
+}
+
+/// Returns a client's request latency, if it reports metrics.
+fn latency_ms(client: &ClientSummary) -> Option<f64> {
+    client.age_ms.map(|_| client.figures.wait_ms())
+}
+
+fn clients(query: &TableQuery, clients: Vec<ClientSummary>) -> Markup {
+    let time = |time: Option<f64>| html! { (time.map_or_else(|| NONE.to_owned(), millis)) };
+    let hint = "Producers and consumers appear here while they are connected.";
+    Table::new("Clients", query, clients)
+        .search("Filter by client, group, library or address", |client| {
+            let group = client.group_id.as_deref().unwrap_or_default();
+            vec![&client.client_id, group, &client.software_name, &client.address]
+        })
+        .wide("Client id")
+        .sort("client", |client| client.client_id.as_str().into())
+        .text("Group")
+        .sort("group", |client| client.group_id.as_deref().unwrap_or_default().into())
+        .text("Library")
+        .sort("library", |client| client.software_name.as_str().into())
+        .text("Address")
+        .number("Connections")
+        .sort("connections", |client| client.connections.into())
+        .number("Latency")
+        .sort("latency", |client| latency_ms(client).unwrap_or(-1.0).into())
+        .number("Throttled")
+        .sort("throttled", |client| client.figures.throttle_time_ms.unwrap_or(-1.0).into())
+        .number("Idle")
+        .optional()
+        .text("Slowest broker")
+        .optional()
+        .empty(empty_state("No clients are connected", hint, &html! {}))
+        .render(|client| {
+            let metrics = &client.figures;
+            vec![
+                long_text(&client.client_id),
+                match &client.group_id {
+                    Some(group) => user_link(&path_of(Section::Groups.path(), group), group),
+                    None => html! { (NONE) },
+                },
+                html! {
+                    @if client.software_name.is_empty() { span.quiet { "Unknown" } } @else {
+                        (user_text(&client.software_name)) " " (user_text(&client.software_version))
                     }
-                }
-            }
-        }
-    }
-}
-
-fn throttled_clients(throttled: &[ThrottledClient]) -> Markup {
-    html! {
-        h2 { "Slowed down by quotas of this node in the last minute" }
-        table {
-            thead { tr {
-                th { "User" } th { "Client" } th { "Quota" } th.number { "Last wait" }
-            } }
-            tbody {
-                @for one in throttled.iter().take(ROWS) {
-                    tr {
-                        td { (cell(&one.user)) }
-                        td { (cell(&one.client_id)) }
-                        td { (format!("{:?}", one.kind)) }
-                        td.number { (one.wait.as_millis()) " ms" }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn clients(clients: &[ClientSummary]) -> Markup {
-    html! {
-        table {
-            thead { tr {
-                th { "Client" } th { "Group" } th { "Library" } th { "Address" }
-                th.number { "Connections" } th.number { "Waits" } th.number { "Throttled" }
-                th.number { "Idle" } th { "Slowest broker" }
-            } }
-            tbody {
-                @for client in clients.iter().take(ROWS) {
-                    @let figures = &client.figures;
-                    tr {
-                        td { (cell(&client.client_id)) }
-                        td { (cell(client.group_id.as_deref().unwrap_or_default())) }
-                        td { @if client.software_name.is_empty() { span.quiet { "unknown" } }
-                            @else { (client.software_name) " " (client.software_version) } }
-                        td { (client.address) }
-                        td.number { (number(client.connections as i64)) }
-                        td.number { (millis(client.age_ms.map(|_| figures.wait_ms()))) }
-                        td.number { (millis(figures.throttle_time_ms)) }
-                        td.number { @if let Some(idle) = figures.idle_ratio {
-                            (format!("{:.0} %", idle * 100.0)) } }
-                        td { @if let Some(slowest) = figures.slowest_broker() {
-                            (slowest.broker_id) ": " (millis(Some(slowest.latency_ms))) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Formats a time reported by a client; empty if there is none.
-fn millis(time: Option<f64>) -> String {
-    time.map(|time| format!("{time:.1} ms")).unwrap_or_default()
+                },
+                user_text(&client.address),
+                html! { (number(client.connections)) },
+                time(latency_ms(client)),
+                time(metrics.throttle_time_ms),
+                html! { (metrics.idle_ratio.map_or_else(|| NONE.to_owned(), percent)) },
+                html! {
+                    @if let Some(slowest) = metrics.slowest_broker() {
+                        (node_link(NodeId(slowest.broker_id))) ", " (millis(slowest.latency_ms))
+                    } @else { (NONE) }
+                },
+            ]
+        })
 }

@@ -20,7 +20,6 @@ use tokio::time::timeout;
 use super::fields::{ConsoleQuery, NameInPath};
 use super::form::ConsoleForm;
 use super::frame::{PageFrame, PageResult, cell, number, path_of, text_field};
-use super::reassignments::failed;
 use super::ui::command;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
@@ -73,7 +72,8 @@ fn check_read(at: &HttpRequestContext, topic: &str) -> Result<(), Failure> {
 /// Opens the topic for a caller whose permissions are checked. Records are read and written as this
 /// node; the topic of the notes is created as the caller.
 async fn open(at: &HttpRequestContext, topic: &str) -> Result<DeadLetterTopic, Failure> {
-    let client = at.client(PeerPurpose::HttpProduce).await.map_err(|error| failed(at, &error))?;
+    let client =
+        at.client(PeerPurpose::HttpProduce).await.map_err(|error| at.redacted_failure(&error))?;
     Ok(DeadLetterTopic::new(&client, topic).with_limits(LIMITS))
 }
 
@@ -111,7 +111,7 @@ pub async fn show(
     };
     let read = async {
         let topic = open(&at, &name).await?;
-        topic.waiting(ROWS, is_chosen).await.map_err(|error| failed(&at, &error))
+        topic.waiting(ROWS, is_chosen).await.map_err(|error| at.redacted_failure(&error))
     };
     let letters = timeout(TIME_LIMIT, read).await.map_err(|_| {
         Failure::not_ready(format!(
@@ -214,7 +214,7 @@ async fn send(
     };
     let topic = open(&at, &name).await?;
     let sent = match timeout(SEND_TIMEOUT, topic.send_back(is_chosen)).await {
-        Ok(sent) => sent.map_err(|error| failed(&at, &error)),
+        Ok(sent) => sent.map_err(|error| at.redacted_failure(&error)),
         Err(_) => Err(Failure::not_ready("sending back took too long; retry to send the rest")),
     };
     if !chosen_topics.is_empty() {

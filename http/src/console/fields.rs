@@ -3,7 +3,7 @@
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use milena_admin::format::timestamp;
-use milena_protocol::ids::Timestamp;
+use milena_protocol::ids::{PartitionIndex, Timestamp};
 use serde::de::DeserializeOwned;
 
 use super::ui::{PageFailure, is_folder};
@@ -77,6 +77,20 @@ pub fn read_count(text: &str, most: i32) -> Result<Option<i32>, Failure> {
     let parsed = text.replace(',', "").parse().ok().filter(|count| (1..=most).contains(count));
     let wrong = || Failure::bad_request(format!("{text:?} is not a number from 1 to {most}"));
     parsed.map(Some).ok_or_else(wrong)
+}
+
+/// Parses a partition of a topic that has `count` of them. Returns `None`, meaning all, if the text
+/// is empty.
+///
+/// # Errors
+/// If the topic has no such partition.
+pub fn read_partition(text: &str, count: i32) -> Result<Option<PartitionIndex>, Failure> {
+    if text.is_empty() || text.eq_ignore_ascii_case("all") {
+        return Ok(None);
+    }
+    let index = text.parse().ok().filter(|index| (0..count).contains(index));
+    let invalid = || Failure::bad_request(format!("enter a partition from 0 to {}", count - 1));
+    index.map(|index| Some(PartitionIndex(index))).ok_or_else(invalid)
 }
 
 #[cfg(test)]

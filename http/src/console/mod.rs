@@ -1,9 +1,10 @@
 //! The web console: server-rendered pages about the cluster, built from the same data as the REST
-//! resources. Every page shows its equivalent command.
+//! resources. [`ui`] has the components.
 
 mod access;
 mod assets;
 mod clients;
+mod cluster;
 mod dead_letters;
 mod fields;
 mod form;
@@ -11,13 +12,8 @@ mod frame;
 mod group;
 mod group_list;
 mod newest;
-mod node;
-mod nodes;
 mod overview;
-mod reassignments;
 mod record_browser;
-mod topic;
-mod topic_list;
 mod topics;
 mod transactions;
 mod ui;
@@ -30,6 +26,7 @@ use axum::response::Redirect;
 use axum::routing::{get, post};
 use milena_broker::api::Broker;
 
+use self::cluster::{reassignment_forms, reassignment_job};
 use self::ui::MAX_FORM_BYTES;
 use crate::context::erased_handler::erased;
 
@@ -39,11 +36,22 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/", get(|| async { Redirect::to("/console") }))
         .route("/console", get(erased!(overview::show)))
         .route("/console/", get(|| async { Redirect::to("/console") }))
-        .route("/console/topics", get(erased!(topic_list::show)).post(erased!(topic_list::create)))
-        .route("/console/topics/{topic}", get(erased!(topic::show)))
-        .route("/console/topics/{topic}/settings", post(erased!(topic::change_setting)))
-        .route("/console/topics/{topic}/partitions", post(erased!(topic::add_partitions)))
-        .route("/console/topics/{topic}/delete", post(erased!(topic::delete)))
+        .route(
+            "/console/topics",
+            get(erased!(topics::list::show)).post(erased!(topics::create::submit)),
+        )
+        .route("/console/topics/{topic}", get(erased!(topics::overview::show)))
+        .route(
+            "/console/topics/{topic}/settings",
+            get(erased!(topics::settings::show)).post(erased!(topics::settings::submit)),
+        )
+        .route(
+            "/console/topics/{topic}/partitions",
+            get(erased!(topics::partitions::show)).post(erased!(topics::actions::add_partitions)),
+        )
+        .route("/console/topics/{topic}/groups", get(erased!(topics::groups::show)))
+        .route("/console/topics/{topic}/trim", post(erased!(topics::trim::submit)))
+        .route("/console/topics/{topic}/delete", post(erased!(topics::actions::delete)))
         .route(
             "/console/topics/{topic}/records",
             get(erased!(record_browser::show)).post(erased!(record_browser::produce)),
@@ -59,18 +67,24 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/transactions",
             get(erased!(transactions::show)).post(erased!(transactions::abort)),
         )
-        .route("/console/nodes", get(erased!(nodes::show)))
-        .route("/console/nodes/{id}", get(erased!(node::show)))
-        .route("/console/nodes/{id}/drain", get(erased!(node::preview)).post(erased!(node::drain)))
-        .route("/console/leaders", post(erased!(nodes::take_leadership_back)))
+        .route("/console/cluster", get(erased!(cluster::metrics::show)))
+        .route("/console/cluster/disks", get(erased!(cluster::disks::show)))
+        .route("/console/cluster/repairs", get(erased!(cluster::repairs::show)))
+        .route("/console/nodes", get(erased!(cluster::nodes::show)))
+        .route("/console/nodes/{id}", get(erased!(cluster::node::show)))
+        .route(
+            "/console/nodes/{id}/drain",
+            get(erased!(cluster::drain::preview)).post(erased!(cluster::drain::submit)),
+        )
+        .route("/console/leaders", post(erased!(cluster::leaders::elect)))
         .route(
             "/console/moves",
-            get(erased!(reassignments::show)).post(erased!(reassignments::start)),
+            get(erased!(cluster::reassignments::show)).post(erased!(reassignment_forms::start)),
         )
-        .route("/console/moves/cancel", post(erased!(reassignments::cancel)))
-        .route("/console/moves/limit", post(erased!(reassignments::change_limit)))
-        .route("/console/migrations/stop", post(erased!(reassignments::stop)))
-        .route("/console/migrations/undo", post(erased!(reassignments::undo)))
+        .route("/console/moves/cancel", post(erased!(reassignment_forms::cancel)))
+        .route("/console/moves/limit", post(erased!(reassignment_forms::throttle)))
+        .route("/console/migrations/stop", post(erased!(reassignment_job::stop)))
+        .route("/console/migrations/undo", post(erased!(reassignment_job::revert)))
         .route("/console/clients", get(erased!(clients::show)))
         .route("/console/access", get(erased!(access::show)))
         .route("/console/assets/{name}", get(erased!(assets::serve)))

@@ -1,4 +1,4 @@
-//! The overview page: current problems and how to fix them.
+//! The overview page: the cluster's health, size and traffic.
 
 use std::sync::Arc;
 
@@ -6,134 +6,110 @@ use axum::Extension;
 use maud::{Markup, html};
 use milena_admin::health::{Diagnosis, Finding};
 use milena_broker::access::AclResource;
-use milena_protocol::ids::NodeId;
 
-use super::frame::{PageFrame, PageResult, chart, number, path_of};
+use super::cluster::header::REASSIGNMENTS;
+use super::cluster::metrics::chart;
+use super::cluster::nodes::{BrokerRow, broker_table};
+use super::topics::create;
+use super::ui::format::{decimal, number};
+use super::ui::{
+    ButtonStyle, FormInput, Page, PageResult, Section, Stat, TableQuery, Tone, alert, grid,
+    path_of, prose, section, sentence, stats, user_link,
+};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
 use crate::monitoring::history::{History, NodeMetric};
 
 /// The maximum number of names listed for a finding.
-const NAMES: usize = 12;
+const MAX_NAMES: usize = 12;
 
-/// Shows the findings of `milena cluster health` and the size of the cluster.
+/// Shows the findings of `milena cluster health`, and the size and traffic of the cluster.
 pub async fn show(
-    at: HttpRequestContext,
+    context: HttpRequestContext,
     Extension(history): Extension<Arc<History>>,
+    query: TableQuery,
 ) -> PageResult {
-    let diagnosis = at.diagnose(PATIENCE).await?;
-    let image = at.broker.metadata.image_owned();
-    let quorum = at.broker.controllers.local.quorum();
-    let live = image.brokers().filter(|broker| !broker.fenced).count();
-    let partitions: usize = image.topics().map(|topic| topic.partitions().len()).sum();
-    let controller = match quorum.leader {
-        NodeId::NONE => "none".to_owned(),
-        id => format!("node {id}"),
-    };
-    let figures = [
-        ("Brokers", format!("{live} of {}", image.brokers().count()), "/console/nodes"),
-        ("Topics", number(image.topics().count() as i64), "/console/topics"),
-        ("Partitions", number(partitions as i64), "/console/topics?sort=partitions"),
-        ("Active controller", controller, "/console/nodes"),
-    ];
-    let frame = PageFrame {
-        section: "/console",
-        title: "Overview".to_owned(),
-        command: "milena cluster health".to_owned(),
-        is_live: true,
-    };
-    Ok(frame.with(&html! {
-        (summary(&diagnosis))
-        @for finding in &diagnosis.findings { (shown(finding, "problem")) }
-        @for warning in &diagnosis.warnings { (shown(warning, "problem")) }
-        (unusual(&at, &history))
-        dl.figures {
-            @for (name, figure, path) in &figures {
-                div { dt { (name) } dd { a href=(path) { (figure) } } }
-            }
-        }
-        @if diagnosis.reassignments > 0 {
-            p { a href="/console/moves" {
-                (number(diagnosis.reassignments as i64)) " partitions are moving"
-            } }
-        }
-        (last_hour(&history))
+    let (diagnosis, reports) =
+        tokio::join!(context.diagnose(PATIENCE), context.query_brokers(PATIENCE));
+    let diagnosis = diagnosis?;
+    let brokers = BrokerRow::all(&context, &reports?).await?;
+    let content = html! {
+        (health(&diagnosis))
+        (anomalies(&context, &history))
+        (headline(&context, &brokers, &diagnosis))
+        (grid(&html! {
+            (chart(&context, &history, NodeMetric::BytesWritten))
+            (chart(&context, &history, NodeMetric::BytesRead))
+        }))
+        (section("Brokers", &html! {}, &broker_table(&query, brokers)))
         @if !diagnosis.hints.is_empty() {
-            h2 { "Could be better" }
-            @for hint in &diagnosis.hints { (shown(hint, "hint")) }
+            (section("Recommendations", &html! {}, &html! {
+                @for hint in &diagnosis.hints { (finding(Tone::Neutral, hint)) }
+            }))
         }
-        p.quiet { "Cluster " code { (at.broker.cluster_id) } ", as node " (at.broker.node_id)
-            " sees it. Metrics: " a href="/metrics" { "/metrics" }
-            ", REST: " a href="/openapi.json" { "/openapi.json" } "." }
-    }))
-}
-
-/// Renders a sentence for each anomaly: a value that is far from its own history.
-fn unusual(at: &HttpRequestContext, history: &History) -> Markup {
-    let said = |now: f64, usual: f64| {
-        format!("{} now, usually {}", number(now.round() as i64), number(usual.round() as i64))
     };
-    let (figures, mut groups) = (history.unusual(), history.anomalous_groups());
-    groups.retain(|(group, _)| at.may_see(AclResource::Group(group)));
+    let input = FormInput::default();
+    let page = Page::new(Section::Overview, "Overview")
+        .description(&format!("Cluster {}", context.broker.cluster_id))
+        .action(create::form(&context, &input).dialog("Create topic", ButtonStyle::Primary));
+    Ok(page.command("milena cluster health").live().render(&context, &content))
+}
+
+fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], diagnosis: &Diagnosis) -> Markup {
+    let image = context.broker.metadata.image_owned();
+    let partitions: usize = image.topics().map(|topic| topic.partitions().len()).sum();
+    let online = brokers.iter().filter(|row| row.is_online).count();
+    stats(&[
+        Stat::new("Brokers online", format!("{online} of {}", brokers.len()))
+            .tone(if online < brokers.len() { Tone::Danger } else { Tone::Neutral })
+            .link(Section::Nodes.path()),
+        Stat::new("Topics", number(image.topics().len())).link(Section::Topics.path()),
+        Stat::new("Partitions", number(partitions)).link("/console/topics?sort=partitions"),
+        Stat::new("Reassigning", number(diagnosis.reassignments)).link(REASSIGNMENTS),
+    ])
+}
+
+fn health(diagnosis: &Diagnosis) -> Markup {
     html! {
-        @if !figures.is_empty() || !groups.is_empty() {
-            section.finding.unusual {
-                h3 { "Unusual on this node" }
-                ul {
-                    @for (figure, found) in &figures {
-                        li { (figure.name()) ": " (said(found.now, found.usual)) }
-                    }
-                    @for (group, found) in groups.iter().take(NAMES) {
-                        li { "Records that " a href=(path_of("/console/groups", group)) { (group) }
-                            " has not read: " (said(found.now, found.usual)) }
-                    }
-                }
-            }
+        @if diagnosis.healthy && diagnosis.warnings.is_empty() {
+            (alert(Tone::Good, "The cluster is healthy.", &html! {}))
         }
+        @for problem in &diagnosis.findings { (finding(Tone::Danger, problem)) }
+        @for warning in &diagnosis.warnings { (finding(Tone::Warning, warning)) }
     }
 }
 
-/// Renders the metrics of the last hour as line charts.
-fn last_hour(history: &History) -> Markup {
-    let charts = NodeMetric::ALL.map(|figure| (figure.name(), history.of(figure)));
-    html! {
-        h2 { "This node in the last hour" }
-        @if charts.iter().all(|(_, samples)| samples.len() < 2) {
-            p.quiet { "The first figures come within half a minute." }
+fn finding(tone: Tone, finding: &Finding) -> Markup {
+    let body = html! {
+        p { (sentence(&finding.advice)) }
+        @if !finding.which.is_empty() {
+            ul { @for name in finding.which.iter().take(MAX_NAMES) { li { (prose(name)) } } }
         }
-        dl.figures {
-            @for (name, samples) in charts.iter().filter(|(_, samples)| samples.len() > 1) {
-                div {
-                    dt { (name) }
-                    dd { (number(samples.last().map_or(0, |last| last.round() as i64))) }
-                    (chart(name, samples))
+    };
+    alert(tone, &finding.title(), &body)
+}
+
+/// Renders the values that are far from their own history.
+fn anomalies(context: &HttpRequestContext, history: &History) -> Markup {
+    let compare =
+        |now: f64, usual: f64| format!("{} now, usually {}", decimal(now), decimal(usual));
+    let (metrics, mut groups) = (history.unusual(), history.anomalous_groups());
+    groups.retain(|(group, _)| context.may_see(AclResource::Group(group)));
+    if metrics.is_empty() && groups.is_empty() {
+        return html! {};
+    }
+    let body = html! {
+        ul {
+            @for (metric, found) in &metrics {
+                li { (metric.name()) ": " (compare(found.now, found.usual)) }
+            }
+            @for (group, found) in groups.iter().take(MAX_NAMES) {
+                li {
+                    "Consumer lag of " (user_link(&path_of(Section::Groups.path(), group), group))
+                    ": " (compare(found.now, found.usual))
                 }
             }
         }
-    }
-}
-
-fn summary(diagnosis: &Diagnosis) -> Markup {
-    html! {
-        @if diagnosis.healthy {
-            @if diagnosis.warnings.is_empty() { p.good role="status" { "The cluster is healthy." } }
-            @else { p.problem role="alert" { "The cluster works, and something needs you." } }
-        } @else {
-            p.problem role="alert" { "The cluster is not healthy." }
-        }
-    }
-}
-
-fn shown(finding: &Finding, class: &str) -> Markup {
-    html! {
-        section.finding.(class) {
-            h3 { (finding.title()) }
-            p { (finding.advice) }
-            @if !finding.which.is_empty() {
-                p.text { (finding.which.iter().take(NAMES).cloned().collect::<Vec<_>>().join(", "))
-                    @if finding.which.len() > NAMES { ", …" }
-                }
-            }
-        }
-    }
+    };
+    alert(Tone::Info, "Anomalies on this node", &body)
 }

@@ -2,132 +2,169 @@
 
 use std::sync::Arc;
 
-use axum::response::{IntoResponse, Redirect};
 use futures_util::future::join_all;
-use maud::html;
-use milena_admin::format::duration::format_duration;
+use maud::{Markup, html};
 use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;
+use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{NodeId, Timestamp};
 
-use serde::Deserialize;
-
-use super::form::ConsoleForm;
-use super::frame::{PageFrame, PageResult, cell, number};
-use super::group::age;
-use super::ui::command;
+use super::cluster::header::{node_link, unresponsive_alert};
+use super::ui::format::{NONE, count, millis, number};
+use super::ui::{
+    ButtonStyle, Form, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, badge,
+    command, empty_state, long_text, redirect,
+};
+use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, PATIENCE};
 
-/// The maximum number of transactions shown per coordinator.
-const SHOWN: usize = 100;
+/// The maximum number of transactions that each coordinator describes.
+const MAX_DESCRIBED: usize = 500;
 
-async fn of_coordinator(at: HttpRequestContext, node: NodeId) -> Option<CoordinatedTransactions> {
-    transactions::of_coordinator(&at.unfiltered_admin(), node, SHOWN).await.ok()
+struct TransactionRow<'a> {
+    transaction: &'a DescribedTransaction,
+    /// How long it has been open, in milliseconds.
+    open_ms: Option<i64>,
 }
 
-fn partitions_of(at: &HttpRequestContext, transaction: &DescribedTransaction) -> usize {
-    transaction.partitions.iter().filter(|(topic, _)| at.may_see(AclResource::Topic(topic))).count()
+async fn query(context: HttpRequestContext, node: NodeId) -> Option<CoordinatedTransactions> {
+    transactions::of_coordinator(&context.unfiltered_admin(), node, MAX_DESCRIBED).await.ok()
 }
 
-/// The transactional id whose transaction is to be aborted.
-#[derive(Debug, Deserialize)]
-pub struct AbortFields {
-    id: String,
+async fn of_coordinator(
+    context: &HttpRequestContext,
+    node: NodeId,
+) -> CachedResponse<CoordinatedTransactions> {
+    let caller = context.clone();
+    if node == context.broker.node_id {
+        // This node's response depends on the caller's permissions, so it is not cached.
+        return CachedResponse {
+            answer: query(caller, node).await.map(Arc::new),
+            silent_for: None,
+        };
+    }
+    context.nodes.transactions.ask(node, PATIENCE, move || query(caller.clone(), node)).await
+}
+
+/// Shows the transactions.
+pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+    context.check(ApiKey::ListTransactions, DESCRIBE_CLUSTER)?;
+    let nodes = context.live_brokers();
+    let responses = join_all(nodes.iter().map(|node| of_coordinator(&context, *node))).await;
+    let unresponsive = nodes.iter().zip(&responses).filter(|(_, last)| last.silent_for.is_some());
+    let unresponsive: Vec<NodeId> = unresponsive.map(|(node, _)| *node).collect();
+    let known = || responses.iter().filter_map(|last| last.answer.as_deref());
+    // Other coordinators have responded to this node, not to the caller.
+    let is_visible = |id: &str| context.may_see(AclResource::TransactionalId(id));
+    let total = known().flat_map(|known| &known.ids).filter(|id| is_visible(id)).count();
+    let now = context.broker.clock.now();
+    let mut rows = Vec::new();
+    for transaction in known().flat_map(|known| &known.described) {
+        let has_begun = is_open(&transaction.state) && transaction.began_at != Timestamp::NONE;
+        let open_ms = has_begun.then(|| (now.0 - transaction.began_at.0).max(0));
+        if is_visible(&transaction.transactional_id) {
+            rows.push(TransactionRow { transaction, open_ms });
+        }
+    }
+    let open = rows.iter().filter(|row| row.open_ms.is_some()).count();
+    let summary =
+        format!("{}, {}", count(total, "transactional producer"), count(open, "open transaction"));
+    let omitted = total.saturating_sub(rows.len());
+    let content = html! {
+        (unresponsive_alert(&unresponsive, "Its transactions may be missing or out of date."))
+        (table(&context, &query, rows))
+        p.quiet {
+            @if omitted > 0 { (count(omitted, "more producer")) " not shown. " }
+            "To find hanging transactions that no coordinator knows about, run "
+            code { "milena txn list --hanging" } "."
+        }
+    };
+    let page = Page::new(Section::Transactions, "Transactions").description(&summary);
+    Ok(page.command("milena txn list").live().render(&context, &content))
+}
+
+fn table(
+    context: &HttpRequestContext,
+    query: &TableQuery,
+    rows: Vec<TransactionRow<'_>>,
+) -> Markup {
+    let hint = "Producers that set `transactional.id` appear here.";
+    let (input, mut position) = (FormInput::default(), 0);
+    Table::new("Transactions", query, rows)
+        .search("Filter by transactional id", |row| vec![&row.transaction.transactional_id])
+        .filter("show", &[("", "All"), ("open", "Open")], |row, chosen| {
+            chosen.is_empty() || row.open_ms.is_some()
+        })
+        .default_sort("open")
+        .wide("Transactional id")
+        .sort("id", |row| row.transaction.transactional_id.as_str().into())
+        .text("State")
+        .sort("state", |row| row.transaction.state.as_str().into())
+        .number("Open for")
+        .sort("open", |row| row.open_ms.unwrap_or(-1).into())
+        .number("Partitions")
+        .number("Timeout")
+        .optional()
+        .number("Producer id")
+        .optional()
+        .number("Epoch")
+        .optional()
+        .text("Coordinator")
+        .optional()
+        .actions()
+        .empty(empty_state("No transactional producers", hint, &html! {}))
+        .render(|&TransactionRow { transaction, open_ms }| {
+            let topics = transaction.partitions.iter().map(|(topic, _)| AclResource::Topic(topic));
+            let id = &transaction.transactional_id;
+            position += 1;
+            vec![
+                long_text(id),
+                badge(open_ms.map_or(Tone::Neutral, |_| Tone::Info), &transaction.state),
+                html! { (open_ms.map_or_else(|| NONE.to_owned(), |open| millis(open as f64))) },
+                html! { (number(topics.filter(|topic| context.may_see(*topic)).count())) },
+                html! { (millis(transaction.timeout.as_millis() as f64)) },
+                html! { (transaction.producer_id) },
+                html! { (transaction.producer_epoch) },
+                node_link(transaction.coordinator),
+                html! {
+                    @if transaction.state == TransactionState::Ongoing.name() {
+                        (abort_form(context, position, id, &input)
+                            .dialog("Abort", ButtonStyle::Small))
+                    }
+                },
+            ]
+        })
+}
+
+fn abort_form<'a>(
+    context: &HttpRequestContext,
+    position: usize,
+    id: &str,
+    input: &'a FormInput,
+) -> Form<'a> {
+    let title = format!("Abort the transaction of {id}");
+    Form::new(&format!("abort-{position}"), &title, Section::Transactions.path(), input)
+        .text("Its records are discarded, and its producer is fenced and must be restarted.")
+        .hidden("id", id)
+        .submit("Abort transaction")
+        .danger()
+        .command(&[&command::line("milena txn abort", id, &[])])
+        .done("Transaction aborted.")
+        .requires(context, (AclOperation::Write, AclResource::TransactionalId(id)))
 }
 
 /// Aborts an open transaction by fencing its producer, as a new producer with the same
 /// transactional id would.
-pub async fn abort(
-    at: HttpRequestContext,
-    ConsoleForm(AbortFields { id }): ConsoleForm<AbortFields>,
-) -> PageResult {
-    let right = (AclOperation::Write, AclResource::TransactionalId(&id));
-    at.check(ApiKey::InitProducerId, right)?;
-    transactions::abort(&at.admin(), &id).await.map_err(|error| at.failure(error, right))?;
-    at.audit(ApiKey::InitProducerId, right.1, "transaction aborted, producer fenced".to_owned());
-    Ok(Redirect::to("/console/transactions").into_response())
-}
-
-/// Shows the transactions.
-pub async fn show(at: HttpRequestContext) -> PageResult {
-    at.check(ApiKey::ListTransactions, (AclOperation::Describe, AclResource::Cluster))?;
-    let nodes: Vec<NodeId> = at.cluster().await?.brokers.iter().map(|one| one.broker_id).collect();
-    let answers = join_all(nodes.iter().map(|node| {
-        let (at, node) = (at.clone(), *node);
-        let known = at.nodes.transactions.clone();
-        async move {
-            if node == at.broker.node_id {
-                // This node's response depends on the caller's permissions, so it is not cached.
-                let answer = of_coordinator(at, node).await.map(Arc::new);
-                return CachedResponse { answer, silent_for: None };
-            }
-            known.ask(node, PATIENCE, move || of_coordinator(at.clone(), node)).await
-        }
-    }));
-    let answers = answers.await;
-    let silent = nodes.iter().zip(&answers).filter_map(|(node, last)| {
-        Some(format!("{node} for {}", format_duration(last.silent_for?)))
-    });
-    let silent: Vec<String> = silent.collect();
-    let known = || answers.iter().filter_map(|last| last.answer.as_deref());
-    // Other coordinators have responded to this node, not to the caller.
-    let is_visible = |id: &str| at.may_see(AclResource::TransactionalId(id));
-    let count = known().flat_map(|one| &one.ids).filter(|id| is_visible(id)).count();
-    let mut shown: Vec<_> = known().flat_map(|one| &one.described).collect();
-    shown.retain(|one| is_visible(&one.transactional_id));
-    let began = |one: &DescribedTransaction| match is_open(&one.state) {
-        true => one.began_at,
-        false => Timestamp::NONE,
-    };
-    shown.sort_by_key(|one| (began(one) == Timestamp::NONE, began(one)));
-    let now = at.broker.clock.now();
-    let open_for = |one: &DescribedTransaction| {
-        (began(one) != Timestamp::NONE).then(|| (now.0 - began(one).0).max(0) as f64 / 1000.0)
-    };
-    let frame = PageFrame {
-        section: "/console/transactions",
-        title: "Transactions".to_owned(),
-        command: "milena txn list".to_owned(),
-        is_live: false,
-    };
-    Ok(frame.with(&html! {
-        @if !silent.is_empty() {
-            p.problem role="alert" { "No answer from node " (silent.join(", "))
-                ": its transactions may have changed" }
-        }
-        p {
-            (number(count as i64)) " transactional producers; the longest open transaction is first"
-        }
-        table {
-            thead { tr {
-                th { "Transactional id" } th { "State" } th.number { "Open for" }
-                th.number { "Partitions" } th.number { "Producer" } th.number { "Epoch" } th {}
-            } }
-            tbody {
-                @for one in shown.iter().take(SHOWN) {
-                    tr {
-                        td { (cell(&one.transactional_id)) }
-                        td { (one.state) }
-                        td.number { (age(open_for(one))) }
-                        td.number { (partitions_of(&at, one)) }
-                        td.number { (one.producer_id) }
-                        td.number { (one.producer_epoch) }
-                        td { @if one.state == "Ongoing" {
-                            form method="post" {
-                                input type="hidden" name="id" value=(one.transactional_id);
-                                button.danger { "Abort, and fence its producer" }
-                                details { summary { "Command" } (command::shown(&command::line(
-                                    "milena txn abort", &one.transactional_id, &[]))) }
-                            }
-                        } }
-                    }
-                }
-            }
-        }
-        p.quiet { "Transactions that hang, because no coordinator knows them any more: "
-            (command::shown("milena txn list --hanging")) }
-    }))
+pub async fn abort(context: HttpRequestContext, input: FormInput) -> PageResult {
+    let id = input.raw("id").unwrap_or_default();
+    let permission = (AclOperation::Write, AclResource::TransactionalId(id));
+    context.check(ApiKey::InitProducerId, permission)?;
+    let aborted = transactions::abort(&context.admin(), id).await;
+    aborted.map_err(|error| context.failure(error, permission))?;
+    let change = "transaction aborted, producer fenced".to_owned();
+    context.audit(ApiKey::InitProducerId, permission.1, change);
+    Ok(redirect(Section::Transactions.path()))
 }

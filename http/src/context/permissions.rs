@@ -5,7 +5,7 @@ use std::fmt;
 use milena_admin::OperationError;
 use milena_broker::access::audit::{self, AuditedChange};
 use milena_broker::access::{AclOperation, AclResource, RequestOrigin, RequestedApi, Visibility};
-use milena_client::Refused;
+use milena_client::{ClientError, Refused};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -117,6 +117,14 @@ impl HttpRequestContext {
     #[must_use]
     pub fn rejection(&self, refused: Refused, right: Right<'_>) -> Failure {
         self.refusal(refused.code, refused.message.map(Text::from).as_ref(), right)
+    }
+
+    /// Returns the failure for an error of a request that ran as this node, without the names that
+    /// the caller may not see.
+    #[must_use]
+    pub fn redacted_failure(&self, error: &ClientError) -> Failure {
+        let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
+        Failure::from_error_code(code, Some(&self.visibility().redact(&error.to_string()).into()))
     }
 
     fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {

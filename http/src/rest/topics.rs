@@ -118,7 +118,7 @@ impl Topic {
 impl HttpRequestContext {
     /// Waits until this node's metadata shows the topic with at least `partitions` partitions. The
     /// active controller that made the change may be another node.
-    async fn until_known(&self, topic: &str, partitions: i32) {
+    pub async fn until_known(&self, topic: &str, partitions: i32) {
         let has_them = |image: &MetadataImage| {
             image.topic(topic).is_some_and(|topic| topic.partition_count() >= partitions)
         };

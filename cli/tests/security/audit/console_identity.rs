@@ -108,7 +108,7 @@ fn a_reassignment_and_its_throttle_run_as_the_caller() {
 
     node.allow("bob", "DESCRIBE", "CLUSTER", "kafka-cluster");
     let page = node.call("bob", "GET", "/console/moves", "").body;
-    assert!(page.contains("Move (hidden 1) to") && !page.contains("Move orders"), "{page}");
+    assert!(page.contains("Reassign (hidden 1) to") && !page.contains("orders"), "{page}");
 }
 
 #[test]

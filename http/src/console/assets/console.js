@@ -39,9 +39,13 @@
     const parts = command.dataset.template.split("\n").map((part, index) => {
       const isOption = index > 0 && part.startsWith("--");
       const names = [...part.matchAll(placeholder)].map(([, name]) => name);
-      if (isOption && names.some((name) => !fields.get(name))) return "";
-      return part.replace(placeholder, (text, name) =>
-        fields.has(name) ? quote(fields.get(name) || name.toUpperCase()) : text);
+      if (isOption && names.some((name) => !fields.get(name)?.trim())) return "";
+      const fill = (valueOf) =>
+        part.replace(placeholder, (text, name) => (fields.has(name) ? quote(valueOf(name)) : text));
+      // An option is repeated for each line of a text area.
+      const lines = isOption && names.length === 1 ? fields.get(names[0]).split("\n").filter(Boolean) : [];
+      if (lines.length > 0) return lines.map((line) => fill(() => line.trim())).join(" ");
+      return fill((name) => fields.get(name) || name.toUpperCase());
     });
     command.querySelector("code").textContent = parts.filter(Boolean).join(" ");
   };

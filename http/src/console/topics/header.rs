@@ -1,6 +1,8 @@
 //! The header and tabs that all pages of a topic share.
 
-use crate::console::ui::{Page, Section, path_of};
+use maud::Markup;
+
+use crate::console::ui::{Page, Section, path_of, user_link};
 
 /// A page of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,11 @@ const TABS: [(TopicTab, &str, &str); 6] = [
 /// Returns the path of a topic's overview. The paths of its other pages start with it.
 pub fn topic_path(topic: &str) -> String {
     path_of(Section::Topics.path(), topic)
+}
+
+/// Renders a partition's name as a link to the partitions of its topic.
+pub fn partition_link(topic: &str, partition: i32) -> Markup {
+    user_link(&format!("{}/partitions", topic_path(topic)), &format!("{topic}-{partition}"))
 }
 
 /// Returns a page of a topic with its breadcrumb and tabs. The caller adds actions and the command.

@@ -1,3 +1,14 @@
 //! The pages about topics.
 
+pub mod actions;
+pub mod create;
+pub mod groups;
 pub mod header;
+pub mod list;
+pub mod lookup;
+pub mod overview;
+pub mod partitions;
+mod replication;
+mod setting_field;
+pub mod settings;
+pub mod trim;

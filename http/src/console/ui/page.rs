@@ -215,7 +215,6 @@ impl IntoResponse for PageFailure {
                 (icon(icon::DANGER))
                 div { p #failure { (sentence(&self.0.into_body().message)) } }
             }
-            p { a.button href="/console" { "Go to the overview" } }
         };
         Page { title: title.to_owned(), status, ..Page::default() }.respond(None, &content)
     }

@@ -1,0 +1,87 @@
+//! The data directories of all brokers.
+
+use maud::{Markup, html};
+use milena_broker::access::RequestedApi;
+use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
+use milena_protocol::ids::NodeId;
+
+use super::header::{DISKS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
+use crate::console::ui::format::{NONE, number, size};
+use crate::console::ui::{
+    PageResult, Stat, Table, TableQuery, Tone, badge, empty_state, stats, usage, user_text,
+};
+use crate::context::permissions::DESCRIBE_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+use crate::monitoring::cluster_health::BrokerReports;
+
+fn used_fraction(directory: &DescribeLogDirsResult) -> Option<f64> {
+    let (free, total) = (directory.usable_bytes as f64, directory.total_bytes as f64);
+    (total > 0.0).then(|| 1.0 - free / total)
+}
+
+/// Returns the used fraction of a broker's fullest disk.
+pub fn fullest_disk(reports: &BrokerReports, node: NodeId) -> Option<f64> {
+    let own = reports.directories().filter(|(owner, _)| *owner == node);
+    own.filter_map(|(_, directory)| used_fraction(directory)).reduce(f64::max)
+}
+
+/// Formats a size that is negative if it is unknown.
+fn known_size(bytes: i64) -> String {
+    u64::try_from(bytes).map_or_else(|_| NONE.to_owned(), size)
+}
+
+/// Shows the disks.
+pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+    context.check(RequestedApi::Http(DISKS), DESCRIBE_CLUSTER)?;
+    let reports = context.query_brokers(PATIENCE).await?;
+    let directories = || reports.directories().map(|(_, directory)| directory);
+    let offline = directories().filter(|directory| !directory.error_code.is_none()).count();
+    let least_free = directories().map(|it| it.usable_bytes).filter(|bytes| *bytes >= 0).min();
+    let content = html! {
+        (unresponsive_alert(&unavailable_nodes(&reports), "Its disks are missing or out of date."))
+        (stats(&[
+            Stat::new("Data directories", number(directories().count())),
+            Stat::new("Offline", number(offline))
+                .tone(if offline > 0 { Tone::Danger } else { Tone::Neutral }),
+            Stat::new("Least free space", known_size(least_free.unwrap_or(-1))),
+        ]))
+        (disk_table(&query, &reports, None))
+    };
+    Ok(cluster_page(DISKS).command("milena cluster disks").live().render(&context, &content))
+}
+
+/// Renders the data directories of one broker, or of all.
+pub fn disk_table(query: &TableQuery, reports: &BrokerReports, only: Option<NodeId>) -> Markup {
+    let rows = reports.directories().filter(|(node, _)| only.is_none_or(|only| only == *node));
+    let unavailable = unavailable_nodes(reports);
+    Table::new("Disks", query, rows.collect())
+        .wide("Directory")
+        .text("Broker")
+        .sort("node", |(node, _)| node.0.into())
+        .text("State")
+        .number("Free")
+        .sort("free", |(_, directory)| directory.usable_bytes.into())
+        .number("Capacity")
+        .sort("capacity", |(_, directory)| directory.total_bytes.into())
+        .wide("Usage")
+        .sort("usage", |(_, directory)| used_fraction(directory).unwrap_or(-1.0).into())
+        .empty(empty_state("No disks reported", "", &html! {}))
+        .render(|(node, directory)| {
+            let state = if !directory.error_code.is_none() {
+                badge(Tone::Danger, "Offline")
+            } else if unavailable.contains(node) {
+                badge(Tone::Neutral, "Unknown")
+            } else {
+                badge(Tone::Good, "Online")
+            };
+            vec![
+                html! { code { (user_text(&directory.log_dir)) } },
+                node_link(*node),
+                state,
+                html! { (known_size(directory.usable_bytes)) },
+                html! { (known_size(directory.total_bytes)) },
+                used_fraction(directory).map_or_else(|| html! { (NONE) }, |it| usage("Usage", it)),
+            ]
+        })
+}

@@ -1,0 +1,164 @@
+//! Draining a node before it is decommissioned or repaired: a preview of the plan, and its start.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::Path;
+use maud::{Markup, html};
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
+use milena_broker::access::{AclResource, RequestedApi};
+use milena_protocol::api::ApiKey;
+use milena_protocol::ids::NodeId;
+
+use super::header::node_path;
+use super::reassignment_forms::{read_throttle, throttle_field};
+use crate::console::topics::header::partition_link;
+use crate::console::ui::format::{count, number};
+use crate::console::ui::{
+    ButtonStyle, Form, FormError, FormInput, Page, PageResult, Section, Table, TableQuery, Tone,
+    alert, card, empty_state, link_button, redirect, section, sentence,
+};
+use crate::context::error::Failure;
+use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
+use crate::context::request_context::HttpRequestContext;
+use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::NewMigration;
+
+fn drain_page(node: NodeId) -> Page {
+    Page::new(Section::Nodes, &format!("Drain node {node}"))
+        .parent("Nodes", Section::Nodes.path())
+        .parent(&format!("Node {node}"), &node_path(node))
+}
+
+/// `may_shrink` lets partitions lose a replica if no other broker can take it.
+fn migration(node: NodeId, may_shrink: bool) -> ReplicaMigration {
+    ReplicaMigration { goal: PlacementGoal::DrainBroker(node), may_shrink }
+}
+
+fn form<'a>(
+    context: &HttpRequestContext,
+    node: NodeId,
+    may_shrink: bool,
+    input: &'a FormInput,
+) -> Form<'a> {
+    let path = format!("{}/drain", node_path(node));
+    let option = if may_shrink { " --fewer-replicas" } else { "" };
+    let form = Form::new("drain", &format!("Drain node {node}"), &path, input)
+        .text(
+            "Each replica stays until its replacement is in sync, so clients can keep producing \
+             and consuming. You can stop the reassignment and revert it.",
+        )
+        .field(throttle_field())
+        .danger()
+        .command(&[&format!("milena cluster drain {node}{option}"), "--throttle={rate}"])
+        .done("Drain started.")
+        .requires(context, ALTER_CLUSTER);
+    if may_shrink { form.hidden("fewer", "yes") } else { form }
+}
+
+/// Previews the reassignments of a drain.
+pub async fn preview(
+    context: HttpRequestContext,
+    Path(id): Path<i32>,
+    query: TableQuery,
+) -> PageResult {
+    context.check(RequestedApi::Http("/console/nodes/{id}/drain"), DESCRIBE_CLUSTER)?;
+    let (node, may_shrink) = (NodeId(id), !query.text("fewer").is_empty());
+    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
+    let migration = migration(node, may_shrink);
+    let plan = cluster.plan(&migration.goal, |_| false);
+    let checked = migration.check(&cluster, &plan).map_err(|why| context.visibility().redact(&why));
+    let steps: Vec<&PlannedMove> = plan.moves.iter().chain(&plan.shrinking).collect();
+    let content = html! {
+        @match &checked {
+            Err(reason) => (alert(Tone::Danger, "This node cannot be drained", &html! {
+                p { (sentence(reason)) }
+                @if !may_shrink && !plan.shrinking.is_empty() {
+                    div { (link_button(
+                        "Preview with fewer replicas", "?fewer=yes", ButtonStyle::Secondary)) }
+                }
+            })),
+            Ok(()) if steps.is_empty() => div.card {
+                (empty_state("This node has no replicas", "There is nothing to drain.", &html! {}))
+            },
+            Ok(()) => {
+                @if !plan.shrinking.is_empty() {
+                    @let partitions = count(plan.shrinking.len(), "partition");
+                    (alert(Tone::Warning, &format!("{partitions} will lose a replica"), &html! {}))
+                }
+                (card(&summary(&steps),
+                    &form(&context, node, may_shrink, &FormInput::default()).render()))
+            }
+        }
+        @if !steps.is_empty() { (section("Plan", &html! {}, &plan_table(&context, &query, steps))) }
+    };
+    Ok(drain_page(node).render(&context, &content))
+}
+
+fn summary(steps: &[&PlannedMove]) -> String {
+    let mut gains: BTreeMap<NodeId, usize> = BTreeMap::new();
+    for step in steps {
+        for node in step.after.iter().filter(|node| !step.before.contains(node)) {
+            *gains.entry(*node).or_default() += 1;
+        }
+    }
+    let gains: Vec<String> =
+        gains.iter().map(|(node, gain)| format!("{} to node {node}", number(*gain))).collect();
+    let separator = if gains.is_empty() { "" } else { ": " };
+    format!("{} will be reassigned{separator}{}", count(steps.len(), "partition"), gains.join(", "))
+}
+
+fn plan_table(
+    context: &HttpRequestContext,
+    query: &TableQuery,
+    mut steps: Vec<&PlannedMove>,
+) -> Markup {
+    steps.retain(|step| context.may_see(AclResource::Topic(&step.id.topic)));
+    Table::new("Plan", query, steps)
+        .search("Filter by topic", |step| vec![&step.id.topic])
+        .wide("Partition")
+        .text("Replicas now")
+        .text("Replicas afterwards")
+        .render(|step| {
+            vec![
+                partition_link(&step.id.topic, step.id.partition.0),
+                html! { (join_ids(&step.before)) },
+                html! { (join_ids(&step.after)) },
+            ]
+        })
+}
+
+/// Starts draining a node.
+pub async fn submit(
+    context: HttpRequestContext,
+    Path(id): Path<i32>,
+    Extension(history): Extension<Arc<History>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
+    let node = NodeId(id);
+    Ok(match start(&context, &history, node, &input) {
+        Ok(()) => redirect(&node_path(node)),
+        Err(error) => form(&context, node, input.has("fewer"), &input.rejected(error))
+            .respond(&context, drain_page(node)),
+    })
+}
+
+fn start(
+    context: &HttpRequestContext,
+    history: &History,
+    node: NodeId,
+    input: &FormInput,
+) -> Result<(), FormError> {
+    let limit = read_throttle(context, input)?;
+    let wanted = migration(node, input.has("fewer"));
+    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
+    let checked = wanted.check(&cluster, &cluster.plan(&wanted.goal, |_| false));
+    checked.map_err(|why| Failure::unprocessable(context.visibility().redact(&why)))?;
+    let title = format!("Drain node {node}");
+    let job = NewMigration { title, drained: Some(node), wanted, is_way_back: false, limit };
+    history.migrations.start(context, job).map_err(Failure::unprocessable)?;
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! What the cluster and node pages share: tabs, paths and permissions.
+
+use maud::{Markup, html};
+use milena_admin::format::node_ids::join_ids;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::ids::NodeId;
+
+use crate::console::ui::{Page, Section, Tone, alert};
+use crate::monitoring::cluster_health::BrokerReports;
+
+/// The permission to throttle reassignments.
+pub const ALTER_CONFIGS: (AclOperation, AclResource<'static>) =
+    (AclOperation::AlterConfigs, AclResource::Cluster);
+
+pub const METRICS: &str = "/console/cluster";
+pub const DISKS: &str = "/console/cluster/disks";
+pub const REPAIRS: &str = "/console/cluster/repairs";
+pub const REASSIGNMENTS: &str = "/console/moves";
+
+/// Returns the cluster page with the tab whose path is `current`.
+pub fn cluster_page(current: &str) -> Page {
+    [("Metrics", METRICS), ("Disks", DISKS), ("Repairs", REPAIRS), ("Reassignments", REASSIGNMENTS)]
+        .into_iter()
+        .fold(Page::new(Section::Cluster, "Cluster"), |page, (name, path)| {
+            page.tab(name, path, path == current)
+        })
+}
+
+/// Returns the path of a node's page.
+pub fn node_path(node: NodeId) -> String {
+    format!("{}/{node}", Section::Nodes.path())
+}
+
+/// Renders a node's id as a link to its page.
+pub fn node_link(node: NodeId) -> Markup {
+    html! { a.nowrap href=(node_path(node)) { "Node " (node) } }
+}
+
+/// Renders a warning if some nodes are not responding. `consequence` is a sentence.
+pub fn unresponsive_alert(nodes: &[NodeId], consequence: &str) -> Markup {
+    let title = match nodes {
+        [] => return html! {},
+        [node] => format!("Node {node} is not responding"),
+        _ => format!("Nodes {} are not responding", join_ids(nodes)),
+    };
+    alert(Tone::Warning, &title, &html! { p { (consequence) } })
+}
+
+/// Returns the brokers that are fenced or not responding.
+pub fn unavailable_nodes(reports: &BrokerReports) -> Vec<NodeId> {
+    let brokers = reports.missed.fenced.iter().chain(&reports.missed.silent);
+    brokers.map(|broker| broker.node_id).collect()
+}

@@ -1,0 +1,13 @@
+//! The pages about the cluster as a whole, and about its nodes.
+
+pub mod disks;
+pub mod drain;
+pub mod header;
+pub mod leaders;
+pub mod metrics;
+pub mod node;
+pub mod nodes;
+pub mod reassignment_forms;
+pub mod reassignment_job;
+pub mod reassignments;
+pub mod repairs;

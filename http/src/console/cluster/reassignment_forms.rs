@@ -1,0 +1,222 @@
+//! The forms that start, throttle and cancel partition reassignments.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use milena_admin::format::node_ids::join_ids;
+use milena_admin::format::setting::parse_size;
+use milena_admin::reassignment::{ClusterSnapshot, ReplicaMigration, move_goal};
+use milena_protocol::api::ApiKey;
+use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::partition::TopicPartition;
+
+use super::header::{ALTER_CONFIGS, REASSIGNMENTS, cluster_page};
+use crate::console::fields::read_partition;
+use crate::console::topics::lookup::find_topic;
+use crate::console::ui::{Field, Form, FormError, FormInput, PageResult, redirect};
+use crate::context::error::Failure;
+use crate::context::permissions::ALTER_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::{NewMigration, limits};
+
+/// The maximum number of partitions in one cancellation request.
+const CANCEL_BATCH: usize = 500;
+/// The maximum number of brokers in the form that starts a reassignment.
+const MAX_BROKERS: usize = 1000;
+
+/// Returns the field for a throttle rate.
+pub fn throttle_field() -> Field {
+    Field::text("rate", "Throttle in bytes per second, per broker")
+        .placeholder("Unthrottled")
+        .presets(&[("10000000", "10 MB/s"), ("50000000", "50 MB/s"), ("200000000", "200 MB/s")])
+}
+
+/// Parses the [`throttle_field`]; `None` if it is empty.
+///
+/// # Errors
+/// If it is not a positive size, or the caller may not throttle brokers.
+pub fn read_throttle(
+    context: &HttpRequestContext,
+    input: &FormInput,
+) -> Result<Option<i64>, FormError> {
+    let text = input.text("rate").trim_end_matches("/s").replace(',', "");
+    if text.is_empty() {
+        return Ok(None);
+    }
+    context.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;
+    let invalid = || FormError::invalid("rate", "enter a rate such as 50MB or 50000000");
+    parse_size(&text).filter(|rate| *rate > 0).map(Some).ok_or_else(invalid)
+}
+
+/// Builds the form that starts a reassignment, with `topic` filled in.
+pub fn start_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
+    let brokers = join_ids(&context.live_brokers());
+    Form::new("reassign", "Reassign partitions", REASSIGNMENTS, input)
+        .row(&[
+            Field::text("topic", "Topic").value(topic).required(),
+            Field::text("partition", "Partition").placeholder("All"),
+        ])
+        .field(Field::text("nodes", "Target brokers").placeholder(&brokers).required().help(
+            "Each partition keeps its replication factor. For a single partition, the first \
+             broker becomes the preferred leader.",
+        ))
+        .field(throttle_field())
+        .submit("Start reassignment")
+        .command(&[
+            "milena topic move {topic}",
+            "--partition={partition}",
+            "--to={nodes}",
+            "--throttle={rate}",
+        ])
+        .done("Reassignment started.")
+        .requires(context, ALTER_CLUSTER)
+}
+
+/// Starts a reassignment.
+pub async fn start(
+    context: HttpRequestContext,
+    Extension(history): Extension<Arc<History>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
+    Ok(match start_job(&context, &history, &input) {
+        Ok(()) => redirect(REASSIGNMENTS),
+        Err(error) => start_form(&context, "", &input.rejected(error))
+            .respond(&context, cluster_page(REASSIGNMENTS)),
+    })
+}
+
+fn start_job(
+    context: &HttpRequestContext,
+    history: &History,
+    input: &FormInput,
+) -> Result<(), FormError> {
+    let topic = input.parse("topic", |name| find_topic(context, name))?;
+    let partition =
+        input.parse("partition", |text| read_partition(text, topic.partition_count()))?;
+    let nodes = input.parse("nodes", read_nodes)?;
+    let limit = read_throttle(context, input)?;
+    let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
+    let name = topic.name().as_str();
+    let goal = move_goal(&cluster, name, partition, &nodes);
+    let goal = goal.map_err(|message| FormError::invalid("nodes", message))?;
+    let subject = partition.map_or_else(|| name.to_owned(), |index| format!("{name}-{index}"));
+    let job = NewMigration {
+        title: format!("Reassign {subject} to {}", join_ids(&nodes)),
+        drained: None,
+        wanted: ReplicaMigration { goal, may_shrink: false },
+        is_way_back: false,
+        limit,
+    };
+    history.migrations.start(context, job).map_err(Failure::unprocessable)?;
+    Ok(())
+}
+
+/// Parses a list of broker ids such as `1, 2, 3`.
+fn read_nodes(text: &str) -> Result<Vec<NodeId>, Failure> {
+    let words = text.split([',', ' ']).filter(|word| !word.is_empty());
+    let mut nodes: Vec<NodeId> = Vec::new();
+    for (index, word) in words.enumerate() {
+        if index == MAX_BROKERS {
+            return Err(Failure::bad_request(format!("enter at most {MAX_BROKERS} brokers")));
+        }
+        let message = || format!("{word:?} is not a broker id; enter a list such as 1,2,3");
+        let node = NodeId(word.parse().map_err(|_| Failure::bad_request(message()))?);
+        if !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
+    Ok(nodes)
+}
+
+/// Builds the confirmation to cancel the reassignment of one partition, or of all.
+pub fn cancel_form<'a>(
+    context: &HttpRequestContext,
+    partition: Option<(&str, PartitionIndex)>,
+    input: &'a FormInput,
+) -> Form<'a> {
+    let path = "/console/moves/cancel";
+    let form = match partition {
+        Some((topic, index)) => {
+            let title = format!("Cancel the reassignment of {topic}-{index}");
+            Form::new(&format!("cancel-{topic}-{index}"), &title, path, input)
+                .hidden("topic", topic)
+                .hidden("partition", &index.to_string())
+                .submit("Cancel reassignment")
+        }
+        None => Form::new("cancel", "Cancel all reassignments", path, input).hidden("all", "yes"),
+    };
+    let text = "A cancelled partition keeps its previous replicas. If a `milena` command is still \
+                waiting for the reassignment, stop it first, or it will start it again.";
+    form.text(text).danger().done("Reassignment cancelled.").requires(context, ALTER_CLUSTER)
+}
+
+/// Cancels one reassignment, or all.
+pub async fn cancel(
+    context: HttpRequestContext,
+    Extension(history): Extension<Arc<History>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
+    let image = context.broker.metadata.image_owned();
+    let chosen: Vec<(String, PartitionIndex)> = if input.has("all") {
+        history.migrations.stop_all();
+        let moving = ClusterSnapshot::of(&image).ongoing_moves();
+        moving.into_iter().map(|moved| (moved.id.topic.to_string(), moved.id.partition)).collect()
+    } else {
+        let index = input.text("partition").parse();
+        let index = index.map_err(|_| Failure::bad_request("the partition must be a number"))?;
+        let partition = (input.text("topic").to_owned(), PartitionIndex(index));
+        // Jobs remember the partition, so it must be one that exists.
+        if image.topic(&partition.0).is_some_and(|topic| topic.partition(partition.1).is_some()) {
+            history.migrations.give_up(&TopicPartition::new(&*partition.0, partition.1));
+        }
+        vec![partition]
+    };
+    for batch in chosen.chunks(CANCEL_BATCH) {
+        context.cancel_reassignments(batch).await?;
+    }
+    Ok(redirect(REASSIGNMENTS))
+}
+
+/// Builds the form that changes or removes the throttle of all brokers.
+pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> {
+    let current = limits(&context.broker.metadata.image()).into_values().min();
+    let value = current.map(|rate| rate.to_string()).unwrap_or_default();
+    let form = Form::new("throttle", "Set throttle", "/console/moves/limit", input)
+        .text("A throttle that you set here is removed when the reassignments finish.")
+        .field(throttle_field().value(&value).required())
+        .done("Throttle updated.")
+        .requires(context, ALTER_CONFIGS);
+    if current.is_some() { form.button("remove", "Remove throttle") } else { form }
+}
+
+/// Changes or removes the throttle.
+pub async fn throttle(
+    context: HttpRequestContext,
+    Extension(history): Extension<Arc<History>>,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;
+    Ok(match change_throttle(&context, &history, &input).await {
+        Ok(()) => redirect(REASSIGNMENTS),
+        Err(error) => throttle_form(&context, &input.rejected(error))
+            .respond(&context, cluster_page(REASSIGNMENTS)),
+    })
+}
+
+async fn change_throttle(
+    context: &HttpRequestContext,
+    history: &History,
+    input: &FormInput,
+) -> Result<(), FormError> {
+    let changed = if input.has("remove") {
+        history.migrations.remove_limit(context).await
+    } else {
+        let rate = read_throttle(context, input)?;
+        let rate = rate.ok_or_else(|| FormError::invalid("rate", "enter a rate"))?;
+        history.migrations.set_limit(context, rate).await
+    };
+    changed.map_err(|error| context.redacted_failure(&error).into())
+}

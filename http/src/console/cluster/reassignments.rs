@@ -1,0 +1,148 @@
+//! The partition reassignments in progress.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use maud::{Markup, html};
+use milena_admin::format::duration::format_duration;
+use milena_admin::format::node_ids::join_ids;
+use milena_broker::access::{AclResource, RequestedApi};
+
+use super::header::{REASSIGNMENTS, cluster_page};
+use super::reassignment_forms::{cancel_form, start_form, throttle_form};
+use super::reassignment_job::job_status;
+use crate::console::topics::header::partition_link;
+use crate::console::ui::format::{NONE, byte_rate, number, percent, size};
+use crate::console::ui::{
+    ButtonStyle, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, empty_state,
+    progress, stats,
+};
+use crate::context::permissions::DESCRIBE_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::limits;
+use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
+
+/// Shows the reassignments with their progress.
+pub async fn show(
+    context: HttpRequestContext,
+    Extension(history): Extension<Arc<History>>,
+    query: TableQuery,
+) -> PageResult {
+    context.check(RequestedApi::Http(REASSIGNMENTS), DESCRIBE_CLUSTER)?;
+    let moving = context.moving_partitions().await;
+    let mut rates: Vec<i64> = limits(&context.broker.metadata.image()).into_values().collect();
+    rates.sort_unstable();
+    rates.dedup();
+    let input = FormInput::default();
+    let mut page = cluster_page(REASSIGNMENTS).live();
+    if !moving.is_empty() {
+        let cancel = cancel_form(&context, None, &input);
+        page = page.action(cancel.dialog("Cancel all", ButtonStyle::Danger));
+    }
+    let start = start_form(&context, query.text("topic"), &input);
+    let page = page
+        .action(throttle_form(&context, &input).dialog("Set throttle", ButtonStyle::Secondary))
+        .action(start.dialog("Reassign partitions", ButtonStyle::Primary));
+    let content = html! {
+        @for job in history.migrations.all() { (job_status(&context, &job)) }
+        (summary(&moving, &rates))
+        (table(&context, &query, moving))
+    };
+    Ok(page.render(&context, &content))
+}
+
+fn fraction(copied: &CopiedBytes) -> f64 {
+    if copied.all == 0 { 1.0 } else { copied.done as f64 / copied.all as f64 }
+}
+
+fn copied_bytes(copied: &CopiedBytes) -> String {
+    format!("{} of {}", size(copied.done.max(0) as u64), size(copied.all.max(0) as u64))
+}
+
+fn speed(copied: Option<CopiedBytes>) -> String {
+    copied.and_then(|copied| copied.speed).map_or_else(|| NONE.to_owned(), byte_rate)
+}
+
+fn time_left(copied: Option<CopiedBytes>) -> String {
+    let unfinished = copied.filter(|copied| copied.done < copied.all);
+    unfinished.and_then(|copied| copied.time_left()).map_or_else(|| NONE.into(), format_duration)
+}
+
+fn summary(moving: &[MovingPartition], rates: &[i64]) -> Markup {
+    let measured = moving.iter().filter(|partition| partition.copied.is_some()).count();
+    let total = moving.iter().filter_map(|partition| partition.copied).reduce(CopiedBytes::and);
+    let is_stalled = total.is_some_and(|total| {
+        total.done < total.all && total.speed.is_some_and(|speed| speed < 1.0)
+    });
+    let throttle: Vec<String> = rates.iter().map(|rate| byte_rate(*rate as f64)).collect();
+    let throttle = if rates.is_empty() { "Unthrottled".to_owned() } else { throttle.join(", ") };
+    let copied = match &total {
+        Some(total) => Stat::new("Copied", percent(fraction(total))).note(copied_bytes(total)),
+        None => Stat::new("Copied", NONE),
+    };
+    let note = if measured < moving.len() {
+        format!("{} measured", number(measured))
+    } else {
+        String::new()
+    };
+    html! {
+        @if !rates.is_empty() && moving.is_empty() {
+            (alert(Tone::Warning, "A throttle is set, but nothing is being reassigned", &html! {
+                p { "If this persists, an interrupted command left it behind. Remove it." }
+            }))
+        } @else if !rates.is_empty() && is_stalled {
+            (alert(Tone::Warning, "The reassignments are not making progress", &html! {
+                p { "The throttle must be higher than the produce rate of these partitions." }
+            }))
+        }
+        (stats(&[
+            Stat::new("Partitions", number(moving.len())).note(note),
+            copied,
+            Stat::new("Speed", speed(total)),
+            Stat::new("Time left", time_left(total)),
+            Stat::new("Throttle per broker", throttle),
+        ]))
+    }
+}
+
+fn table(
+    context: &HttpRequestContext,
+    query: &TableQuery,
+    mut moving: Vec<MovingPartition>,
+) -> Markup {
+    moving.retain(|row| context.may_see(AclResource::Topic(&row.moved.topic)));
+    let input = FormInput::default();
+    let hint = "Reassign a topic here, or drain a node from its page.";
+    Table::new("Reassignments", query, moving)
+        .search("Filter by topic", |row| vec![&row.moved.topic])
+        .wide("Partition")
+        .sort("partition", |row| row.moved.topic.as_str().into())
+        .text("Adding")
+        .text("Removing")
+        .text("In sync")
+        .wide("Progress")
+        .sort("progress", |row| row.copied.as_ref().map_or(-1.0, fraction).into())
+        .number("Speed")
+        .number("Time left")
+        .actions()
+        .empty(empty_state("No reassignments in progress", hint, &html! {}))
+        .render(|row| {
+            let moved = &row.moved;
+            let cancel = cancel_form(context, Some((&moved.topic, moved.partition)), &input);
+            vec![
+                partition_link(&moved.topic, moved.partition.0),
+                html! { (join_ids(&moved.adding)) },
+                html! { (join_ids(&moved.removing)) },
+                html! { (join_ids(&row.in_sync)) },
+                html! {
+                    @if let Some(copied) = &row.copied {
+                        (progress("Copied", fraction(copied))) span.sub { (copied_bytes(copied)) }
+                    } @else { (NONE) }
+                },
+                html! { (speed(row.copied)) },
+                html! { (time_left(row.copied)) },
+                cancel.dialog("Cancel", ButtonStyle::Small),
+            ]
+        })
+}

@@ -1,0 +1,126 @@
+//! The groups that consume a topic, with their lag in it.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use maud::{Markup, html};
+use milena_admin::groups::lag;
+use milena_client::admin::DescribedGroup;
+use milena_client::consumer::Isolation;
+use tokio::time::{Instant, timeout_at};
+
+use super::actions::page_with_actions;
+use super::header::TopicTab;
+use super::lookup::find_topic;
+use crate::console::fields::NameInPath;
+use crate::console::ui::format::{NONE, count, millis, number};
+use crate::console::ui::{
+    PageResult, Section, Table, TableQuery, Tone, alert, badge, empty_state, path_of, user_link,
+};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
+
+/// How long the page waits for the offsets of all groups.
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+/// The number of groups that are queried at the same time.
+const CONCURRENT_GROUPS: usize = 64;
+
+struct GroupRow {
+    group: DescribedGroup,
+    /// The number of members that have a partition of the topic.
+    members: usize,
+    lag: Option<i64>,
+    age: Option<Duration>,
+}
+
+/// Shows the groups.
+pub async fn show(
+    context: HttpRequestContext,
+    NameInPath(name): NameInPath,
+    query: TableQuery,
+) -> PageResult {
+    let topic = find_topic(&context, &name)?;
+    let deadline = Instant::now() + TIME_LIMIT;
+    let listing = context.list_all_groups(PATIENCE).await?;
+    let (mut rows, mut checked) = (Vec::new(), 0);
+    for groups in listing.groups.chunks(CONCURRENT_GROUPS) {
+        if Instant::now() >= deadline {
+            break;
+        }
+        let lookups = groups
+            .iter()
+            .map(|listed| timeout_at(deadline, find_consumer(&context, &listed.group, &name)));
+        for row in join_all(lookups).await.into_iter().flatten().flatten() {
+            checked += 1;
+            rows.extend(row);
+        }
+    }
+    let unchecked = listing.groups.len() - checked;
+    let content = html! {
+        @if unchecked > 0 || !listing.missing.is_empty() {
+            (alert(Tone::Warning, "This list may be incomplete", &html! {
+                @if !listing.missing.is_empty() { p { "A group coordinator is not responding." } }
+                @if unchecked > 0 { p { (count(unchecked, "group")) " could not be checked." } }
+            }))
+        }
+        (table(&query, rows))
+    };
+    Ok(page_with_actions(&context, &topic, TopicTab::Groups).live().render(&context, &content))
+}
+
+/// Returns a group's row, or `None` if it has neither offsets nor assignments in the topic.
+async fn find_consumer(
+    context: &HttpRequestContext,
+    id: &str,
+    topic: &str,
+) -> Result<Option<GroupRow>, Failure> {
+    let Some(details) = context.find_group(id).await? else { return Ok(None) };
+    let group = details.group;
+    let assignments = group.members.iter().map(|member| &member.assigned);
+    let members = assignments.filter(|assigned| assigned.iter().any(|it| it.0 == topic)).count();
+    let committed = lag::committed(&context.admin(), &group).await?;
+    if members == 0 && committed.iter().all(|lag| lag.partition.0 != topic) {
+        return Ok(None);
+    }
+    // The lag is unknown while a leader does not respond, but the group still belongs in the list.
+    let mut lags = context.lags(&group, Isolation::ReadUncommitted, None).await.unwrap_or_default();
+    lags.retain(|lag| lag.partition.0 == topic);
+    Ok(Some(GroupRow { group, members, lag: lag::total(&lags), age: lag::oldest(&lags) }))
+}
+
+fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
+    let hint = "Groups appear here once they join or commit an offset.";
+    Table::new("Consumer groups", query, rows)
+        .search("Filter by name", |row| vec![&row.group.group])
+        .default_sort("lag")
+        .wide("Group")
+        .sort("name", |row| row.group.group.as_str().into())
+        .text("Type")
+        .optional()
+        .text("State")
+        .number("Members")
+        .optional()
+        .number("Lag")
+        .sort("lag", |row| row.lag.unwrap_or(-1).into())
+        .number("Time lag")
+        .sort("time", |row| row.age.map_or(-1.0, |age| age.as_secs_f64()).into())
+        .empty(empty_state("No group consumes this topic", hint, &html! {}))
+        .render(|row| {
+            let group = &row.group;
+            let tone = match group.state.as_str() {
+                "Stable" => Tone::Good,
+                "Empty" | "Dead" => Tone::Neutral,
+                _ => Tone::Warning,
+            };
+            let age = row.age.map(|age| millis(age.as_millis() as f64));
+            vec![
+                user_link(&path_of(Section::Groups.path(), &group.group), &group.group),
+                html! { (group.kind) },
+                badge(tone, &group.state),
+                html! { (number(row.members)) },
+                html! { (row.lag.map_or_else(|| NONE.to_owned(), number)) },
+                html! { (age.as_deref().unwrap_or(NONE)) },
+            ]
+        })
+}

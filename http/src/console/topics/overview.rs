@@ -1,0 +1,82 @@
+//! The overview of a topic: its size, its throughput over time, and its main settings.
+
+use maud::{Markup, html};
+use milena_broker::monitoring::TopicRate;
+use milena_client::admin::ConfigDetails;
+
+use super::actions::page_with_actions;
+use super::header::{TopicTab, topic_path};
+use super::lookup::find_topic;
+use super::replication::replication_factor;
+use super::setting_field::display_value;
+use crate::console::fields::NameInPath;
+use crate::console::ui::format::{byte_rate, number};
+use crate::console::ui::{
+    Chart, PageResult, Stat, Unit, card, command, grid, properties, stats, user_text,
+};
+use crate::context::request_context::HttpRequestContext;
+use crate::rest::configs::owner::ConfigTarget;
+
+/// The settings on the overview, with their labels.
+const MAIN_SETTINGS: [(&str, &str); 6] = [
+    ("cleanup.policy", "Cleanup policy"),
+    ("retention.ms", "Retention time"),
+    ("retention.bytes", "Retention size per partition"),
+    ("min.insync.replicas", "Minimum in-sync replicas"),
+    ("max.message.bytes", "Maximum batch size"),
+    ("compression.type", "Compression"),
+];
+
+/// Shows a topic.
+pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> PageResult {
+    let topic = find_topic(&context, &name)?;
+    let target = ConfigTarget::Topic(name.clone());
+    let (settings, history) =
+        tokio::join!(context.describe(&target, None), context.topic_history(&name));
+    let path = topic_path(&name);
+    let latest = history.last().copied().unwrap_or_default();
+    let now = context.broker.clock.now().0;
+    let series = |value: fn(&TopicRate) -> f32| -> Vec<(i64, f64)> {
+        let start = now - 10_000 * history.len() as i64;
+        (1..)
+            .zip(&history)
+            .map(|(step, rate)| (start + 10_000 * step, value(rate).into()))
+            .collect()
+    };
+    let content = html! {
+        (stats(&[
+            Stat::new("Partitions", number(topic.partition_count()))
+                .link(format!("{path}/partitions")),
+            Stat::new("Replication factor", number(replication_factor(&topic))),
+            Stat::new("Produced", byte_rate(latest.bytes_in.into())),
+            Stat::new("Consumed", byte_rate(latest.bytes_out.into())),
+        ]))
+        (grid(&html! {
+            (Chart::new("Throughput", Unit::BytesPerSecond)
+                .series("Produced", series(|rate| rate.bytes_in))
+                .series("Consumed", series(|rate| rate.bytes_out))
+                .render())
+            (Chart::new("Records", Unit::PerSecond)
+                .series("Produced", series(|rate| rate.records_in))
+                .series("Consumed", series(|rate| rate.records_out))
+                .render())
+            // Users may see a topic without its settings.
+            @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
+        }))
+    };
+    let page = page_with_actions(&context, &topic, TopicTab::Overview).live();
+    Ok(page.command(command::line("milena topic describe", &name, &[])).render(&context, &content))
+}
+
+fn main_settings(settings: &[ConfigDetails], path: &str) -> Markup {
+    let property = |(name, label): (&str, &'static str)| {
+        let setting = settings.iter().find(|setting| setting.entry.name == name)?;
+        Some((label, user_text(&display_value(name, setting.entry.value.as_deref()?))))
+    };
+    let found: Vec<_> = MAIN_SETTINGS.into_iter().filter_map(property).collect();
+    let content = html! {
+        (properties(&found))
+        div { a href={ (path) "/settings" } { "All settings" } }
+    };
+    card("Settings", &content)
+}

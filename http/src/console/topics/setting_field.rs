@@ -1,0 +1,72 @@
+//! Form fields for topic settings, with units and presets.
+
+use milena_admin::format::setting::{missing_unit_warning, remove_unit, with_unit};
+use milena_cluster::configs::{self, ConfigType, ValueConstraint};
+
+use crate::console::ui::format::{self, number};
+use crate::console::ui::{Field, FormError, FormInput};
+
+const DURATIONS: &[(&str, &str)] =
+    &[("1h", "1 hour"), ("1d", "1 day"), ("7d", "7 days"), ("30d", "30 days")];
+const SIZES: &[(&str, &str)] = &[("1GB", "1 GB"), ("10GB", "10 GB"), ("100GB", "100 GB")];
+
+/// Returns common values of a setting with their labels.
+fn presets(setting: &str) -> Vec<(&'static str, &'static str)> {
+    let Some(declaration) = configs::topic(setting) else { return Vec::new() };
+    match (setting, declaration.legal) {
+        ("retention.ms", _) => [DURATIONS, &[("-1", "Forever")]].concat(),
+        ("retention.bytes", _) => [SIZES, &[("-1", "Unlimited")]].concat(),
+        ("segment.ms" | "delete.retention.ms", _) => DURATIONS.to_vec(),
+        ("segment.bytes", _) => vec![("128MiB", "128 MiB"), ("1GiB", "1 GiB")],
+        ("max.message.bytes", _) => vec![("1MiB", "1 MiB"), ("8MiB", "8 MiB")],
+        (_, ValueConstraint::OneOf(words)) => words.iter().map(|word| (*word, *word)).collect(),
+        _ if declaration.kind == ConfigType::Boolean => vec![("true", "true"), ("false", "false")],
+        _ => Vec::new(),
+    }
+}
+
+/// Returns a text field named `field` for a setting's value.
+pub fn setting_field(field: &str, label: &str, setting: &str) -> Field {
+    Field::text(field, label).presets(&presets(setting))
+}
+
+/// Returns a value as a user would type it.
+pub fn editable_value(setting: &str, value: &str) -> String {
+    let has_larger_unit = |text: &String| !text.starts_with(value);
+    with_unit(setting, value).filter(has_larger_unit).unwrap_or_else(|| value.to_owned())
+}
+
+/// Returns a value for display: with its unit, or as the word that a special number stands for.
+pub fn display_value(setting: &str, value: &str) -> String {
+    let amount = value.parse::<i64>().ok();
+    match (setting, amount) {
+        ("retention.ms", Some(-1)) => "Forever".to_owned(),
+        ("retention.bytes", Some(-1)) | (_, Some(i64::MAX)) => "Unlimited".to_owned(),
+        (_, Some(millis @ 0..)) if setting.ends_with(".ms") => format::millis(millis as f64),
+        (_, Some(bytes @ 0..)) if setting.ends_with(".bytes") => format::size(bytes as u64),
+        (_, Some(count)) => number(count),
+        _ => value.to_owned(),
+    }
+}
+
+/// Converts a typed value to the one that brokers expect.
+///
+/// # Errors
+/// An error beside `field` if the setting does not exist or the value is invalid, or a warning if
+/// the value seems to lack a unit.
+pub fn read_setting(
+    input: &FormInput,
+    field: &str,
+    setting: &str,
+    typed: &str,
+) -> Result<String, FormError> {
+    let invalid = |message: String| FormError::invalid(field, message);
+    let declaration = configs::topic(setting)
+        .ok_or_else(|| invalid(format!("there is no topic setting named `{setting}`")))?;
+    let value = remove_unit(setting, typed).map_err(invalid)?;
+    declaration.check_value(&value).map_err(invalid)?;
+    if let Some(warning) = missing_unit_warning(setting, typed) {
+        input.warn(field, warning)?;
+    }
+    Ok(value)
+}

@@ -1,0 +1,147 @@
+//! Trimming a topic: a preview of how many records would be deleted, then the deletion.
+
+use maud::html;
+use milena_admin::offsets::Position;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::api::ApiKey;
+use milena_protocol::ids::{Offset, PartitionIndex};
+
+use super::header::{TopicTab, topic_page, topic_path};
+use super::lookup::{find_topic, reject_internal};
+use crate::console::fields::{NameInPath, read_offset, read_partition, read_time};
+use crate::console::ui::format::count;
+use crate::console::ui::{
+    Field, Form, FormError, FormInput, PageResult, Tone, alert, command, redirect,
+};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+
+/// The records to delete.
+#[derive(Clone, Copy, Debug)]
+struct TrimRequest {
+    partition: Option<PartitionIndex>,
+    before: Position,
+}
+
+impl TrimRequest {
+    fn read(input: &FormInput, partitions: i32) -> Result<Self, FormError> {
+        let partition = input.parse("partition", |text| read_partition(text, partitions))?;
+        let is_filled = |field: &str| !input.text(field).is_empty();
+        let before = match (is_filled("offset"), is_filled("time"), is_filled("all")) {
+            (true, false, false) => Position::Offset(Offset(input.parse("offset", read_offset)?)),
+            (false, true, false) => Position::Timestamp(input.parse("time", read_time)?),
+            (false, false, true) => Position::Latest,
+            _ => {
+                let message = "choose exactly one: an offset, a time, or all records";
+                return Err(FormError::invalid("offset", message));
+            }
+        };
+        Ok(Self { partition, before })
+    }
+
+    fn command(self, topic: &str) -> String {
+        let partition = self.partition.map(|index| index.to_string()).unwrap_or_default();
+        let command = match self.before {
+            Position::Offset(offset) => format!("milena topic trim --before={offset}"),
+            Position::Timestamp(time) => format!("milena topic trim --before-time={}", time.0),
+            _ => "milena topic trim --all".to_owned(),
+        };
+        command::line(&command, topic, &[("--partition", &partition)])
+    }
+}
+
+/// What a trim would delete.
+struct Preview {
+    command: String,
+    records: i64,
+    partitions: usize,
+}
+
+/// Builds the form, whose first submission only previews the trim.
+pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
+    Form::new("trim", "Trim topic", &format!("{}/trim", topic_path(topic)), input)
+        .text("Deletes the oldest records and keeps the topic. You see a preview first.")
+        .field(Field::text("partition", "Partition").placeholder("All"))
+        .row(&[
+            Field::text("offset", "Delete before offset"),
+            Field::text("time", "Or before time (UTC)").placeholder("2026-05-04 13:30"),
+        ])
+        .field(Field::checkbox("all", "Or delete all records"))
+        .submit("Preview")
+        .requires(context, (AclOperation::Delete, AclResource::Topic(topic)))
+}
+
+/// Previews a trim, or runs it if exactly this trim has been previewed.
+pub async fn submit(
+    context: HttpRequestContext,
+    NameInPath(topic): NameInPath,
+    input: FormInput,
+) -> PageResult {
+    context.check(ApiKey::DeleteRecords, (AclOperation::Delete, AclResource::Topic(&topic)))?;
+    let page = topic_page(&topic, TopicTab::Partitions);
+    let preview = match trim(&context, &topic, &input).await {
+        Ok(Some(preview)) => preview,
+        Ok(None) => return Ok(redirect(&format!("{}/partitions", topic_path(&topic)))),
+        Err(error) => {
+            return Ok(form(&context, &topic, &input.rejected(error)).respond(&context, page));
+        }
+    };
+    let form = form(&context, &topic, &input);
+    let form = if preview.records == 0 {
+        form.markup(alert(Tone::Info, "There are no records before this position", &html! {}))
+    } else {
+        let (records, partitions) =
+            (count(preview.records, "record"), count(preview.partitions, "partition"));
+        let body = html! { p { "This cannot be undone." } };
+        let title = format!("Up to {records} in {partitions} will be deleted");
+        form.markup(alert(Tone::Warning, &title, &body))
+            .hidden("previewed", &preview.command)
+            .submit("Delete records")
+            .danger()
+            .command(&[&preview.command])
+            .done("Records deleted.")
+    };
+    Ok(form.respond(&context, page))
+}
+
+/// Returns the preview, or `None` once the records are deleted.
+async fn trim(
+    context: &HttpRequestContext,
+    name: &str,
+    input: &FormInput,
+) -> Result<Option<Preview>, FormError> {
+    let topic = find_topic(context, name)?;
+    reject_internal(&topic)?;
+    let request = TrimRequest::read(input, topic.partition_count())?;
+    let command = request.command(name);
+    let is_confirmed = input.text("previewed") == command;
+    let results = context.trim(name, request.partition, request.before, !is_confirmed).await?;
+    let targets = all_succeeded(results, is_confirmed)?;
+    if is_confirmed {
+        return Ok(None);
+    }
+    let firsts = context.trim(name, request.partition, Position::Earliest, true).await?;
+    let firsts = all_succeeded(firsts, false)?;
+    let deleted = targets.iter().zip(firsts).map(|(target, first)| target.0 - first.0);
+    let deleted: Vec<i64> = deleted.filter(|records| *records > 0).collect();
+    let records = deleted.iter().copied().fold(0, i64::saturating_add);
+    Ok(Some(Preview { command, records, partitions: deleted.len() }))
+}
+
+/// Returns the offset of each partition, or the first failure.
+fn all_succeeded(
+    results: Vec<(PartitionIndex, Result<Offset, Failure>)>,
+    was_applied: bool,
+) -> Result<Vec<Offset>, Failure> {
+    let succeeded = results.iter().filter(|(_, result)| result.is_ok()).count();
+    let explain = |index: PartitionIndex, failure: Failure| {
+        let status = failure.status();
+        let mut message = format!("partition {index}: {}", failure.into_body().message);
+        if was_applied && succeeded > 0 {
+            message +=
+                &format!(". Records were deleted in {}", count(succeeded, "other partition"));
+        }
+        Failure::plain(status, message)
+    };
+    results.into_iter().map(|(index, result)| result.map_err(|it| explain(index, it))).collect()
+}
