@@ -43,7 +43,7 @@ pub(super) struct QuorumMember {
 }
 
 impl QuorumMember {
-    /// Creates the quorum member of a controller node. `to_controller` opens connections to the active
+    /// Creates the member of a controller node. `to_controller` opens connections to the active
     /// controller.
     pub(super) fn new(
         config: &Config,
