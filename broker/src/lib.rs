@@ -26,6 +26,7 @@ mod replicas;
 mod request;
 mod security;
 mod share;
+mod status;
 mod system;
 mod telemetry;
 
@@ -54,13 +55,10 @@ pub mod settings {
 pub mod api {
     pub use crate::broker::Broker;
     pub use crate::broker::throttle::HandlingTime;
-    pub use crate::handlers::{
-        describe_cluster, describe_configs, describe_log_dirs, fetch, list_transactions, metadata,
-        produce,
-    };
+    pub use crate::handlers::{describe_cluster, fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
-    pub use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose, takes_connections};
+    pub use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};
     pub use crate::replicas::partition::Partition;
     pub use crate::request::{
         ConnectionPeer, ListenerScope, RequestContext, ResponseAction, StartedRequest, api_table,
@@ -93,26 +91,20 @@ pub mod admission {
 
 /// Logging, metrics, and what a node observes about itself and its clients.
 pub mod monitoring {
-    pub use crate::ca::certificates::expiring_certificates;
-    pub use crate::handlers::describe_configs::visible_observations::{
-        hide_in_client, hide_in_client_details,
-    };
+    pub use crate::status::group_lag::{local_range, read_age};
+    pub use crate::status::offset_ranges::OffsetRanges;
+    pub use crate::status::reports::query_status;
+    pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
+    pub use crate::status::{directories, health_report, node_state, request_health_report};
     pub use crate::telemetry::client_metrics::{
-        ClientDetails, ClientSummary, ReportedValue, connected_clients, merge_details,
+        ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,
+        merge_details,
     };
     pub use crate::telemetry::logging;
     pub use crate::telemetry::metrics::Metrics;
-    pub use crate::telemetry::observations::{
-        CLIENT_KEY, CLIENTS_KEY, OBSERVATIONS_KEY, TOPIC_HISTORY_KEY, TOPIC_RATES_KEY,
-        is_observation,
-    };
-    pub use crate::telemetry::otlp::attribute::attribute;
     pub use crate::telemetry::scrape::ExpositionFormat;
-    pub use crate::telemetry::state::{
-        CertificateState, GroupPartitionState, GroupState, GroupsState, LogDirectoryState,
-        NodeState, PartitionState, QuorumReplicaState, QuorumState, ThrottledClient,
-    };
-    pub use crate::telemetry::topic_rates::TopicRate;
+    pub use crate::telemetry::state::{NodeState, ThrottledClient};
+    pub use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRate, TopicRatesQuery};
 }
 
 /// What the command line needs beyond the Kafka protocol: a node's files, its debug socket, and
@@ -122,7 +114,7 @@ pub mod tools {
     pub use crate::ca::identity::{
         IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, issue_token,
     };
-    pub use crate::ca::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
+    pub use crate::ca::{CA_COMMAND_KEY, CaCommand, CaStatus, CaStatusQuery};
     pub use crate::controller::metadata_log::DIRECTORY;
     pub use crate::controller::{FatalError, OfflineMetadata};
     pub use crate::handlers::incremental_alter_configs::skip_damaged::SKIP_DAMAGED_KEY;

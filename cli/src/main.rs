@@ -17,7 +17,6 @@ mod debug;
 mod group;
 mod local_node;
 mod log_dump;
-mod observations;
 mod outage;
 mod output;
 mod profile;

@@ -1,4 +1,4 @@
-//! Formatting and parsing of times and durations.
+//! The current time, and parsing of durations.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,30 +8,6 @@ use milena_protocol::ids::Timestamp;
 pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
-
-/// Formats the time elapsed since `at`, or a dash if it is unknown.
-pub fn format_age(at: Timestamp, now: Timestamp) -> String {
-    if at.0 < 0 {
-        return "–".to_owned();
-    }
-    shown(Duration::from_millis(u64::try_from(now.0 - at.0).unwrap_or_default()))
-}
-
-/// Formats a duration in its two largest units.
-pub fn shown(span: Duration) -> String {
-    let seconds = span.as_secs();
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
-    match (days, hours, minutes) {
-        (0, 0, 0) if seconds == 0 => format!("{} ms", span.as_millis()),
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, minutes) if seconds.is_multiple_of(60) => format!("{minutes} min"),
-        (0, 0, minutes) => format!("{minutes} min {} s", seconds % 60),
-        (0, hours, 0) => format!("{hours} h"),
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, 0, _) => format!("{days} d"),
-        (days, hours, _) => format!("{days} d {hours} h"),
-    }
 }
 
 /// Parses a duration such as `15m`.
@@ -59,17 +35,6 @@ pub fn span(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn spans_are_for_people() {
-        let shown = |seconds| shown(Duration::from_secs(seconds));
-        assert_eq!(super::shown(Duration::from_millis(12)), "12 ms");
-        assert_eq!([shown(59), shown(61), shown(3_720)], ["59 s", "1 min 1 s", "1 h 2 min"]);
-        assert_eq!([shown(90_000), shown(3_600), shown(120)], ["1 d 1 h", "1 h", "2 min"]);
-        assert_eq!(format_age(Timestamp(-1), Timestamp(5)), "–");
-        assert_eq!(format_age(Timestamp(1000), Timestamp(3000)), "2 s");
-        assert_eq!(format_age(Timestamp(3000), Timestamp(1000)), "0 ms", "clocks differ");
-    }
 
     #[test]
     fn durations_are_read() {

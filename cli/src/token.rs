@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
+use milena_admin::format::duration::format_duration;
 use milena_admin::format::timestamp;
 use milena_client::admin::{Admin, DelegationToken};
 use milena_protocol::ids::Timestamp;
@@ -16,7 +17,7 @@ use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
-use crate::time::{now, shown, span};
+use crate::time::{now, span};
 
 /// The subcommands for delegation tokens.
 #[derive(Clone, Debug, Subcommand)]
@@ -212,7 +213,7 @@ impl Shared {
 /// Formats the time remaining until an instant, rounded up to seconds.
 fn left(until: Timestamp, now: Timestamp) -> String {
     let millis = u64::try_from(until.0.saturating_sub(now.0)).unwrap_or_default();
-    shown(Duration::from_secs(millis.div_ceil(1000)))
+    format_duration(Duration::from_secs(millis.div_ceil(1000)))
 }
 
 /// Converts a token to JSON, without its secret.

@@ -1,16 +1,42 @@
-//! Human-readable durations.
+//! Human-readable durations and ages.
 
 use std::time::Duration;
 
-/// Formats a duration in its largest unit, rounded down: `45 s`, `3 min`, `5 h` or `2 days`.
+use milena_protocol::ids::Timestamp;
+
+/// Formats a duration in its two largest units, rounded down: `12 ms`, `1.2 s`, `45 s`, `3 min`,
+/// `3 h 12 min` or `5 d 3 h`.
 #[must_use]
-pub fn format_duration(span: Duration) -> String {
-    match span.as_secs() {
-        seconds @ ..60 => format!("{seconds} s"),
-        seconds @ ..3_600 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
+pub fn format_duration(duration: Duration) -> String {
+    let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
+    let two_units = |large, large_unit, small, small_unit| match small {
+        0 => format!("{large} {large_unit}"),
+        _ => format!("{large} {large_unit} {small} {small_unit}"),
+    };
+    match seconds {
+        0 if millis > 0 => format!("{millis} ms"),
+        ..10 if millis >= 100 => format!("{seconds}.{} s", millis / 100),
+        ..60 => format!("{seconds} s"),
+        ..3_600 => two_units(seconds / 60, "min", seconds % 60, "s"),
+        ..86_400 => two_units(seconds / 3_600, "h", seconds / 60 % 60, "min"),
+        _ => two_units(seconds / 86_400, "d", seconds / 3_600 % 24, "h"),
     }
+}
+
+/// Formats a duration in whole seconds, as [`format_duration`] does.
+#[must_use]
+pub fn format_seconds(seconds: u64) -> String {
+    format_duration(Duration::from_secs(seconds))
+}
+
+/// Formats the time from `then` until `now`, or a dash if `then` is unknown. A time in the future,
+/// as clock skew can produce, counts as now.
+#[must_use]
+pub fn format_age(then: Timestamp, now: Timestamp) -> String {
+    if then.0 < 0 {
+        return "–".to_owned();
+    }
+    format_duration(Duration::from_millis(u64::try_from(now.0 - then.0).unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -18,10 +44,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_have_one_unit() {
-        let cases = [(0, "0 s"), (59, "59 s"), (60, "1 min"), (7_199, "1 h"), (172_800, "2 days")];
-        for (seconds, expected) in cases {
-            assert_eq!(format_duration(Duration::from_secs(seconds)), expected);
+    fn durations_have_at_most_two_units() {
+        for (millis, expected) in [
+            (0, "0 s"),
+            (12, "12 ms"),
+            (1_240, "1.2 s"),
+            (2_000, "2 s"),
+            (42_900, "42 s"),
+            (120_000, "2 min"),
+            (725_000, "12 min 5 s"),
+            (3_600_000, "1 h"),
+            (11_520_000, "3 h 12 min"),
+            (442_800_000, "5 d 3 h"),
+        ] {
+            assert_eq!(format_duration(Duration::from_millis(millis)), expected);
         }
+    }
+
+    #[test]
+    fn ages_are_never_negative() {
+        assert_eq!(format_age(Timestamp(-1), Timestamp(5)), "–");
+        assert_eq!(format_age(Timestamp(1_000), Timestamp(3_000)), "2 s");
+        assert_eq!(format_age(Timestamp(3_000), Timestamp(1_000)), "0 s");
     }
 }

@@ -1,17 +1,15 @@
 //! Finds nodes whose clocks are far from those of most others.
 
-use std::time::Duration;
-
 use milena_protocol::ids::NodeId;
 
-use crate::format::duration::format_duration;
+use crate::format::duration::format_seconds;
 
 /// The tolerated skew, which includes the time that a response is in transit.
 const TOLERANCE_MS: u64 = 10_000;
 
 /// Describes the clocks that are far from the median. Takes each clock's offset from a common
 /// reference, in milliseconds.
-pub fn apart(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
+pub fn skewed_clocks(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
     let mut sorted: Vec<i64> = clocks.iter().map(|(_, ahead)| *ahead).collect();
     sorted.sort_unstable();
     let Some(median) = sorted.get(sorted.len().saturating_sub(1) / 2).copied() else {
@@ -19,10 +17,9 @@ pub fn apart(clocks: Vec<(NodeId, i64)>) -> Vec<String> {
     };
     let far = clocks.into_iter().filter(|(_, at)| at.abs_diff(median) > TOLERANCE_MS);
     far.map(|(node, at)| {
-        let by =
-            format_duration(Duration::from_secs(at.abs_diff(median).saturating_add(500) / 1000));
-        let word = if at > median { "ahead" } else { "behind" };
-        format!("that of node {node} is {by} {word}")
+        let skew = format_seconds(at.abs_diff(median).saturating_add(500) / 1000);
+        let direction = if at > median { "ahead" } else { "behind" };
+        format!("node {node} is {skew} {direction}")
     })
     .collect()
 }
@@ -36,13 +33,14 @@ mod tests {
     #[test]
     fn the_odd_clock_is_named() {
         let told = |clocks: &[i64]| {
-            apart((1..).zip(clocks).map(|(id, ahead)| (NodeId(id), *ahead)).collect()).join("; ")
+            skewed_clocks((1..).zip(clocks).map(|(id, ahead)| (NodeId(id), *ahead)).collect())
+                .join("; ")
         };
         assert_eq!(told(&[]), "");
         assert_eq!(told(&[5]), "");
         assert_eq!(told(&[-900, 800, 0]), "");
-        assert_eq!(told(&[0, 3_599_990, 12]), "that of node 2 is 1 h ahead");
-        assert_eq!(told(&[3_600_000, 0, 3_600_012]), "that of node 2 is 1 h behind");
-        assert_eq!(told(&[0, 60_000]), "that of node 2 is 1 min ahead");
+        assert_eq!(told(&[0, 3_599_990, 12]), "node 2 is 1 h ahead");
+        assert_eq!(told(&[3_600_000, 0, 3_600_012]), "node 2 is 1 h behind");
+        assert_eq!(told(&[0, 60_000]), "node 2 is 1 min ahead");
     }
 }

@@ -5,7 +5,8 @@ use std::fmt;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::finding::Finding;
+use super::catalog::{LOST_RANGES, REPAIRABLE_RANGES};
+use super::finding::{AffectedItems, Finding};
 
 /// A range of one replica that cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,12 @@ pub struct DamageReport {
 }
 
 impl DamageReport {
+    /// Whether another replica may still have the records.
+    #[must_use]
+    pub fn is_repairable(&self) -> bool {
+        !self.has_no_copy || !self.unavailable_replicas.is_empty()
+    }
+
     /// Returns the command that skips the damaged records.
     #[must_use]
     pub fn skip_command(&self) -> String {
@@ -51,43 +58,23 @@ impl fmt::Display for DamageReport {
 /// The damage that all nodes report.
 #[derive(Debug, Default)]
 pub(super) struct ClusterDamage {
-    /// `None` where the caller is not authorized to see the topic.
-    repairable: Vec<Option<String>>,
-    lost: Vec<Option<String>>,
+    repairable: AffectedItems,
+    lost: AffectedItems,
 }
 
 impl ClusterDamage {
-    pub(super) fn add(&mut self, node: NodeId, report: &DamageReport, may_know: bool) {
-        let place = format!("{report} on node {node} ({})", report.cause);
-        if report.has_no_copy && report.unavailable_replicas.is_empty() {
-            let text = format!("{place}: `{}`", report.skip_command());
-            self.lost.push(may_know.then_some(text));
-        } else {
+    pub(super) fn add(&mut self, node: NodeId, report: &DamageReport, is_visible: bool) {
+        let range = format!("{report} on node {node} ({})", report.cause);
+        if report.is_repairable() {
             let separator = if report.obstacle.is_empty() { "" } else { ": " };
             self.repairable
-                .push(may_know.then(|| format!("{place}{separator}{}", report.obstacle)));
+                .add(is_visible.then(|| format!("{range}{separator}{}", report.obstacle)));
+        } else {
+            self.lost.add(is_visible.then(|| format!("{range}: `{}`", report.skip_command())));
         }
     }
 
     pub(super) fn findings(self) -> [Finding; 2] {
-        let finding = |kind, all: Vec<Option<String>>, advice| Finding {
-            count: all.len(),
-            ..Finding::of(kind, all.into_iter().flatten().collect(), advice)
-        };
-        [
-            finding(
-                "damaged ranges without an intact replica",
-                self.lost,
-                "consumers cannot read past these offsets. Restore the segment from a backup, or \
-                 run the command to give up the records",
-            ),
-            finding(
-                "damaged ranges under repair",
-                self.repairable,
-                "they are fetched again from another replica: start the replicas that are down, \
-                 and check the disk of the node. If those replicas are gone for good, `milena \
-                 topic skip-damaged` gives up the records",
-            ),
-        ]
+        [self.lost.into_finding(&LOST_RANGES), self.repairable.into_finding(&REPAIRABLE_RANGES)]
     }
 }

@@ -3,14 +3,18 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::catalog::FindingKind;
+use super::cause::Cause;
 use super::finding::Finding;
 
 /// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Diagnosis {
-    /// Whether there are no problems.
+    /// Whether every broker has responded and there are no problems.
     pub healthy: bool,
-    /// The problems that make the cluster unhealthy.
+    /// The findings grouped by root cause, for display. Empty if the cluster is healthy.
+    pub causes: Vec<Cause>,
+    /// The problems that make the cluster unhealthy. One failure usually leads to several.
     pub findings: Vec<Finding>,
     /// Conditions that need attention although the cluster works.
     pub warnings: Vec<Finding>,
@@ -20,27 +24,18 @@ pub struct Diagnosis {
     pub hints: Vec<Finding>,
 }
 
-/// A minimum count that the caller expects.
-#[derive(Clone, Copy, Debug)]
-pub struct ExpectedCount {
-    /// The name of the problem if there are fewer.
-    pub kind: &'static str,
-    /// The expected number.
-    pub count: usize,
-    /// The actual number.
-    pub there: usize,
-    /// What to do if the count is too low.
-    pub advice: &'static str,
-}
-
 impl Diagnosis {
-    /// Adds a problem if a count is lower than expected.
-    pub fn require_count(&mut self, expected: &ExpectedCount) {
-        let ExpectedCount { kind, count, there, advice } = *expected;
-        if there < count {
-            let which = Vec::new();
-            self.findings.push(Finding { kind, count: count - there, which, advice });
-            self.healthy = false;
+    /// Adds a problem if there are fewer nodes than expected.
+    pub(super) fn require(&mut self, kind: &FindingKind, expected: usize, actual: usize) {
+        if actual >= expected {
+            return;
         }
+        let finding = Finding::counting(kind, expected - actual, Vec::new());
+        match self.causes.iter_mut().find(|cause| cause.node_ids.len() >= finding.count) {
+            Some(unavailable) => unavailable.consequences.push(finding.title.clone()),
+            None => self.causes.push(Cause::from(&finding)),
+        }
+        self.findings.push(finding);
+        self.healthy = false;
     }
 }

@@ -1,28 +1,45 @@
-//! Diagnoses a cluster: what is wrong with it, and what to do about it.
+//! Diagnoses a cluster: what is wrong with it, why, and what to do next.
 //!
-//! Only this module decides what counts as a problem.
+//! A health check [surveys](survey_brokers) the brokers, applies the rules of
+//! [`ClusterHealthCheck`] to their reports and to the partitions, and groups the findings by
+//! [`Cause`]. [`check_cluster`] does all that through a client. A node takes the same steps with
+//! its own metadata and with cached reports.
 
+mod catalog;
+mod cause;
 mod check;
 mod clocks;
 mod damage;
 mod diagnosis;
 mod finding;
+mod gather;
+mod node_check;
 mod observations;
 mod offline_storage;
 pub mod outage;
 mod partition;
+mod partition_check;
 mod quorum;
 mod replica_losses;
-mod title;
+mod report;
+mod root_causes;
+mod survey;
 mod unavailable;
 
-pub use check::{ClusterHealthCheck, LONG_TRANSACTION, ObservedName};
+pub use cause::Cause;
+pub use check::ClusterHealthCheck;
 pub use damage::DamageReport;
-pub use diagnosis::{Diagnosis, ExpectedCount};
+pub use diagnosis::Diagnosis;
 pub use finding::Finding;
+pub use gather::{ClusterHealth, check_cluster, observations};
+pub use node_check::{ObservedName, full_disks};
 pub use observations::{HeldLetters, NodeObservations, SlowFollower};
 pub use offline_storage::OfflineStorage;
-pub use partition::{PartitionHealth, ReplicaPlacement};
-pub use quorum::{LAGGING_VOTER_AFTER, active_voters};
+pub use partition::{PartitionHealth, PartitionState};
+pub use quorum::LAGGING_VOTER_AFTER;
 pub use replica_losses::ReplicaLosses;
+pub use report::{
+    BrokerReport, DirectoryReport, ObservationsQuery, RepairCounts, long_transactions_request,
+};
+pub use survey::{BrokerResponse, BrokerSurvey, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
 pub use unavailable::{UnavailableBroker, UnavailableBrokers};

@@ -1,7 +1,6 @@
 //! Problems that only a node itself can detect, in the form in which it reports them to others.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use milena_protocol::ids::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -10,7 +9,7 @@ use super::damage::DamageReport;
 use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
 use crate::format::counts::counted;
-use crate::format::duration::format_duration;
+use crate::format::duration::format_seconds;
 
 /// Problems that only a node itself can detect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,8 +49,8 @@ impl NodeObservations {
     /// Compares the node's clock with the local one. Call it as soon as the response arrives.
     #[must_use]
     pub fn received(mut self, now: Timestamp) -> Self {
-        let is_told = self.wall_clock_ms > 0;
-        self.clock_ahead_ms = is_told.then(|| self.wall_clock_ms - now.0);
+        let is_reported = self.wall_clock_ms > 0;
+        self.clock_ahead_ms = is_reported.then(|| self.wall_clock_ms - now.0);
         self
     }
 }
@@ -77,13 +76,13 @@ impl SlowFollower {
 
     /// Describes a follower's lag behind a leader.
     #[must_use]
-    pub fn told(&self, follower: NodeId, leader: NodeId) -> String {
+    pub fn describe(&self, follower: NodeId, leader: NodeId) -> String {
         let records = counted(usize::try_from(self.records).unwrap_or(0), "record");
         let partitions = counted(self.partitions, "partition");
-        let time = format_duration(Duration::from_secs(self.seconds));
+        let time = format_seconds(self.seconds);
         format!(
-            "node {follower} lacks up to {records} of {partitions} that node {leader} leads, for \
-             {time}"
+            "node {follower} has lagged behind node {leader} for {time}, by up to {records} in \
+             {partitions}"
         )
     }
 }

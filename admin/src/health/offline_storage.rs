@@ -6,7 +6,8 @@ use milena_protocol::ids::NodeId;
 use milena_storage::{FailureScope, StorageFailure};
 use serde::{Deserialize, Serialize};
 
-use super::finding::Finding;
+use super::catalog::{OFFLINE_DIRECTORIES, OFFLINE_LOGS};
+use super::finding::{AffectedItems, Finding};
 
 /// The offline storage of one node: causes by path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,9 +38,7 @@ impl FromIterator<StorageFailure> for OfflineStorage {
 pub(super) struct OfflineStorageCheck {
     /// Causes by node and path. Apache Kafka and older releases report no cause.
     directories: BTreeMap<(NodeId, String), Option<String>>,
-    logs: Vec<String>,
-    /// Logs of topics that the caller may not describe.
-    unnamed_logs: usize,
+    logs: AffectedItems,
 }
 
 impl OfflineStorageCheck {
@@ -59,11 +58,8 @@ impl OfflineStorageCheck {
             self.directories.insert((node, path.clone()), cause);
         }
         for (path, cause) in &offline.logs {
-            if topic_in(path).is_none_or(&may_describe_topic) {
-                self.logs.push(format!("{path} of node {node} ({cause})"));
-            } else {
-                self.unnamed_logs += 1;
-            }
+            let is_visible = topic_in(path).is_none_or(&may_describe_topic);
+            self.logs.add(is_visible.then(|| format!("{path} of node {node} ({cause})")));
         }
     }
 
@@ -71,18 +67,10 @@ impl OfflineStorageCheck {
         let directories = self.directories.into_iter().map(|((node, path), cause)| {
             format!("{path} of node {node} ({})", cause.as_deref().unwrap_or("see the node's log"))
         });
-        let directories = Finding::of(
-            "offline data directories",
-            directories.collect(),
-            "fix the cause or replace the disk, then restart the node: see \"A failed disk\" in \
-             docs/disk-failures.md",
-        );
-        let logs = Finding::of(
-            "offline logs",
-            self.logs,
-            "fix the cause, then restart the node: it fetches missing records from other replicas",
-        );
-        [directories, Finding { count: logs.count + self.unnamed_logs, ..logs }]
+        [
+            Finding::new(&OFFLINE_DIRECTORIES, directories.collect()),
+            self.logs.into_finding(&OFFLINE_LOGS),
+        ]
     }
 }
 

@@ -2,7 +2,7 @@
 
 use milena_cluster::configs;
 use milena_cluster::metadata::image::PartitionImage;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 
 /// The replicas of a partition, and how many are in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,15 +66,36 @@ impl PartitionHealth {
     }
 }
 
-/// The brokers of a partition.
+/// A partition, as a health check needs it.
 #[derive(Clone, Copy, Debug)]
-pub struct ReplicaPlacement<'a> {
+pub struct PartitionState<'a> {
+    pub index: PartitionIndex,
+    pub leader: Option<NodeId>,
     /// All replicas, including those that a reassignment adds.
-    pub all: &'a [NodeId],
+    pub replicas: &'a [NodeId],
+    pub in_sync: &'a [NodeId],
     /// The replicas that a reassignment adds.
     pub adding: &'a [NodeId],
-    /// The replicas in sync.
-    pub in_sync: &'a [NodeId],
-    /// The leader; [`NodeId::NONE`] if there is none.
-    pub leader: NodeId,
+    pub is_reassigning: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn min_insync_replicas_is_capped_at_the_replication_factor() {
+        let single = PartitionHealth {
+            has_leader: true,
+            replicas: 1,
+            adding: 0,
+            in_sync: 1,
+            min_in_sync: 3,
+            is_moving: false,
+        };
+        assert!(!single.is_under_min_isr() && single.is_at_min_isr());
+        assert!(!single.is_under_replicated());
+        let emptied = PartitionHealth { in_sync: 0, min_in_sync: 0, ..single };
+        assert!(emptied.is_under_min_isr() && !emptied.is_at_min_isr());
+    }
 }

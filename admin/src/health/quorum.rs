@@ -1,10 +1,15 @@
 //! The health of the metadata quorum.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_client::admin::QuorumStatus;
+use milena_protocol::ids::NodeId;
 
+use super::catalog::{LAGGING_VOTERS, QUORUM};
 use super::finding::Finding;
+use super::survey::RESPONSE_TIMEOUT;
+use crate::format::node_ids::join_ids;
 
 /// A voter counts as lagging once it has not been caught up for this long.
 pub const LAGGING_VOTER_AFTER: Duration = Duration::from_secs(5);
@@ -12,34 +17,21 @@ pub const LAGGING_VOTER_AFTER: Duration = Duration::from_secs(5);
 /// fetches at least every half second.
 const SILENT_VOTER_AFTER: Duration = Duration::from_secs(1);
 
-/// Returns the number of voters that are not lagging.
-#[must_use]
-pub fn active_voters(quorum: &QuorumStatus) -> usize {
-    quorum.voters.len() - quorum.behind(LAGGING_VOTER_AFTER).len()
+/// Returns the voters that have fallen behind or have stopped fetching. The latter is the only sign
+/// that a controller-only node is down.
+pub(super) fn lagging_voters(quorum: &QuorumStatus) -> BTreeSet<NodeId> {
+    quorum.behind(LAGGING_VOTER_AFTER).into_iter().chain(quorum.silent(RESPONSE_TIMEOUT)).collect()
 }
 
-/// The advice for a quorum without a majority.
-const NO_MAJORITY: &str =
-    "start voters until a majority runs; `milena quorum recover` is the last resort";
-
-pub(super) fn of_quorum(quorum: Option<&QuorumStatus>) -> Finding {
+/// Returns the finding about the quorum, which is `None` if no leader responds.
+pub(super) fn quorum_finding(quorum: Option<&QuorumStatus>) -> Finding {
     let Some(quorum) = quorum else {
-        return Finding::of(
-            "the metadata quorum",
-            vec!["no leader answers".to_owned()],
-            NO_MAJORITY,
-        );
+        return Finding::new(&QUORUM, vec!["no leader responds".to_owned()]);
     };
     let silent = quorum.silent(SILENT_VOTER_AFTER);
     if silent.len() * 2 >= quorum.voters.len().max(1) {
-        let silent: Vec<String> = silent.iter().map(ToString::to_string).collect();
-        let what = format!("a majority does not answer its leader: voters {}", silent.join(", "));
-        return Finding::of("the metadata quorum", vec![what], NO_MAJORITY);
+        let detail = format!("the leader has lost its majority: voters {}", join_ids(&silent));
+        return Finding::new(&QUORUM, vec![detail]);
     }
-    Finding::of(
-        "voters behind",
-        quorum.behind(LAGGING_VOTER_AFTER).iter().map(ToString::to_string).collect(),
-        "start them, or where one is gone for good take its vote with `milena cluster voters \
-         remove NODE`: without a majority nothing can be changed",
-    )
+    Finding::new(&LAGGING_VOTERS, lagging_voters(quorum).iter().map(ToString::to_string).collect())
 }

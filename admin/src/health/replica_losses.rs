@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::finding::Finding;
+use super::catalog::{LOST_RECORDS, WAITING_FOR_REPLICAS};
+use super::finding::{AffectedItems, Finding};
 
 /// A node's report on its own replicas, by partition name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,25 +47,9 @@ impl ClusterLosses {
     }
 
     pub(super) fn findings(self) -> [Finding; 2] {
-        let finding = |kind, items: Vec<Option<String>>, advice| Finding {
-            count: items.len(),
-            ..Finding::of(kind, items.into_iter().flatten().collect(), advice)
-        };
         [
-            finding(
-                "partitions that have lost records",
-                self.lost,
-                "produce the records again from their source, or from the .quarantined files \
-                 beside the report if there are any. Then delete the report, the file \
-                 lost-records on that node, to acknowledge the loss",
-            ),
-            finding(
-                "partitions waiting for the best replica",
-                self.waiting,
-                "the last replica in sync has lost records, so all replicas are compared before \
-                 one leads: start the brokers that are listed. If one is gone for good, set \
-                 unclean.leader.election.enable=true on the topic to accept the best of the others",
-            ),
+            AffectedItems::from_iter(self.lost).into_finding(&LOST_RECORDS),
+            AffectedItems::from_iter(self.waiting).into_finding(&WAITING_FOR_REPLICAS),
         ]
     }
 }

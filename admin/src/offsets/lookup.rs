@@ -2,9 +2,8 @@
 //! a leader does not hold up the others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use milena_client::admin::{Admin, OffsetSpec, TopicPartition};
 use milena_client::client::Topics;
 use milena_client::consumer::Isolation;
@@ -12,7 +11,7 @@ use milena_client::metadata::Metadata;
 use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::brokers::{FAILOVER_TIMEOUT, RETRY_INTERVAL};
 use crate::format::node_ids::join_ids;
@@ -50,35 +49,6 @@ pub async fn offset_ranges(
         (partition, first.and_then(|first| Ok(OffsetRange { first, end: end? })))
     });
     Ok(ranges.collect())
-}
-
-/// Like [`offset_ranges`], for a caller that knows the leaders and cannot wait for a failover.
-/// Partitions whose leader does not respond within `limit` are omitted.
-pub async fn ranges_at_leaders(
-    admin: &Admin,
-    by_leader: BTreeMap<NodeId, Vec<TopicPartition>>,
-    isolation: Isolation,
-    limit: Duration,
-) -> BTreeMap<TopicPartition, OffsetRange> {
-    let queries = by_leader.into_iter().map(|(leader, partitions)| async move {
-        let firsts = lookups(&partitions, OffsetSpec::Earliest);
-        let ends = lookups(&partitions, OffsetSpec::Latest);
-        let both = join(
-            admin.offsets_at_broker(leader, &firsts, isolation),
-            admin.offsets_at_broker(leader, &ends, isolation),
-        );
-        timeout(limit, both).await.unwrap_or_default()
-    });
-    let mut ranges = BTreeMap::new();
-    for (firsts, mut ends) in join_all(queries).await {
-        for (partition, first) in firsts {
-            if let (Ok(first), Some(Ok(end))) = (first, ends.remove(&partition)) {
-                let (first, end) = (first.offset.min(end.offset), end.offset);
-                ranges.insert(partition, OffsetRange { first, end });
-            }
-        }
-    }
-    ranges
 }
 
 /// Looks up one offset in each partition, and retries those whose leader is changing. The result

@@ -4,6 +4,6 @@ mod lookup;
 mod position;
 pub mod trim;
 
-pub use lookup::{OffsetRange, PerPartition, offset_ranges, ranges_at_leaders};
+pub use lookup::{OffsetRange, PerPartition, offset_ranges};
 pub(crate) use position::resolve;
 pub use position::{Position, Positions};

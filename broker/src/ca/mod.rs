@@ -15,4 +15,4 @@ pub use commands::{CA_COMMAND_KEY, CaCommand, execute, on_voter_removed};
 pub use controller::{lead, trusted_cas};
 pub use peers::CaPeers;
 pub use service::{CaCaller, handle, handle_shared_join};
-pub use status::{CA_STATUS_KEY, CaStatus};
+pub use status::{CaStatus, CaStatusQuery};

@@ -2,13 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_admin::status::{StatusKind, StatusQuery};
 use milena_cluster::trust::{CaState, NodeEntry, RotationStage};
 use serde::{Deserialize, Serialize};
 
 use crate::security::TrustView;
 
-/// The setting of a broker with its [`CaStatus`] in JSON. Only nodes with `--secure` have it.
-pub const CA_STATUS_KEY: &str = "milena.ca.status";
+/// Requests a broker's [`CaStatus`]. Only nodes with `--secure` have one.
+#[derive(Clone, Copy, Debug)]
+pub struct CaStatusQuery;
+
+impl StatusQuery for CaStatusQuery {
+    const KIND: StatusKind = StatusKind::Ca;
+    type Report = CaStatus;
+}
 
 /// The state of the CA. It has no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,9 @@
 //! DescribeConfigs (32), versions 1–4: the values in force, and their sources.
 
-pub mod visible_observations;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_admin::status::StatusKind;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
     describe_topic,
@@ -21,11 +20,10 @@ use milena_protocol::ids::NodeId;
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;
-use crate::ca::{CA_STATUS_KEY, CaStatus};
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
+use crate::status::{reports, visibility};
 use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
-use crate::telemetry::observations;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -145,8 +143,8 @@ fn describe(
     Ok(described.into_iter().map(|config| show.config(config)).collect())
 }
 
-/// Returns the broker's observations, if only those are requested. They are part of the cluster
-/// health and require the same permission.
+/// Returns a status report, if only its hidden setting is requested. Earlier releases request them
+/// this way, instead of with DescribeNodeStatus, and need the same permission.
 fn observed(
     broker: &Broker,
     context: &RequestContext,
@@ -156,7 +154,8 @@ fn observed(
     if asked.resource_type != BROKER || *asked.resource_name != *broker.node_id.to_string() {
         return None;
     }
-    let value = observation(broker, key)?;
+    let (kind, name) = StatusKind::from_setting(key)?;
+    let value = reports::immediate_report(broker, kind, name)?;
     if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::Describe,
@@ -166,7 +165,7 @@ fn observed(
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }
     let mut view = broker.visibility(&context.peer.requester);
-    let value = visible_observations::filter(&mut view, key, value)?;
+    let value = visibility::filter(&mut view, kind, name, value)?;
     let config = |part: &str| DescribeConfigsConfig {
         name: key.clone(),
         value: Some(part.into()),
@@ -174,29 +173,6 @@ fn observed(
         ..Default::default()
     };
     Some(Ok(parts_of(&value).map(config).collect()))
-}
-
-/// Returns an observation as the value of a setting that [`observations`] names, or `None` for any
-/// other key.
-#[must_use]
-pub fn observation(broker: &Broker, key: &str) -> Option<String> {
-    if key == CA_STATUS_KEY && broker.config.secure.is_some() {
-        return serde_json::to_string(&CaStatus::of(&broker.config.nodes.view())).ok();
-    }
-    if key == observations::CLIENTS_KEY {
-        let clients =
-            broker.diagnostics.clients.with_metrics(broker.metrics.observed.clients.list());
-        return serde_json::to_string(&clients).ok();
-    }
-    if key == observations::OBSERVATIONS_KEY {
-        let offline = broker.replicas.storage_failures().into_iter().collect();
-        broker.metrics.observed.set_offline_storage(offline);
-        // Not from the last sample: a node that has just started must not seem healthy.
-        let mut noticed = broker.metrics.observed.noticed();
-        Arc::make_mut(&mut noticed).replica_losses = broker.replicas.losses();
-        return serde_json::to_string(&*noticed).ok();
-    }
-    broker.metrics.observed.setting(key)
 }
 
 /// Splits a text into parts that the protocol can carry. The caller joins them again.

@@ -1,16 +1,13 @@
 //! DescribeShareGroupOffsets (90), versions 0–1: the offsets of share groups (KIP-932).
 //!
 //! The offsets come from the share coordinators. Version 1 adds the lag, which requires querying
-//! the partition leaders for their end offsets. A partition without an offset has −1 and no error.
-
-pub mod end_offsets;
+//! the partition leaders for their offsets. A partition without an offset has −1 and no error.
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use milena_cluster::group::{GroupRequest, SharePartitions};
 use milena_cluster::request_limits::check_partitions;
-use milena_cluster::share::state::{SharePartitionKey, ShareStateSummary};
+use milena_cluster::share::state::ShareStateSummary;
 use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponse,
@@ -25,11 +22,10 @@ use crate::broker::{Broker, groups, resolve};
 use crate::request::RequestContext;
 use crate::request::duplicates::NamedOffsets;
 use crate::security::AclOperation;
+use crate::status::share_lag;
 
 /// The first version with the lag.
 const HAS_LAG: i16 = 1;
-/// The maximum number of concurrent state reads.
-const MAX_CONCURRENT: usize = 1000;
 
 /// Describes the offsets of groups.
 pub async fn handle(
@@ -129,23 +125,16 @@ async fn describe_topic(
         };
     };
     let topic_id = topic.id();
-    let mut summaries = Vec::with_capacity(partitions.len());
-    for some in partitions.chunks(MAX_CONCURRENT) {
-        let read = some.iter().map(|index| async {
-            let partition = topic.partition(*index)?;
-            let key = SharePartitionKey { group: group.clone(), topic_id, partition: *index };
-            broker.share.states.summary(&key, partition.leader_epoch).await.ok()
-        });
-        summaries.extend(join_all(read).await);
-    }
-    let is_started = |summary: &Option<ShareStateSummary>| summary.and_then(done_offset).is_some();
-    let started = partitions.iter().zip(&summaries).filter(|(_, summary)| is_started(summary));
-    let started = started.map(|(index, _)| *index).filter(|_| context.version >= HAS_LAG);
-    let ends = end_offsets::of_partitions(broker, topic, started.collect()).await;
-    let each = partitions.iter().zip(summaries);
-    let partitions = each.map(|(index, summary)| match summary {
-        Some(summary) => with_offset(*index, summary, ends.get(index).copied()),
-        None => without_offset(*index),
+    let summaries = share_lag::summaries(broker, group, topic, &partitions).await;
+    let lags = if context.version >= HAS_LAG {
+        share_lag::lags(broker, topic, &partitions, &summaries).await
+    } else {
+        vec![Ok(None); partitions.len()]
+    };
+    let described = partitions.into_iter().zip(summaries).zip(lags);
+    let partitions = described.map(|((index, summary), lag)| match summary {
+        Some(summary) => with_offset(index, summary, lag),
+        None => without_offset(index),
     });
     let partitions = partitions.collect();
     DescribeShareGroupOffsetsResponseTopic { topic_name, topic_id, partitions }
@@ -162,30 +151,20 @@ fn without_offset(partition_index: PartitionIndex) -> DescribeShareGroupOffsetsR
 fn with_offset(
     partition_index: PartitionIndex,
     summary: ShareStateSummary,
-    end: Option<Result<Offset, ErrorCode>>,
+    lag: Result<Option<i64>, ErrorCode>,
 ) -> DescribeShareGroupOffsetsResponsePartition {
-    if let Some(Err(code)) = end {
+    if let Err(code) = lag {
         return DescribeShareGroupOffsetsResponsePartition {
             error_code: code,
             error_message: code.text().map(Text::from_static),
             ..without_offset(partition_index)
         };
     }
-    let end = end.and_then(Result::ok);
-    // A leader that has just changed may not know yet how much is acknowledged.
-    let lag = end.zip(done_offset(summary)).map(|(end, done)| end.0.saturating_sub(done.0).max(0));
     DescribeShareGroupOffsetsResponsePartition {
         partition_index,
         start_offset: summary.start.unwrap_or(Offset::NONE),
         leader_epoch: summary.leader_epoch,
-        lag: lag.unwrap_or(-1),
+        lag: lag.ok().flatten().unwrap_or(-1),
         ..Default::default()
     }
-}
-
-/// Returns the offset that the group would have reached if its completed records had no gaps, if
-/// known.
-fn done_offset(summary: ShareStateSummary) -> Option<Offset> {
-    let (start, count) = summary.start.zip(summary.delivery_complete_count)?;
-    Some(start.plus(i64::from(count)))
 }

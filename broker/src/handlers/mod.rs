@@ -29,6 +29,7 @@ pub mod describe_configs;
 pub mod describe_delegation_token;
 pub mod describe_groups;
 pub mod describe_log_dirs;
+pub mod describe_node_status;
 pub mod describe_producers;
 pub mod describe_quorum;
 pub mod describe_share_group_offsets;

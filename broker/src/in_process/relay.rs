@@ -5,6 +5,7 @@
 //! permissions the caller needs, what to hide in the response, and what to audit. An API without
 //! such a rule is rejected.
 
+use milena_admin::status::StatusKind;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use milena_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
@@ -13,6 +14,7 @@ use milena_protocol::api::delete_records::DeleteRecordsRequest;
 use milena_protocol::api::describe_configs::DescribeConfigsRequest;
 use milena_protocol::api::describe_groups::DescribeGroupsRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::describe_share_group_offsets::DescribeShareGroupOffsetsRequest;
 use milena_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use milena_protocol::api::fetch::FetchRequest;
@@ -36,7 +38,7 @@ use crate::handlers::{
 use crate::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
 use crate::security::AclOperation::{self, Delete, Describe, DescribeConfigs, Read, Write};
 use crate::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
-use crate::telemetry::observations::is_observation;
+use crate::status::visibility;
 
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
@@ -82,6 +84,7 @@ pub async fn send(
         DescribeConfigsRequest,
         DescribeGroupsRequest,
         DescribeLogDirsRequest,
+        DescribeNodeStatusRequest,
         DescribeShareGroupOffsetsRequest,
         DescribeTransactionsRequest,
         FetchRequest,
@@ -204,7 +207,7 @@ impl Rule for DescribeConfigsRequest {
         let mut keys = self.resources.iter().flat_map(|it| it.configuration_keys.iter().flatten());
         caller.may(DescribeConfigs, Cluster)
             && self.resources.iter().all(|resource| resource.resource_type == BROKER)
-            && !keys.any(|key| is_observation(key))
+            && !keys.any(|key| StatusKind::from_setting(key).is_some())
     }
 }
 
@@ -219,6 +222,22 @@ impl Rule for DescribeLogDirsRequest {
 
     fn is_authorized(&self, caller: &Caller<'_>) -> bool {
         caller.may(Describe, Cluster)
+    }
+}
+
+impl Rule for DescribeNodeStatusRequest {
+    const IS_QUERY: bool = true;
+
+    fn is_authorized(&self, caller: &Caller<'_>) -> bool {
+        caller.may(Describe, Cluster)
+    }
+
+    fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
+        let mut view = caller.broker.visibility(&caller.context.peer.requester);
+        let json = String::from_utf8_lossy(&response.report).into_owned();
+        let kind = StatusKind::from_number(self.kind);
+        let report = kind.and_then(|kind| visibility::filter(&mut view, kind, &self.name, json));
+        response.report = report.unwrap_or_default().into();
     }
 }
 

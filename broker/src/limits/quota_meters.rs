@@ -199,6 +199,9 @@ impl QuotaMeters {
         let mut throttled: Vec<ThrottledClient> =
             self.table.read().meters.values().filter_map(|meter| meter.throttled(now)).collect();
         let names = |it: &ThrottledClient| (it.kind, it.user.clone(), it.client_id.clone());
+        // Long names are truncated, so different clients can have the same labels.
+        throttled.sort_by(|a, b| names(a).cmp(&names(b)).then(b.wait.cmp(&a.wait)));
+        throttled.dedup_by_key(|client| names(client));
         throttled.sort_by(|a, b| b.wait.cmp(&a.wait).then_with(|| names(a).cmp(&names(b))));
         throttled.truncate(MAX_NAMED);
         throttled

@@ -39,6 +39,7 @@ use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
 use crate::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use crate::request::ListenerScope;
+use crate::status;
 use crate::system::tasks;
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
@@ -131,6 +132,8 @@ impl Node {
         tasks.spawn("audit topic", audit_topic::write_events(broker.clone()));
         tasks.spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
+        tasks.spawn("health sampling", status::sample(broker.clone()));
+        tasks::spawn(status::export_metrics(broker.clone()));
         start_self_checks(&broker, logs);
         if let Some(tracer) = broker.tracer.clone() {
             let resource = broker.config.otlp.resource(&broker.cluster_id, broker.node_id.0);

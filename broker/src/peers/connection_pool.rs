@@ -41,11 +41,7 @@ impl BrokerConnectionPool {
         request: &R,
         version: i16,
     ) -> Option<R::Response> {
-        let known = self.by_broker.lock().get(&broker).cloned().filter(|known| !known.is_lost());
-        let connection = match known {
-            Some(connection) => connection,
-            None => self.connect(broker).await?,
-        };
+        let connection = self.connection(broker).await?;
         let version = version.min(connection.version_of::<R>().ok()?);
         let answer = match connection.submit(request, version) {
             Ok(answer) => answer.wait().await,
@@ -58,6 +54,15 @@ impl BrokerConnectionPool {
                 )
             })
             .ok()
+    }
+
+    /// Returns the connection to a broker, or `None` if it cannot be reached.
+    pub async fn connection(&self, broker: NodeId) -> Option<Arc<Connection>> {
+        let known = self.by_broker.lock().get(&broker).cloned().filter(|known| !known.is_lost());
+        match known {
+            Some(connection) => Some(connection),
+            None => self.connect(broker).await,
+        }
     }
 
     async fn connect(&self, broker: NodeId) -> Option<Arc<Connection>> {

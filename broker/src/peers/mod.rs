@@ -25,5 +25,5 @@ pub use clients::InterBrokerClients;
 pub use connection_pool::BrokerConnectionPool;
 pub use dialer::NodeDialer;
 pub use identity::{PeerIdentity, identify_controller};
-pub use port_probe::{is_refused, takes_connections};
+pub use port_probe::is_refused;
 pub use purpose::PeerPurpose;

@@ -11,9 +11,3 @@ pub async fn is_refused(address: &str, timeout: Duration) -> bool {
     let outcome = tokio::time::timeout(timeout, TcpStream::connect(address)).await;
     matches!(outcome, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
 }
-
-/// Whether a connection to `HOST:PORT` is accepted within the timeout. This is also true for a hung
-/// process, because the kernel accepts on its behalf.
-pub async fn takes_connections(address: &str, timeout: Duration) -> bool {
-    matches!(tokio::time::timeout(timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
-}

@@ -246,6 +246,8 @@ macro_rules! with_api_rows {
             => respond_later(streams_group_topology_description_update::handle);
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
             => respond_later(unregister_controller::handle);
+        describe_node_status::DescribeNodeStatusRequest 0..=0, Broker, [Describe Cluster]
+            => respond_later(describe_node_status::handle);
     } not_served {
         // Apache Kafka 4 does not have them either.
         LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
@@ -364,9 +366,9 @@ mod tests {
     fn protocol_support_is_written_down() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol-support.md");
         let mut page = HEAD.to_owned();
-        for api in api::ALL {
-            let columns = find(api.key).map_or_else(|| "not yet | | | ".to_owned(), row);
-            page.push_str(&format!("| {} | {:?} | {columns} |\n", api.key.number(), api.key));
+        for key in api::ALL.iter().map(|api| api.key).chain([ApiKey::DescribeNodeStatus]) {
+            let columns = find(key).map_or_else(|| "not yet | | | ".to_owned(), row);
+            page.push_str(&format!("| {} | {:?} | {columns} |\n", key.number(), key));
         }
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path, &page).unwrap();

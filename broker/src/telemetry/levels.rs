@@ -41,6 +41,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::request",
     "milena_broker::security",
     "milena_broker::share",
+    "milena_broker::status",
     "milena_broker::system",
     "milena_broker::telemetry",
     "milena_broker::traffic",

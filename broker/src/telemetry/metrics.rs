@@ -22,7 +22,7 @@ const MAX_COUNTED_TOPICS: usize = 10_000;
 /// Topics whose counters are in a scrape.
 pub const MAX_TOPICS: usize = 1_000;
 
-/// The number of API slots: more than the highest API key.
+/// The number of API slots: more than the highest [`ApiKey::index`].
 const API_SLOTS: usize = 128;
 
 /// Upper bounds of the buckets for request durations, in microseconds.
@@ -354,7 +354,7 @@ impl NodeCounters {
     /// The counters of one API.
     #[must_use]
     pub fn api(&self, key: ApiKey) -> Option<&ApiCounts> {
-        self.apis.get(usize::try_from(key as i16).ok()?)
+        self.apis.get(key.index())
     }
 
     /// The counters of all topics together.

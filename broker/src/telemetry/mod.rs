@@ -3,6 +3,7 @@
 pub mod broker_loggers;
 pub mod client_metrics;
 pub mod damage;
+pub mod history;
 pub mod levels;
 pub mod logging;
 pub mod metrics;
@@ -15,3 +16,4 @@ pub mod stages;
 pub mod stalls;
 pub mod state;
 pub mod topic_rates;
+pub mod trend;

@@ -11,6 +11,8 @@ mod format;
 mod groups;
 mod losses;
 mod moves;
+mod otlp;
+mod page;
 mod partitions;
 mod redpanda;
 
@@ -18,15 +20,17 @@ use std::fmt;
 use std::time::UNIX_EPOCH;
 
 use milena_protocol::api::ApiKey;
+use milena_protocol::ids::Timestamp;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue};
-use prometheus_client::encoding::{EncodeLabelSet, MetricEncoder, NoLabelSet};
+use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use super::metrics::{ApiCounts, DURATION_BOUNDS_US, Metrics, MonotonicCounter, TopicCounts};
+use super::metrics::{ApiCounts, Metrics, MonotonicCounter, TopicCounts};
 use super::process::ProcessMetrics;
 use super::state::NodeState;
+use otlp::OtlpMetrics;
+use page::{MetricsPage, NO_LABELS};
 
 pub use format::ExpositionFormat;
 
@@ -35,6 +39,15 @@ impl Metrics {
     #[must_use]
     pub fn encode(&self, state: NodeState, format: ExpositionFormat) -> String {
         text_of(self.collector(state), format)
+    }
+
+    /// Returns the same metrics for an OTLP message, in its JSON mapping.
+    #[must_use]
+    pub fn encode_for_otlp(&self, state: NodeState, now: Timestamp) -> Vec<serde_json::Value> {
+        let mut metrics = OtlpMetrics::new(self.started_at_unix_seconds(), now);
+        // Only the text encoder can fail.
+        let _ = self.collector(state).write(MetricsPage::Otlp(&mut metrics));
+        metrics.finish()
     }
 
     fn collector(&self, state: NodeState) -> MetricsCollector {
@@ -62,7 +75,12 @@ struct MetricsCollector {
 
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
-        let mut page = MetricsPage(encoder);
+        self.write(MetricsPage::Text(encoder))
+    }
+}
+
+impl MetricsCollector {
+    fn write(&self, mut page: MetricsPage<'_>) -> fmt::Result {
         self.topics(&mut page)?;
         self.replicas(&mut page)?;
         self.controller(&mut page)?;
@@ -80,9 +98,7 @@ impl Collector for MetricsCollector {
         self.damage(&mut page)?;
         self.process(&mut page)
     }
-}
 
-impl MetricsCollector {
     fn topics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         type TopicCounter = fn(&TopicCounts) -> &MonotonicCounter;
         let families: [(&str, &str, TopicCounter); 7] = [
@@ -100,10 +116,10 @@ impl MetricsCollector {
         for (name, help, counted) in families {
             let name = format!("kafka_server_brokertopicmetrics_{name}");
             let mut family = page.family(&name, help, MetricType::Counter)?;
-            counter(&mut family, counted(self.metrics.all_topics()).now())?;
+            family.add(NO_LABELS, counted(self.metrics.all_topics()).now())?;
             for (topic, counts) in &topics {
                 let labels = [("topic", topic.as_str())];
-                counter(&mut family.encode_family(&labels)?, counted(counts).now())?;
+                family.add(&labels, counted(counts).now())?;
             }
         }
         Ok(())
@@ -186,7 +202,7 @@ impl MetricsCollector {
             ("removed_bytes", "Bytes removed by compaction", &counts.removed_bytes),
         ] {
             let name = format!("milena_compaction_{name}");
-            counter(&mut page.family(&name, help, MetricType::Counter)?, count.now())?;
+            page.counter(&name, help, count.now())?;
         }
         Ok(())
     }
@@ -256,14 +272,14 @@ impl MetricsCollector {
         let mut family = page.family(name, help, MetricType::Counter)?;
         for total in totals {
             let labels = [("resource", format!("{:?}", total.kind))];
-            counter(&mut family.encode_family(&labels)?, total.requests)?;
+            family.add(&labels, total.requests)?;
         }
         let name = "milena_throttle_seconds";
         let help = "Time for which clients were throttled by quotas";
         let mut family = page.family(name, help, MetricType::Counter)?;
         for total in totals {
             let labels = [("resource", format!("{:?}", total.kind))];
-            counter(&mut family.encode_family(&labels)?, total.waited.as_secs_f64())?;
+            family.add(&labels, total.waited.as_secs_f64())?;
         }
         let name = "kafka_server_quota_throttle_time";
         let help = "Latest throttle time of clients that exceeded a quota in the last minute, in \
@@ -276,7 +292,7 @@ impl MetricsCollector {
                 ("clientId", client.client_id.clone()),
             ];
             let wait_ms = client.wait.as_secs_f64() * 1e3;
-            family.encode_family(&labels)?.encode_gauge(&wait_ms)?;
+            family.add(&labels, wait_ms)?;
         }
         Ok(())
     }
@@ -297,7 +313,7 @@ impl MetricsCollector {
             let mut family = page.family(name, help, MetricType::Counter)?;
             for (request, counts) in &served {
                 let labels = [("request", request.as_str())];
-                counter(&mut family.encode_family(&labels)?, counted(counts).now())?;
+                family.add(&labels, counted(counts).now())?;
             }
         }
         let name = "milena_request_duration_seconds";
@@ -306,7 +322,7 @@ impl MetricsCollector {
         let mut family = page.family(name, help, MetricType::Histogram)?;
         for (request, counts) in &served {
             let labels = [("request", request.as_str())];
-            histogram(&mut family.encode_family(&labels)?, counts)?;
+            family.add_durations(&labels, counts)?;
         }
         Ok(())
     }
@@ -336,8 +352,8 @@ impl MetricsCollector {
                     2 => u64::from(directory.is_offline),
                     _ => directory.offline_logs as u64,
                 };
-                let labels = [("path", path.as_ref())];
-                family.encode_family(&labels)?.encode_gauge(&value)?;
+                let labels = [("path", &**path)];
+                family.add(&labels, value)?;
             }
         }
         Ok(())
@@ -355,8 +371,8 @@ impl MetricsCollector {
         for certificate in &self.state.certificates {
             let expiry = certificate.valid_until.duration_since(UNIX_EPOCH).unwrap_or_default();
             let path = certificate.path.to_string_lossy();
-            let labels = [("path", path.as_ref())];
-            family.encode_family(&labels)?.encode_gauge(&expiry.as_secs())?;
+            let labels = [("path", &*path)];
+            family.add(&labels, expiry.as_secs())?;
         }
         Ok(())
     }
@@ -366,12 +382,12 @@ impl MetricsCollector {
         let mut family =
             page.family("kafka_broker_info", "This broker and its address", MetricType::Gauge)?;
         let labels = [("id", id.as_str()), ("address", self.state.address.as_str())];
-        family.encode_family(&labels)?.encode_gauge(&1i64)?;
+        family.add(&labels, 1i64)?;
         let mut family =
             page.family("milena_build", "Version and cluster of this node", MetricType::Gauge)?;
         let labels =
             [("version", env!("CARGO_PKG_VERSION")), ("cluster_id", &self.state.cluster_id)];
-        family.encode_family(&labels)?.encode_gauge(&1i64)?;
+        family.add(&labels, 1i64)?;
         page.counter(
             "process_cpu_seconds",
             "CPU time of all threads",
@@ -406,59 +422,6 @@ impl MetricsCollector {
         }
         Ok(())
     }
-}
-
-/// The page while it is written.
-struct MetricsPage<'a>(DescriptorEncoder<'a>);
-
-impl MetricsPage<'_> {
-    fn family<'s>(
-        &'s mut self,
-        name: &'s str,
-        help: &str,
-        kind: MetricType,
-    ) -> Result<MetricEncoder<'s>, fmt::Error> {
-        self.0.encode_descriptor(name, help, None, kind)
-    }
-
-    /// A family of gauges.
-    fn rows(
-        &mut self,
-        name: &str,
-        help: &str,
-        rows: impl Iterator<Item = (impl EncodeLabelSet, impl EncodeGaugeValue)>,
-    ) -> fmt::Result {
-        let mut family = self.family(name, help, MetricType::Gauge)?;
-        for (labels, value) in rows {
-            family.encode_family(&labels)?.encode_gauge(&value)?;
-        }
-        Ok(())
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
-        self.family(name, help, MetricType::Gauge)?.encode_gauge(&value)
-    }
-
-    fn counter(&mut self, name: &str, help: &str, value: impl EncodeCounterValue) -> fmt::Result {
-        counter(&mut self.family(name, help, MetricType::Counter)?, value)
-    }
-}
-
-fn counter(encoder: &mut MetricEncoder<'_>, value: impl EncodeCounterValue) -> fmt::Result {
-    encoder.encode_counter::<NoLabelSet, _, u64>(&value, None)
-}
-
-fn histogram(encoder: &mut MetricEncoder<'_>, counts: &ApiCounts) -> fmt::Result {
-    let bounds = DURATION_BOUNDS_US.iter().map(|micros| *micros as f64 / 1e6);
-    let buckets: Vec<_> = bounds
-        .chain([f64::INFINITY])
-        .zip(counts.durations.iter().map(MonotonicCounter::now))
-        .collect();
-    // Requests continue while the buckets are read, so only the sum of the buckets is a consistent
-    // count.
-    let count = buckets.iter().map(|(_, count)| count).sum();
-    let seconds = counts.duration_us.now() as f64 / 1e6;
-    encoder.encode_histogram::<NoLabelSet>(seconds, count, &buckets, None)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_admin::format::duration::format_duration;
+use milena_admin::format::duration::format_seconds;
 use parking_lot::Mutex;
 
 /// Past stalls that are remembered.
@@ -31,7 +31,7 @@ impl Stall {
     #[must_use]
     pub fn told(&self, lasted: Duration) -> String {
         if self.lasts {
-            format!("{}, for {}", self.what, format_duration(lasted))
+            format!("{}, for {}", self.what, format_seconds(lasted.as_secs()))
         } else {
             self.what.clone()
         }

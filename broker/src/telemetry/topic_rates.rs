@@ -1,19 +1,49 @@
-//! Per-topic throughput on this node, with a history of the last few minutes.
+//! Per-topic throughput and size on this node, with a history of the last hour.
 //!
-//! The rates come from the counters that each request updates anyway. They are sampled every few
-//! seconds, so they add no per-record cost.
+//! The rates come from the counters that each request updates anyway, so they add no per-record
+//! cost. Only topics that change have samples: at most [`MAX_HISTORIES`], about 10 MB in all.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
+use milena_admin::history::{Metric, Samples};
+use milena_admin::status::{StatusKind, StatusQuery};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
-/// The samples of a topic that are kept.
-const SAMPLES: usize = 60;
-/// The maximum number of topics with a history. Others have only a rate.
+use super::history::{INTERVAL, SPAN};
+
+/// The number of samples kept per topic.
+const SAMPLES: usize = (SPAN.as_secs() / INTERVAL.as_secs()) as usize;
+/// The number of samples that earlier releases expect.
+const RECENT_SAMPLES: usize = 60;
+/// The maximum number of topics with samples. Others have only their current values.
 const MAX_HISTORIES: usize = 1_000;
 /// The maximum number of topics in the list for other nodes.
 const MAX_LISTED: usize = 2_000;
+
+/// Requests the current rates of a broker's busiest topics.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicRatesQuery;
+
+impl StatusQuery for TopicRatesQuery {
+    const KIND: StatusKind = StatusKind::TopicRates;
+    type Report = BTreeMap<String, TopicRate>;
+}
+
+/// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
+#[derive(Clone, Copy, Debug)]
+pub struct RecentTopicRatesQuery<'a>(pub &'a str);
+
+impl StatusQuery for RecentTopicRatesQuery<'_> {
+    const KIND: StatusKind = StatusKind::RecentTopicRates;
+    type Report = Vec<TopicRate>;
+
+    fn name(&self) -> &str {
+        self.0
+    }
+}
 
 /// A topic's throughput per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -55,6 +85,18 @@ impl TopicRate {
     pub fn is_idle(&self) -> bool {
         *self == Self::default()
     }
+
+    /// Converts consecutive rates, oldest first, of which the last is `age` old.
+    #[must_use]
+    pub fn to_samples(rates: &[Self], age: Duration) -> Samples {
+        let mut samples = Samples::new(INTERVAL, age);
+        let column = |value: fn(&Self) -> f32| rates.iter().map(value).map(f64::from);
+        samples.insert(Metric::RecordsIn, column(|rate| rate.records_in));
+        samples.insert(Metric::BytesIn, column(|rate| rate.bytes_in));
+        samples.insert(Metric::RecordsOut, column(|rate| rate.records_out));
+        samples.insert(Metric::BytesOut, column(|rate| rate.bytes_out));
+        samples
+    }
 }
 
 impl std::ops::AddAssign for TopicRate {
@@ -69,132 +111,186 @@ impl std::ops::AddAssign for TopicRate {
 /// A topic's totals since startup: records written, bytes written and bytes read.
 pub type TopicTotals = [u64; 3];
 
-/// A topic that has had traffic.
+/// A topic's counters and size at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicReading {
+    pub totals: TopicTotals,
+    /// The size of the partitions that this node leads.
+    pub size_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct TopicSample {
+    rate: TopicRate,
+    size_bytes: f32,
+}
+
 #[derive(Debug, Default)]
 struct TopicSeries {
-    last: TopicTotals,
-    rate: TopicRate,
-    /// The last samples, the oldest first; none if nothing happened in their time.
-    samples: VecDeque<TopicRate>,
-    /// The last sampling round that included this topic.
-    look: u64,
+    totals: TopicTotals,
+    latest: TopicSample,
+    /// The samples since the topic began to change, oldest first.
+    samples: VecDeque<TopicSample>,
+    /// The number of intervals before those in which the topic was idle, and its size then.
+    idle_before: usize,
+    idle_size_bytes: f32,
 }
 
 impl TopicSeries {
-    /// Keeps the rate, if the topic has a history or `may_begin` one.
-    fn keep(&mut self, may_begin: bool) {
-        if self.samples.is_empty() && (!may_begin || self.rate.is_idle()) {
-            return;
+    /// Adds a sample. `histories` is the number of topics that have samples.
+    fn push(&mut self, sample: TopicSample, histories: &mut usize) {
+        self.latest = sample;
+        let idle = TopicSample { rate: TopicRate::default(), size_bytes: self.idle_size_bytes };
+        if self.samples.is_empty() {
+            // A failover changes the size of many idle topics, which must not crowd out busy ones.
+            let limit = if sample.rate.is_idle() { MAX_HISTORIES / 2 } else { MAX_HISTORIES };
+            if sample == idle || (sample.rate.is_idle() && self.idle_before == 0) {
+                self.idle_before = (self.idle_before + 1).min(SAMPLES);
+                self.idle_size_bytes = sample.size_bytes;
+                return;
+            }
+            if *histories >= limit {
+                (self.idle_before, self.idle_size_bytes) = (0, sample.size_bytes);
+                return;
+            }
+            *histories += 1;
         }
         if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        self.samples.push_back(self.rate);
-        if self.samples.iter().all(TopicRate::is_idle) {
+        self.samples.push_back(sample);
+        self.idle_before = self.idle_before.min(SAMPLES - self.samples.len());
+        let is_steady = sample.rate.is_idle() && self.samples.iter().all(|it| *it == sample);
+        if is_steady && self.idle_before == 0 {
+            (self.idle_before, self.idle_size_bytes) = (self.samples.len(), sample.size_bytes);
             self.samples = VecDeque::new();
+            *histories -= 1;
         }
+    }
+
+    /// Returns all known samples, oldest first.
+    fn expand(&self) -> Vec<TopicSample> {
+        let idle = TopicSample { rate: TopicRate::default(), size_bytes: self.idle_size_bytes };
+        let mut all = vec![idle; self.idle_before];
+        all.extend(&self.samples);
+        if all.is_empty() { vec![self.latest] } else { all }
     }
 }
 
-/// The rates of all topics with traffic.
+/// The rates and sizes of the topics on this node.
 #[derive(Debug, Default)]
 pub struct TopicRates(Mutex<RateTable>);
 
 #[derive(Debug, Default)]
 struct RateTable {
-    topics: BTreeMap<Box<str>, TopicSeries>,
-    look: u64,
+    topics: BTreeMap<String, TopicSeries>,
+    sampled_at: Option<Instant>,
 }
 
 impl TopicRates {
-    /// Samples the counters of all topics, `seconds` after the previous sample or startup.
+    /// Samples all topics, `seconds` after the previous sample or startup, and forgets all others.
     /// `record_bytes` gives the typical size of a topic's records in the log.
-    pub fn look(
+    pub fn sample(
         &self,
-        topics: &[(String, TopicTotals)],
+        readings: BTreeMap<String, TopicReading>,
         seconds: f64,
         record_bytes: impl Fn(&str) -> Option<f64>,
     ) {
         let mut table = self.0.lock();
-        let RateTable { topics: known, look } = &mut *table;
-        *look += 1;
-        let mut histories = known.values().filter(|one| !one.samples.is_empty()).count();
-        for (topic, now) in topics {
-            if !known.contains_key(topic.as_str()) {
-                known.insert(topic.as_str().into(), TopicSeries::default());
-            }
-            let Some(series) = known.get_mut(topic.as_str()) else { continue };
-            let mut rates = [0.0; 3];
-            for (rate, (now, last)) in rates.iter_mut().zip(now.iter().zip(series.last)) {
-                *rate = now.saturating_sub(last) as f64 / seconds;
-            }
-            let [records_in, bytes_in, bytes_out] = rates;
-            let size = if bytes_out > 0.0 { record_bytes(topic) } else { None };
+        table.sampled_at = Some(Instant::now());
+        table.topics.retain(|topic, _| readings.contains_key(topic));
+        let mut histories = table.topics.values().filter(|it| !it.samples.is_empty()).count();
+        for (topic, reading) in readings {
+            let earlier = table.topics.get(&topic).map(|series| series.totals).unwrap_or_default();
+            let [records_in, bytes_in, bytes_out]: [f64; 3] = std::array::from_fn(|index| {
+                reading.totals[index].saturating_sub(earlier[index]) as f64 / seconds
+            });
+            let size = if bytes_out > 0.0 { record_bytes(&topic) } else { None };
             let records_out = size.filter(|size| *size > 0.0).map_or(0.0, |size| bytes_out / size);
-            let rates = [records_in, bytes_in, records_out, bytes_out].map(|rate| rate as f32);
-            (series.rate, series.last, series.look) = (rates.into(), *now, *look);
-            let had_history = !series.samples.is_empty();
-            series.keep(histories < MAX_HISTORIES);
-            histories += usize::from(!had_history && !series.samples.is_empty());
+            let rate = [records_in, bytes_in, records_out, bytes_out].map(|it| it as f32).into();
+            let series = table.topics.entry(topic).or_default();
+            series.totals = reading.totals;
+            series
+                .push(TopicSample { rate, size_bytes: reading.size_bytes as f32 }, &mut histories);
         }
-        // Deleted topics have no counters any more.
-        known.retain(|_, series| series.look == *look);
     }
 
-    /// The rates of the topics with traffic, without those beyond the busiest.
+    /// Returns the current rates of the busiest topics that have traffic.
     #[must_use]
     pub fn busiest(&self) -> BTreeMap<String, TopicRate> {
         let table = self.0.lock();
-        let busy = table.topics.iter().filter(|(_, series)| !series.rate.is_idle());
-        let mut busy: Vec<_> = busy.map(|(topic, series)| (topic, series.rate)).collect();
+        let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
+        let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
         busy.sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
-        let listed = busy.into_iter().take(MAX_LISTED);
-        listed.map(|(topic, rate)| (topic.to_string(), rate)).collect()
+        busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect()
     }
 
-    /// The last samples of a topic, the oldest first. Empty if nothing was written or read.
+    /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.
     #[must_use]
-    pub fn history(&self, topic: &str) -> Vec<TopicRate> {
+    pub fn recent(&self, topic: &str) -> Vec<TopicRate> {
+        let all = self.0.lock().topics.get(topic).map(TopicSeries::expand).unwrap_or_default();
+        let recent = all.iter().skip(all.len().saturating_sub(RECENT_SAMPLES));
+        recent.map(|sample| sample.rate).skip_while(TopicRate::is_idle).collect()
+    }
+
+    /// Returns a topic's rates and size in the last hour.
+    #[must_use]
+    pub fn history(&self, topic: &str) -> Samples {
         let table = self.0.lock();
-        let series = table.topics.get(topic);
-        series.map(|series| series.samples.iter().copied().collect()).unwrap_or_default()
+        let all = table.topics.get(topic).map(TopicSeries::expand).unwrap_or_default();
+        let rates: Vec<TopicRate> = all.iter().map(|sample| sample.rate).collect();
+        let age = table.sampled_at.map(|at| at.elapsed()).unwrap_or_default();
+        let mut samples = TopicRate::to_samples(&rates, age);
+        samples.insert(Metric::Size, all.iter().map(|sample| f64::from(sample.size_bytes)));
+        samples
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::metrics::Metrics;
 
-    #[test]
-    fn rates_follow_the_counters() {
-        let (metrics, rates) = (Metrics::new(), TopicRates::default());
-        metrics.produced("orders", 100, 5_000);
-        metrics.fetched("orders", 2_000);
-        metrics.produced("old", 1, 10);
-        rates.look(&metrics.topic_totals(), 10.0, |_| Some(20.0));
-        let expected = TopicRate::from([10.0, 500.0, 10.0, 200.0]);
-        assert_eq!(rates.busiest()["orders"], expected);
-        metrics.forget_topic("old");
-        rates.look(&metrics.topic_totals(), 10.0, |_| Some(20.0));
-        assert_eq!(rates.busiest(), BTreeMap::new());
-        assert_eq!(rates.history("orders"), [expected, TopicRate::default()]);
-        assert_eq!(rates.history("old"), []);
-        (0..SAMPLES).for_each(|_| rates.look(&metrics.topic_totals(), 10.0, |_| Some(20.0)));
-        assert_eq!(rates.history("orders"), [], "a quiet topic needs no memory");
+    fn sample(rates: &TopicRates, topics: usize, totals: TopicTotals, size_bytes: u64) {
+        let readings = (0..topics).map(|n| (format!("t{n}"), TopicReading { totals, size_bytes }));
+        rates.sample(readings.collect(), 10.0, |_| Some(20.0));
     }
 
-    /// Many busy topics must not exhaust memory with their histories.
+    fn stored_samples(rates: &TopicRates) -> usize {
+        rates.0.lock().topics.values().map(|series| series.samples.len()).sum()
+    }
+
     #[test]
-    fn histories_are_capped() {
-        let (metrics, rates) = (Metrics::new(), TopicRates::default());
-        for index in 0..MAX_HISTORIES + 5 {
-            metrics.produced(&format!("topic-{index}"), 1, 10);
-        }
-        rates.look(&metrics.topic_totals(), 10.0, |_| Some(20.0));
-        let known: Vec<String> = rates.busiest().into_keys().collect();
-        assert_eq!(known.len(), MAX_HISTORIES + 5);
-        let with_history = known.iter().filter(|topic| !rates.history(topic).is_empty());
-        assert_eq!(with_history.count(), MAX_HISTORIES);
+    fn rates_and_sizes_follow_the_readings() {
+        let rates = TopicRates::default();
+        sample(&rates, 1, [0; 3], 700);
+        sample(&rates, 2, [100, 5_000, 2_000], 5_700);
+        let expected = TopicRate::from([10.0, 500.0, 10.0, 200.0]);
+        assert_eq!(rates.busiest()["t0"], expected);
+        sample(&rates, 1, [100, 5_000, 2_000], 5_700);
+        assert!(rates.busiest().is_empty());
+        assert_eq!(rates.recent("t0"), [expected, TopicRate::default()]);
+        let history = rates.history("t0");
+        assert_eq!(history.values(Metric::BytesIn), [0.0, 500.0, 0.0].map(Some));
+        assert_eq!(history.values(Metric::Size), [700.0, 5_700.0, 5_700.0].map(Some));
+        assert!(rates.history("t1").values(Metric::Size).is_empty(), "it was deleted");
+    }
+
+    #[test]
+    fn an_idle_topic_has_a_history_but_stores_no_samples() {
+        let rates = TopicRates::default();
+        (0..=SAMPLES).for_each(|_| sample(&rates, 1, [1, 10, 0], 10));
+        assert_eq!(stored_samples(&rates), 0);
+        assert_eq!(rates.history("t0").values(Metric::Size), [Some(10.0); SAMPLES]);
+        assert!(rates.recent("t0").is_empty());
+    }
+
+    #[test]
+    fn memory_is_bounded_with_40_000_busy_topics() {
+        let rates = TopicRates::default();
+        (1..=2).for_each(|round| sample(&rates, 40_000, [round, round * 10, 0], round * 10));
+        assert_eq!(stored_samples(&rates), 2 * MAX_HISTORIES);
+        assert_eq!(rates.busiest().len(), MAX_LISTED);
+        let untracked = rates.history("t9999");
+        assert_eq!(untracked.values(Metric::Size), [Some(20.0)], "it has its current values");
     }
 }

@@ -2,5 +2,6 @@
 
 mod directory_moves;
 mod embedded;
+mod monitoring;
 mod share_records;
 mod share_states;

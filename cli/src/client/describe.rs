@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_broker::monitoring::{CLIENT_KEY, ClientDetails, ReportedValue, merge_details};
+use milena_broker::monitoring::{ClientDetails, ClientQuery, ReportedValue, merge_details};
 use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};
@@ -27,7 +27,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     let client = &arguments.client;
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask::<Vec<ClientDetails>>(&admin, &format!("{CLIENT_KEY}{client}")).await
+        ask(&admin, &ClientQuery(client)).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = merge_details(parts.responses.into_iter().map(|(_, clients)| clients));

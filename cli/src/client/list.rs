@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_broker::monitoring::{CLIENTS_KEY, ClientSummary, connected_clients};
+use milena_broker::monitoring::{ClientsQuery, connected_clients};
 use milena_client::admin::Admin;
 
 use super::known::{ask, format_age};
@@ -24,7 +24,7 @@ pub struct List {
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask::<Vec<ClientSummary>>(&admin, CLIENTS_KEY).await
+        ask(&admin, &ClientsQuery).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = connected_clients(parts.responses.into_iter().map(|(_, clients)| clients));

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use milena_broker::tools::{CA_COMMAND_KEY, CA_STATUS_KEY, CaCommand, CaStatus};
+use milena_admin::status::query;
+use milena_broker::tools::{CA_COMMAND_KEY, CaCommand, CaStatus, CaStatusQuery};
 use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use milena_protocol::error_code::ErrorCode;
@@ -26,10 +27,10 @@ const DENIED: &str = "you are not authorized to see the cluster's CA; an adminis
 pub async fn status(admin: &Admin) -> Result<Option<CaStatus>, CliError> {
     let mut failure = CliError::Cannot("no broker responds".to_owned());
     for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
-        match timeout(BROKER_TIMEOUT, admin.broker_setting(broker.node_id, CA_STATUS_KEY)).await {
-            Ok(Ok(json)) => return Ok(json.and_then(|json| serde_json::from_str(&json).ok())),
+        match timeout(BROKER_TIMEOUT, query(admin, broker.node_id, &CaStatusQuery)).await {
+            Ok(Ok(status)) => return Ok(status),
             Ok(Err(error)) if is_denied(&error) => {
-                // A broker without a CA treats the key as a setting, which needs DescribeConfigs.
+                // An earlier release without a CA denies the query unless it may read settings.
                 // The quorum needs only Describe, like the state of a CA.
                 return match admin.describe_quorum().await {
                     Err(error) if is_denied(&error) => Err(CliError::Cannot(DENIED.to_owned())),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use milena_admin::format::duration::format_duration;
 use milena_broker::settings::{HostPort, SecureFiles};
 use milena_broker::tools::{CaCommand, IssuedToken, issue_token};
 use milena_client::admin::Admin;
@@ -14,7 +15,7 @@ use crate::address::with_port;
 use crate::connect::{Connect, block_on};
 use crate::local_node;
 use crate::output::{CliError, print_stderr};
-use crate::time::{shown, span};
+use crate::time::span;
 
 /// Tokens that are valid for longer come with a warning.
 const LONG_LIFETIME: Duration = Duration::from_secs(24 * 3600);
@@ -66,7 +67,7 @@ pub fn run(arguments: &InviteNode, out: &mut impl Write) -> Result<(), CliError>
     writeln!(out, "{token}")?;
     print_stderr(format_args!(
         "for one other machine, within {}: milena serve --join TOKEN",
-        shown(*valid_for)
+        format_duration(*valid_for)
     ));
     Ok(())
 }

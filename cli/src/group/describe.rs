@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::format::duration::format_duration;
+use milena_admin::health::observations;
 use milena_client::admin::{Admin, DescribedGroup, StreamsGroup, TopicPartition};
 use milena_client::consumer::Isolation;
 use serde_json::json;
 
-use super::age::format_age;
 use super::tasks;
 use crate::connect::{Connect, block_on};
-use crate::observations::observations;
 use crate::output::{CliError, counted, format_count, write_json};
 use crate::table::Table;
 use milena_admin::groups::lag::{self, PartitionLag};
@@ -70,7 +70,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         counted(group.members.len(), "member"),
         group.coordinator,
         counted(usize::try_from(lag).unwrap_or(0), "record"),
-        behind.map(|age| format!(", the oldest {} old", format_age(age))).unwrap_or_default()
+        behind.map(|age| format!(", the oldest {} old", format_duration(age))).unwrap_or_default()
     )?;
     for HeldLetters { records, why } in &held {
         let records = counted(usize::try_from(*records).unwrap_or(0), "record");
@@ -100,7 +100,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
                 shown(one.committed.map(|offset| offset.0)),
                 shown(one.range.map(|range| range.end.0)),
                 shown(one.offsets()),
-                one.age.map_or("–".to_owned(), format_age),
+                one.age.map_or("–".to_owned(), format_duration),
                 readers.get(&one.partition).cloned().unwrap_or_default(),
             ]);
         }

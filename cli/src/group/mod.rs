@@ -1,6 +1,5 @@
 //! `milena group …`: one file per subcommand.
 
-mod age;
 mod config;
 mod delete;
 mod describe;

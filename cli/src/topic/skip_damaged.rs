@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::health::DamageReport;
+use milena_admin::health::observations;
 use milena_broker::tools::SKIP_DAMAGED_KEY;
 use milena_client::admin::Admin;
 use milena_cluster::metadata::image::ConfigResource;
@@ -20,7 +21,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::confirmation;
 use crate::connect::{Connect, block_on};
-use crate::observations::observations;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::format::duration::{format_age, format_duration};
 use milena_client::admin::{Admin, DescribedTransaction};
 use serde_json::json;
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, write_json};
-use crate::time::{format_age, now, shown};
+use crate::time::now;
 
 /// The arguments of `milena txn describe`.
 #[derive(Args, Clone, Debug)]
@@ -50,7 +51,7 @@ fn write(one: &DescribedTransaction, out: &mut impl Write) -> Result<(), CliErro
     writeln!(out, "state        {}", one.state)?;
     writeln!(out, "producer     {} epoch {}", one.producer_id, one.producer_epoch)?;
     writeln!(out, "coordinator  node {}", one.coordinator)?;
-    writeln!(out, "timeout      {}", shown(one.timeout))?;
+    writeln!(out, "timeout      {}", format_duration(one.timeout))?;
     if one.began_at.0 >= 0 {
         writeln!(out, "began        {} ago", format_age(one.began_at, now()))?;
     }

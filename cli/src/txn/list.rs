@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::brokers::query_all_brokers;
+use milena_admin::format::duration::format_age;
 use milena_client::admin::{
     Admin, HangingTransaction, ListedTransaction, TopicPartition, TransactionFilter,
 };
@@ -16,7 +17,7 @@ use serde_json::json;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, ensure_complete, print_failure, write_json};
 use crate::table::Table;
-use crate::time::{format_age, now};
+use crate::time::now;
 
 /// The arguments of `milena txn list`.
 #[derive(Args, Clone, Debug)]

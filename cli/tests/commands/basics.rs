@@ -271,7 +271,7 @@ fn groups_are_behind_in_time() {
         assert!(bounds[0] <= seconds && seconds <= bounds[1], "{seconds} is not in {bounds:?}");
         assert_eq!(lag["lag"], 5 - offset);
         let told = shell.out("group describe readers");
-        let shown = format!("{hours} h 0 min");
+        let shown = format!("{hours} h");
         assert!(told.lines().next().is_some_and(|line| line.contains(&shown)), "{told}");
     }
     shell.out("group seek readers --topic t --to 4");

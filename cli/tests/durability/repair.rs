@@ -207,7 +207,7 @@ fn one_command_skips_offsets_that_no_replica_has() {
     for node in cluster.up() {
         assert_eq!(fetch(node, &mut 0, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    until_reported(&cluster, "2 damaged ranges without an intact replica");
+    until_reported(&cluster, "2 damaged ranges have no intact replica");
     until_reported(
         &cluster,
         "orders-0 offset 4 on node 2 (checksum mismatch): `milena topic skip-",
@@ -306,7 +306,7 @@ fn a_skip_needs_the_permission_to_delete_records() {
     let (cluster, _) = filled(1, &[FAST_SCRUBBER, ACLS].concat());
     restrict_topic(&cluster);
     flip(&segments(&cluster.nodes[0])[1], 1, 900);
-    until_reported(&cluster, "1 damaged range without an intact replica");
+    until_reported(&cluster, "1 damaged range has no intact replica");
     let skip = ["topic", "skip-damaged", TOPIC, "-p", "0", "--i-accept-that-records-are-lost"];
     let error = String::from_utf8(run_milena(&cluster, &skip).stderr).unwrap();
     assert!(error.contains("you are not authorized to delete records of orders"), "{error}");

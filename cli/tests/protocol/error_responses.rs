@@ -290,6 +290,7 @@ impl ApiProber {
         self.refused::<unregister_broker::UnregisterBrokerRequest>(|it, _| {
             it.broker_id = NodeId(9)
         });
+        self.refused::<describe_node_status::DescribeNodeStatusRequest>(|it, _| it.kind = -1);
         self.refused::<unregister_controller::UnregisterControllerRequest>(|it, _| {
             it.controller_id = NodeId(9)
         });

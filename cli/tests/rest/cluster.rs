@@ -254,6 +254,9 @@ fn replicas_are_moved_over_http() {
             "a new replica does not count as missing"
         );
         assert_eq!(get(node, "/health")["reassignments"], 1);
+        let progress = &get(node, "/reassignment-progress")["data"][0];
+        assert_eq!(progress["adding_replicas"], json!([gone]), "{progress}");
+        assert!(progress["copied_bytes"].is_null(), "a dead broker has no progress: {progress}");
         let replica = get(node, &format!("{path}/replicas/{gone}"));
         assert_eq!((&replica["is_adding"], &replica["is_offline"]), (&json!(true), &json!(true)));
     }

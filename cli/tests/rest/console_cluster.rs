@@ -134,11 +134,11 @@ fn a_certificate_that_ends_is_a_warning() {
         Command::new(milena()).args(command).output().expect("it runs")
     };
     until("the command warns", || {
-        String::from_utf8_lossy(&health().stdout).contains("warning: 1 certificate that others")
+        String::from_utf8_lossy(&health().stdout).contains("warning: 1 certificate is invalid")
     });
     assert!(health().status.success(), "a script that waits for the cluster would wait for ever");
     let overview = rest.call("GET", "/console", "").body;
-    assert!(overview.contains("1 certificate that others") && overview.contains(&path));
+    assert!(overview.contains("1 certificate is invalid") && overview.contains(&path));
 }
 
 /// A node that accepts connections but does not respond must not look healthy or hide what is

@@ -11,6 +11,7 @@ mod errors;
 mod groups;
 mod lags;
 mod metrics;
+mod monitoring;
 mod offsets;
 mod openapi;
 mod operations;

@@ -93,8 +93,10 @@ fn topics_are_imagined_and_made() {
 fn a_node_alone_is_told_to_be_well() {
     let rest = Rest::start();
     rest.create("t", 1);
-    let healthy =
-        json!({ "healthy": true, "findings": [], "reassignments": 0, "warnings": [], "hints": [] });
+    let healthy = json!({
+        "healthy": true, "causes": [], "findings": [], "reassignments": 0, "warnings": [],
+        "hints": [],
+    });
     assert_eq!(rest.get(&rest.at("/health")), (200, healthy));
     let (_, broker) = rest.get(&rest.at("/brokers/1"));
     let told = |name: &str| broker[name].clone();

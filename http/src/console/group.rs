@@ -1,16 +1,16 @@
 //! The page of a group: members, consumer lag, and an offset reset with a preview of what will be
 //! reprocessed or skipped.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::response::{IntoResponse, Redirect};
 use maud::{Markup, html};
+use milena_admin::format::duration::format_seconds;
 use milena_admin::format::timestamp;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::groups::reset::PartitionReset;
 use milena_admin::groups::{SHARE, STREAMS};
+use milena_admin::history::Metric;
 use milena_client::admin::{GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
 use serde::Deserialize;
@@ -24,7 +24,7 @@ use super::ui::command;
 use crate::context::body;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::history::History;
+use crate::context::response_cache::PATIENCE;
 use crate::rest::groups::alter::NewGroup;
 
 /// The maximum number of partitions in a table. Those with the highest lag are shown.
@@ -101,14 +101,7 @@ impl GroupProgress {
 
 /// Formats a duration given in seconds.
 pub fn age(seconds: Option<f64>) -> String {
-    match seconds {
-        None => "–".to_owned(),
-        Some(seconds) if seconds < 1.0 => "0 s".to_owned(),
-        Some(seconds) if seconds < 120.0 => format!("{seconds:.0} s"),
-        Some(seconds) if seconds < 7200.0 => format!("{:.0} min", seconds / 60.0),
-        Some(seconds) if seconds < 172_800.0 => format!("{:.0} h", seconds / 3600.0),
-        Some(seconds) => format!("{:.0} days", seconds / 86_400.0),
-    }
+    seconds.map_or_else(|| "–".to_owned(), |seconds| format_seconds(seconds as u64))
 }
 
 fn frame(id: &str) -> PageFrame {
@@ -121,18 +114,15 @@ fn frame(id: &str) -> PageFrame {
 }
 
 /// Shows a group.
-pub async fn show(
-    at: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
-    NameInPath(id): NameInPath,
-) -> PageResult {
-    let past = history.of_group(&id);
+pub async fn show(at: HttpRequestContext, NameInPath(id): NameInPath) -> PageResult {
     let progress = timeout(TIME_LIMIT, GroupProgress::of(&at, &id)).await.map_err(|_| {
         Failure::not_ready(format!(
             "A node that knows of group {id} has not answered for {} s. The overview names it.",
             TIME_LIMIT.as_secs()
         ))
     })??;
+    let past = at.lag_series(&id, PATIENCE).await.points(Metric::Lag);
+    let past: Vec<f64> = past.into_iter().map(|(_, lag)| lag).filter(|it| it.is_finite()).collect();
     // Several members of a share group may read a partition.
     let readers = |place: &TopicPartition| -> Vec<&GroupMember> {
         progress.members.iter().filter(|member| member.assigned.contains(place)).collect()
@@ -149,7 +139,7 @@ pub async fn show(
             div { dt { "Time behind" } dd { (age(progress.oldest())) } }
         }
         @if past.len() > 1 {
-            p { "Records behind in the last hours, where this node coordinates the group:" }
+            p { "Records behind in the last hour:" }
             (chart("Records behind", &past))
         }
         h2 { "Partitions" }

@@ -1,10 +1,8 @@
 //! The overview page: the cluster's health, size and traffic.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use maud::{Markup, html};
-use milena_admin::health::{Diagnosis, Finding};
+use milena_admin::health::{Cause, Diagnosis, Finding};
+use milena_admin::history::Metric;
 use milena_broker::access::AclResource;
 
 use super::cluster::header::REASSIGNMENTS;
@@ -18,28 +16,26 @@ use super::ui::{
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
-use crate::monitoring::history::{History, NodeMetric};
 
 /// The maximum number of names listed for a finding.
 const MAX_NAMES: usize = 12;
 
 /// Shows the findings of `milena cluster health`, and the size and traffic of the cluster.
-pub async fn show(
-    context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
-    query: TableQuery,
-) -> PageResult {
-    let (diagnosis, reports) =
-        tokio::join!(context.diagnose(PATIENCE), context.query_brokers(PATIENCE));
+pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+    let (diagnosis, reports, series) = tokio::join!(
+        context.diagnose(PATIENCE),
+        context.query_brokers(PATIENCE),
+        context.cluster_series(PATIENCE)
+    );
     let diagnosis = diagnosis?;
     let brokers = BrokerRow::all(&context, &reports?).await?;
     let content = html! {
         (health(&diagnosis))
-        (anomalies(&context, &history))
+        (anomalies(&context))
         (headline(&context, &brokers, &diagnosis))
         (grid(&html! {
-            (chart(&context, &history, NodeMetric::BytesWritten))
-            (chart(&context, &history, NodeMetric::BytesRead))
+            (chart(&series, Metric::BytesIn))
+            (chart(&series, Metric::BytesOut))
         }))
         (section("Brokers", &html! {}, &broker_table(&query, brokers)))
         @if !diagnosis.hints.is_empty() {
@@ -70,30 +66,48 @@ fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], diagnosis: &Dia
 }
 
 fn health(diagnosis: &Diagnosis) -> Markup {
+    // Without findings, the only cause is a broker that has not responded yet.
+    let tone = if diagnosis.findings.is_empty() { Tone::Warning } else { Tone::Danger };
     html! {
         @if diagnosis.healthy && diagnosis.warnings.is_empty() {
             (alert(Tone::Good, "The cluster is healthy.", &html! {}))
         }
-        @for problem in &diagnosis.findings { (finding(Tone::Danger, problem)) }
+        @for problem in &diagnosis.causes {
+            (cause(tone, problem))
+        }
         @for warning in &diagnosis.warnings { (finding(Tone::Warning, warning)) }
     }
 }
 
+fn cause(tone: Tone, cause: &Cause) -> Markup {
+    let body = html! {
+        @for detail in &cause.details { p { (prose(detail)) } }
+        @if !cause.consequences.is_empty() {
+            ul { @for consequence in &cause.consequences { li { (prose(consequence)) } } }
+        }
+        p { strong { "Next step: " } (cause.next_step) }
+        @if let Some(command) = &cause.command { p { code { (command) } } }
+    };
+    alert(tone, &cause.title, &body)
+}
+
 fn finding(tone: Tone, finding: &Finding) -> Markup {
     let body = html! {
-        p { (sentence(&finding.advice)) }
         @if !finding.which.is_empty() {
             ul { @for name in finding.which.iter().take(MAX_NAMES) { li { (prose(name)) } } }
         }
+        p { (sentence(finding.advice)) }
+        @if let Some(command) = finding.command { p { code { (command) } } }
     };
-    alert(tone, &finding.title(), &body)
+    alert(tone, &finding.title, &body)
 }
 
 /// Renders the values that are far from their own history.
-fn anomalies(context: &HttpRequestContext, history: &History) -> Markup {
+fn anomalies(context: &HttpRequestContext) -> Markup {
+    let history = &context.broker.metrics.observed.history;
     let compare =
         |now: f64, usual: f64| format!("{} now, usually {}", decimal(now), decimal(usual));
-    let (metrics, mut groups) = (history.unusual(), history.anomalous_groups());
+    let (metrics, mut groups) = (history.anomalous_metrics(), history.anomalous_groups());
     groups.retain(|(group, _)| context.may_see(AclResource::Group(group)));
     if metrics.is_empty() && groups.is_empty() {
         return html! {};
@@ -101,7 +115,7 @@ fn anomalies(context: &HttpRequestContext, history: &History) -> Markup {
     let body = html! {
         ul {
             @for (metric, found) in &metrics {
-                li { (metric.name()) ": " (compare(found.now, found.usual)) }
+                li { (metric.title()) ": " (compare(found.now, found.usual)) }
             }
             @for (group, found) in groups.iter().take(MAX_NAMES) {
                 li {

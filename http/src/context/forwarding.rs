@@ -1,55 +1,16 @@
-//! Forwards requests that another broker must handle: the coordinator of a group, or the leader of
-//! a partition.
+//! Finds the broker that must handle a request: the coordinator of a group, or the leader of a
+//! partition.
 
 use std::collections::BTreeSet;
-use std::future::Future;
-use std::sync::Arc;
 
-use milena_protocol::api;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use crate::context::error::Failure;
-use crate::context::node_identity::{ReadOnlyQuery, query_unfiltered};
 use crate::context::request_context::HttpRequestContext;
-use milena_broker::api::{Broker, RequestContext};
-
-/// A request and the version in which to send it.
-#[derive(Debug)]
-pub struct VersionedRequest<R> {
-    pub request: R,
-    /// The highest version to use. A lower one is used if the other broker does not support it.
-    pub version: i16,
-}
-
-impl<R: api::Request> VersionedRequest<R> {
-    /// Wraps a request with its latest version.
-    pub fn newest(request: R) -> Self {
-        Self { request, version: R::VERSIONS.max }
-    }
-}
 
 impl HttpRequestContext {
-    /// Sends a query to the local handler `here` or to another broker, which responds as if the
-    /// HTTP caller had all permissions. The route must filter the response.
-    ///
-    /// # Errors
-    /// If the broker does not respond.
-    pub async fn query_unfiltered<R: ReadOnlyQuery, F: Future<Output = R::Response>>(
-        &self,
-        to: NodeId,
-        asked: VersionedRequest<R>,
-        here: impl FnOnce(Arc<Broker>, RequestContext, R) -> F,
-    ) -> Result<R::Response, Failure> {
-        let VersionedRequest { request, version } = asked;
-        let context = self.context_in::<R>(version);
-        if to == self.broker.node_id {
-            return Ok(here(self.broker.clone(), context, request).await);
-        }
-        query_unfiltered(&self.broker, to, &request, version).await.ok_or_else(|| no_response(to))
-    }
-
     /// Returns the leader of a partition.
     ///
     /// # Errors

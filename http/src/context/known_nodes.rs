@@ -1,14 +1,14 @@
 //! Cached state of the other nodes, for the console.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use milena_admin::health::NodeObservations;
+use milena_admin::health::BrokerReport;
 use milena_admin::transactions::CoordinatedTransactions;
 use milena_broker::monitoring::{ClientSummary, TopicRate};
 use milena_client::admin::{QuorumStatus, TopicPartition};
-use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
-use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
+use tokio::time::Instant;
 
 use crate::context::reassignment_speeds::MoveSpeeds;
 use crate::context::response_cache::LastAnswers;
@@ -16,8 +16,8 @@ use crate::context::response_cache::LastAnswers;
 /// The latest responses of all nodes.
 #[derive(Debug, Default)]
 pub struct KnownNodes {
-    /// The status report of each broker.
-    pub reports: LastAnswers<NodeId, NodeReport>,
+    /// The health report of each broker, and when it arrived.
+    pub reports: LastAnswers<NodeId, (Arc<BrokerReport>, Instant)>,
     /// The metadata quorum, as its leader sees it.
     pub quorum: LastAnswers<(), QuorumStatus>,
     /// The transactions of each coordinator.
@@ -30,17 +30,6 @@ pub struct KnownNodes {
     pub sizes: LastAnswers<NodeId, ReplicaSizes>,
     /// The rates at which those replicas grow.
     pub speeds: MoveSpeeds,
-}
-
-/// A broker's report about itself.
-#[derive(Debug, Default)]
-pub struct NodeReport {
-    /// Its log directories.
-    pub directories: Vec<DescribeLogDirsResult>,
-    /// Its observations about itself.
-    pub noticed: NodeObservations,
-    /// The ids of transactions that it coordinates and that have been open for minutes.
-    pub open_transactions: Vec<Text>,
 }
 
 /// Replica sizes in bytes, by topic and partition.

@@ -1,4 +1,4 @@
-//! The only place where HTTP requests use this node's identity.
+//! How HTTP requests use this node's identity.
 //!
 //! Handlers on this node and the active controller see the caller. Other brokers see this node,
 //! because Kafka's protocol cannot forward a principal to them. So a route that needs another
@@ -6,59 +6,25 @@
 //!
 //! - [`HttpRequestContext::admin`] authorizes and filters every request for the caller.
 //! - [`HttpRequestContext::as_node`] checks a permission of the caller first.
-//! - [`query_unfiltered`] only reads, and the route filters the response for its caller.
+//! - `milena_broker::monitoring` only reads, and the route filters the response for its caller.
 //! - [`HttpRequestContext::client`] executes all changes of the metadata as the caller.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use milena_broker::api::{
-    self, Broker, BrokerConnectionPool, BrokerConnector, ConnectionPeer, ListenerScope,
-    PeerPurpose, Reach,
-};
+use milena_broker::api::{self, Broker, BrokerConnectionPool, BrokerConnector, PeerPurpose, Reach};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::producer::{Delivery, NewRecord};
-use milena_protocol::api::describe_configs::DescribeConfigsRequest;
-use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::api::ApiKey;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
-use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 
-use crate::context::connection::LISTENER;
 use crate::context::error::Failure;
 use crate::context::permissions::Right;
 use crate::context::request_context::HttpRequestContext;
-
-/// A request that changes nothing and returns no records.
-pub trait ReadOnlyQuery: Request {}
-
-impl ReadOnlyQuery for DescribeConfigsRequest {}
-impl ReadOnlyQuery for DescribeLogDirsRequest {}
-impl ReadOnlyQuery for ListTransactionsRequest {}
-
-/// Queries a broker as this node. The response may name resources that the caller must not see.
-/// None if there is no response.
-pub async fn query_unfiltered<R: ReadOnlyQuery>(
-    broker: &Broker,
-    to: NodeId,
-    request: &R,
-    version: i16,
-) -> Option<R::Response> {
-    broker.peers.questions.ask(to, request, version).await
-}
-
-/// Returns an admin client for queries of other brokers that no caller makes. It has no permissions
-/// on this node.
-pub fn node_admin(broker: &Arc<Broker>) -> Admin {
-    let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
-    let peer = ConnectionPeer::anonymous(LISTENER.into(), ListenerScope::Brokers, nowhere, nowhere);
-    Admin::new(api::client(broker, Arc::new(peer), "http", Reach::Unfiltered))
-}
 
 /// Connections for fetches, which only [`NodeAccess::fetch`] can use.
 #[derive(Clone, Debug)]

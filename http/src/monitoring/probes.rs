@@ -12,10 +12,10 @@ use utoipa::ToSchema;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
-use crate::monitoring::{node_state, visible_metrics};
-use milena_admin::health::{ClusterHealthCheck, Finding, NodeObservations, OfflineStorage};
+use crate::monitoring::visible_metrics;
+use milena_admin::health::{Finding, OfflineStorage, full_disks};
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
-use milena_broker::monitoring::{ExpositionFormat, Metrics, NodeState};
+use milena_broker::monitoring::{ExpositionFormat, Metrics, NodeState, directories, node_state};
 use milena_broker::os::blocking;
 
 /// Scrapes that may run at the same time. Each holds all metrics in memory.
@@ -70,26 +70,11 @@ impl HttpRequestContext {
                     .to_owned(),
             );
         }
-        let mut examination = ClusterHealthCheck::default();
-        self.examine_disks(&mut examination);
-        Ok(examination.full_disks().into_iter().collect())
+        Ok(full_disks(broker.node_id, &directories(broker)).into_iter().collect())
     }
 
     fn offline_storage(&self) -> OfflineStorage {
         self.broker.replicas.storage_failures().into_iter().collect()
-    }
-
-    /// Examines this node's disks.
-    pub fn examine_disks(&self, examination: &mut ClusterHealthCheck) {
-        let noticed =
-            NodeObservations { offline_storage: self.offline_storage(), ..Default::default() };
-        examination.note_observations(self.broker.node_id, &noticed, |_| true);
-        for directory in self.broker.replicas.directories() {
-            if let Some(space) = directory.usage().space {
-                let path = directory.path().to_string_lossy();
-                examination.check_disk(self.broker.node_id, &path, space);
-            }
-        }
     }
 }
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use milena_broker::monitoring::{TOPIC_HISTORY_KEY, TOPIC_RATES_KEY, TopicRate};
+use milena_broker::monitoring::{TopicRate, TopicRatesQuery, query_status};
 use milena_protocol::ids::NodeId;
-use tokio::time::timeout;
 
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
@@ -40,7 +39,7 @@ impl HttpRequestContext {
             let (at, node) = (self.clone(), *node);
             self.nodes.rates.ask(node, PATIENCE, move || {
                 let at = at.clone();
-                async move { at.observed(node, TOPIC_RATES_KEY).await }
+                async move { query_status(&at.broker, node, &TopicRatesQuery).await.ok()? }
             })
         }));
         let mut rates = ClusterRates::default();
@@ -55,27 +54,5 @@ impl HttpRequestContext {
             }
         }
         rates
-    }
-
-    /// Returns a topic's rates over the last few minutes, oldest sample first. Nodes that do not
-    /// respond are omitted.
-    pub async fn topic_history(&self, topic: &str) -> Vec<TopicRate> {
-        let key = format!("{TOPIC_HISTORY_KEY}{topic}");
-        let nodes = self.live_brokers();
-        let asked = nodes
-            .iter()
-            .map(|node| timeout(PATIENCE, self.observed::<Vec<TopicRate>>(*node, &key)));
-        let answers = join_all(asked).await.into_iter().filter_map(|answer| answer.ok().flatten());
-        let mut sum: Vec<TopicRate> = Vec::new();
-        // Nodes sample at different moments, so align the series at their latest samples.
-        for own in answers {
-            if own.len() > sum.len() {
-                let missing = own.len() - sum.len();
-                sum.splice(0..0, std::iter::repeat_n(TopicRate::default(), missing));
-            }
-            let skipped = sum.len() - own.len();
-            sum.iter_mut().skip(skipped).zip(own).for_each(|(sum, own)| *sum += own);
-        }
-        sum
     }
 }

@@ -4,8 +4,8 @@ use axum::Json;
 use futures_util::future::join_all;
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{
-    CLIENT_KEY, CLIENTS_KEY, ClientDetails, ClientSummary, connected_clients, hide_in_client,
-    hide_in_client_details, merge_details,
+    ClientDetails, ClientQuery, ClientSummary, ClientsQuery, connected_clients, hide_in_client,
+    hide_in_client_details, merge_details, query_status,
 };
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
@@ -33,7 +33,7 @@ impl HttpRequestContext {
             let (at, node) = (self.clone(), *node);
             self.nodes.clients.ask(node, PATIENCE, move || {
                 let at = at.clone();
-                async move { at.observed(node, CLIENTS_KEY).await }
+                async move { query_status(&at.broker, node, &ClientsQuery).await.ok()? }
             })
         }));
         let (mut known, mut silent) = (Vec::new(), Vec::new());
@@ -50,10 +50,11 @@ impl HttpRequestContext {
 
     /// Returns all metrics of the clients with this client id or instance id.
     async fn client_details(&self, client: &str) -> Vec<ClientDetails> {
-        let key = format!("{CLIENT_KEY}{client}");
+        let query = ClientQuery(client);
         let nodes = self.live_brokers();
-        let asked = nodes.iter().map(|node| timeout(PATIENCE, self.observed(*node, &key)));
-        let responses = join_all(asked).await.into_iter().filter_map(|it| it.ok().flatten());
+        let asked =
+            nodes.iter().map(|node| timeout(PATIENCE, query_status(&self.broker, *node, &query)));
+        let responses = join_all(asked).await.into_iter().filter_map(|it| it.ok()?.ok()?);
         let (mut details, view) = (merge_details(responses), self.visibility());
         details.iter_mut().for_each(|client| hide_in_client_details(&view, client));
         details

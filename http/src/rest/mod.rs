@@ -7,6 +7,7 @@ pub mod clients;
 pub mod clusters;
 pub mod configs;
 pub mod groups;
+pub mod monitoring;
 pub mod partitions;
 pub mod position;
 pub mod quorum;

@@ -22,8 +22,7 @@ use tokio::time::timeout;
 
 use crate::context::connection::{ClientConnection, LISTENER, SocketEndpoints};
 use crate::context::error::Failure;
-use crate::monitoring::history::{self, History};
-use crate::monitoring::otlp_metrics;
+use crate::monitoring::history::History;
 use crate::server::authentication::Logins;
 use crate::server::routes;
 use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
@@ -62,11 +61,7 @@ struct ListenerContext {
 /// Serves HTTP on the node's `http.listeners`, until the current runtime shuts down.
 pub fn serve(node: &mut Node) {
     let logins = Arc::new(Logins::new(node.broker()));
-    tokio::spawn(otlp_metrics::export(node.broker().clone()));
     let history = Arc::new(History::default());
-    // This runs even without an HTTP listener, because other nodes and the command line query its
-    // observations.
-    tokio::spawn(history::record(node.broker().clone(), history.clone()));
     for bound in node.take_http_listeners() {
         let (broker, logins) = (node.broker().clone(), logins.clone());
         let history = history.clone();

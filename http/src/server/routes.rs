@@ -18,6 +18,7 @@ use crate::monitoring::{cluster_health, probes};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
+use crate::rest::monitoring;
 use crate::rest::{
     access, acls, brokers, clients, clusters, partitions, quorum, quotas, reassignments, topics,
     trim, users,
@@ -121,6 +122,12 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(clusters::list))
         .routes(routes!(clusters::one))
         .routes(routes!(cluster_health::health))
+        .routes(routes!(monitoring::cluster_history))
+        .routes(routes!(monitoring::broker_history))
+        .routes(routes!(monitoring::topic_history))
+        .routes(routes!(monitoring::group_history))
+        .routes(routes!(monitoring::storage))
+        .routes(routes!(monitoring::reassignment_progress))
         .routes(routes!(quorum::one))
         .routes(routes!(quorum::add))
         .routes(routes!(quorum::remove))

@@ -28,7 +28,7 @@ impl Api {
     }
 }
 
-/// All declared APIs, in the order of their keys.
+/// All of Kafka's APIs, in the order of their keys.
 pub const ALL: &[Api] = &[
     Api::of::<super::produce::ProduceRequest>(),
     Api::of::<super::fetch::FetchRequest>(),

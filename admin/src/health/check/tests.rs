@@ -1,277 +1,313 @@
-//! Tests of the health rules.
+//! Tests of the health rules, and of how findings are grouped by cause.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use milena_client::admin::QuorumReplica;
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::*;
-use crate::format::names::Name;
-use crate::health::{ExpectedCount, UnavailableBroker, active_voters};
+use crate::format::names::{Name, NameKind};
+use crate::health::catalog::MISSING_VOTERS;
+use crate::health::observations::{HeldLetters, NodeObservations, SlowFollower};
+use crate::health::report::{BrokerReport, DirectoryReport};
+use crate::health::unavailable::UnavailableBroker;
 
-const WELL: PartitionHealth = PartitionHealth {
-    has_leader: true,
-    replicas: 3,
-    adding: 0,
-    in_sync: 3,
-    min_in_sync: 2,
-    is_moving: false,
-};
+/// A partition's leader (-1 for none), replicas, in-sync replicas and adding replicas.
+type Placement<'a> = (i32, &'a [i32], &'a [i32], &'a [i32]);
 
-fn quorum(caught_up: [i64; 3]) -> QuorumStatus {
-    quorum_that_fetched([9_000; 3], caught_up)
+/// Three brokers that are also the voters, with a topic `t` that needs two in-sync replicas.
+struct Cluster {
+    survey: BrokerSurvey,
+    quorum: Option<QuorumStatus>,
 }
 
-fn quorum_that_fetched(fetched: [i64; 3], caught_up: [i64; 3]) -> QuorumStatus {
-    let voter = |(id, (fetched, caught_up)): (i32, (i64, i64))| QuorumReplica {
-        node_id: NodeId(id),
-        directory_id: Uuid::ZERO,
-        log_end_offset: Offset(10),
-        last_fetch: Timestamp(fetched),
-        last_caught_up: Timestamp(caught_up),
+impl Cluster {
+    fn healthy() -> Self {
+        let reports = (1..=3).map(|id| (NodeId(id), Arc::default())).collect();
+        let survey = BrokerSurvey { unfenced: 3, reports, ..BrokerSurvey::default() };
+        Self { survey, quorum: None }.with_voters([0; 3], [0; 3])
+    }
+
+    /// Sets how many milliseconds ago each voter last fetched, and was last caught up.
+    fn with_voters(mut self, fetched: [i64; 3], caught_up: [i64; 3]) -> Self {
+        let voter = |(id, (fetched, caught_up)): (i32, (i64, i64))| QuorumReplica {
+            node_id: NodeId(id),
+            directory_id: Uuid::ZERO,
+            log_end_offset: Offset(10),
+            last_fetch: Timestamp(1_000_000 - fetched),
+            last_caught_up: Timestamp(1_000_000 - caught_up),
+        };
+        self.quorum = Some(QuorumStatus {
+            leader_id: NodeId(1),
+            leader_epoch: LeaderEpoch(4),
+            high_watermark: Offset(10),
+            voters: (1..).zip(fetched.into_iter().zip(caught_up)).map(voter).collect(),
+            observers: Vec::new(),
+            listeners: BTreeMap::new(),
+        });
+        self
+    }
+
+    fn with_report(mut self, id: usize, report: BrokerReport) -> Self {
+        self.survey.reports[id - 1].1 = Arc::new(report);
+        self
+    }
+
+    fn remove_broker(&mut self, id: i32, takes_connections: bool) -> UnavailableBroker {
+        self.survey.reports.retain(|(node, _)| node.0 != id);
+        let address = format!("host{id}:9092");
+        UnavailableBroker { node_id: NodeId(id), address, silent_for: None, takes_connections }
+    }
+
+    fn with_fenced(mut self, id: i32) -> Self {
+        let broker = self.remove_broker(id, false);
+        self.survey.unavailable.fenced.push(broker);
+        self.survey.unfenced -= 1;
+        self
+    }
+
+    fn with_silent(mut self, id: i32, takes_connections: bool) -> Self {
+        let broker = self.remove_broker(id, takes_connections);
+        self.survey.unavailable.silent.push(broker);
+        self
+    }
+
+    fn check(&self, topic: Option<&str>, placements: &[Placement<'_>]) -> ClusterHealthCheck<'_> {
+        let ids = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let placements: Vec<_> =
+            placements.iter().map(|it| (it.0, ids(it.1), ids(it.2), ids(it.3))).collect();
+        let partitions = (0..).zip(&placements).map(|(index, it)| PartitionState {
+            index: PartitionIndex(index),
+            leader: (it.0 >= 0).then_some(NodeId(it.0)),
+            replicas: &it.1,
+            in_sync: &it.2,
+            adding: &it.3,
+            is_reassigning: !it.3.is_empty(),
+        });
+        let mut check = ClusterHealthCheck::new(&self.survey);
+        check.check_topic(topic, 2, partitions);
+        check
+    }
+
+    fn diagnose(&self, placements: &[Placement<'_>]) -> Diagnosis {
+        self.check(Some("t"), placements).diagnose(self.quorum.as_ref())
+    }
+}
+
+fn findings(diagnosis: &Diagnosis) -> Vec<String> {
+    diagnosis.findings.iter().map(|it| format!("{}: {}", it.kind, it.which.join(", "))).collect()
+}
+
+fn titles(diagnosis: &Diagnosis) -> Vec<&str> {
+    diagnosis.causes.iter().map(|cause| cause.title.as_str()).collect()
+}
+
+fn observing(observations: NodeObservations) -> BrokerReport {
+    BrokerReport { observations, ..BrokerReport::default() }
+}
+
+fn with_disk(total_bytes: u64, free_bytes: u64) -> BrokerReport {
+    let directory = DirectoryReport {
+        path: "/data".to_owned(),
+        total_bytes: Some(total_bytes),
+        free_bytes: Some(free_bytes),
+        ..DirectoryReport::default()
     };
-    QuorumStatus {
-        leader_id: NodeId(1),
-        leader_epoch: LeaderEpoch(4),
-        high_watermark: Offset(10),
-        voters: (1..).zip(fetched.into_iter().zip(caught_up)).map(voter).collect(),
-        observers: Vec::new(),
-        listeners: std::collections::BTreeMap::new(),
-    }
+    BrokerReport { directories: vec![directory], ..BrokerReport::default() }
 }
 
-fn kinds(diagnosis: &Diagnosis) -> Vec<(&'static str, Vec<&str>)> {
-    let which = |finding: &Finding| finding.kind;
-    let findings = diagnosis.findings.iter();
-    findings.map(|it| (which(it), it.which.iter().map(String::as_str).collect())).collect()
-}
+const ALL: &[i32] = &[1, 2, 3];
 
-/// An operator would see one partition in three findings, or only in the least important one.
 #[test]
-fn a_partition_is_in_its_worst_finding_only() {
-    let mut seen = ClusterHealthCheck::default();
-    let standings = [
-        WELL,
-        PartitionHealth { in_sync: 2, ..WELL },
-        PartitionHealth { in_sync: 1, ..WELL },
-        PartitionHealth { in_sync: 0, has_leader: false, ..WELL },
-    ];
-    for (index, standing) in (0..).zip(standings) {
-        seen.check_partition(Some("t"), PartitionIndex(index), &standing);
-    }
-    let diagnosis =
-        seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000, 9_000, 8_000])));
+fn a_partition_is_only_in_its_most_severe_finding() {
+    let diagnosis = Cluster::healthy().diagnose(&[
+        (1, ALL, ALL, &[]),
+        (1, ALL, &[1, 3], &[]),
+        (1, ALL, &[1], &[]),
+        (-1, &[1], &[1], &[]),
+    ]);
     let expected = [
-        ("partitions without a leader", vec!["t-3"]),
-        ("partitions under min.insync.replicas", vec!["t-2"]),
-        ("under-replicated partitions", vec!["t-1"]),
+        "partitions without a leader: t-3",
+        "partitions under min.insync.replicas: t-2",
+        "under-replicated partitions: t-1",
+        "brokers out of sync: 2 in 2 partitions, 3 in 1 partition",
     ];
-    assert_eq!(kinds(&diagnosis), expected);
-    assert!(!diagnosis.healthy);
+    assert_eq!(findings(&diagnosis), expected);
+    let causes = [
+        "1 partition has no leader and cannot be read or written",
+        "2 brokers have replicas that are out of sync",
+    ];
+    assert_eq!(titles(&diagnosis), causes);
 }
 
-/// A caller without permission learns that topics have problems, but not their names.
+#[test]
+fn a_dead_node_is_one_cause_with_consequences_and_a_next_step() {
+    let cluster = Cluster::healthy().with_fenced(2).with_voters([0, 12_000, 0], [0, 12_000, 0]);
+    let diagnosis =
+        cluster.diagnose(&[(1, ALL, &[1, 3], &[]), (1, &[1, 2], &[1], &[]), (-1, &[2], &[2], &[])]);
+    assert_eq!(diagnosis.findings.len(), 6, "{:?}", findings(&diagnosis));
+    let [cause] = &diagnosis.causes[..] else { panic!("{:?}", diagnosis.causes) };
+    assert_eq!(cause.title, "Node 2 is down or unreachable");
+    let detail = "Node 2 at host2:9092 does not accept connections (last contact 12 s ago)";
+    assert_eq!(cause.details, [detail]);
+    let consequences = [
+        "1 partition has no leader and cannot be read or written: t-2",
+        "1 partition is below min.insync.replicas and rejects writes with acks=all: t-1",
+        "1 partition has fewer in-sync replicas than its replication factor: t-0",
+        "The metadata quorum has 2 of 3 voters and cannot lose another",
+    ];
+    assert_eq!(cause.consequences, consequences);
+    assert!(cause.next_step.starts_with("Start node 2."), "{}", cause.next_step);
+    assert_eq!(cause.command.as_deref(), Some("milena cluster remove 2"));
+}
+
+#[test]
+fn a_dead_node_does_not_hide_an_unrelated_problem() {
+    let cluster = Cluster::healthy().with_fenced(2).with_report(1, with_disk(1 << 40, 1 << 20));
+    let diagnosis = cluster.diagnose(&[(3, &[3, 2], &[3], &[]), (3, &[3, 1], &[3], &[])]);
+    assert_eq!(titles(&diagnosis), ["Node 2 is down or unreachable", "1 disk is full"]);
+    assert!(diagnosis.causes[0].consequences[0].ends_with(": t-0"));
+    assert!(diagnosis.causes[1].consequences[0].ends_with(": t-1"));
+}
+
+#[test]
+fn a_hung_node_leads_no_partition_and_is_not_to_be_started() {
+    let diagnosis = Cluster::healthy().with_silent(2, true).diagnose(&[(2, ALL, ALL, &[])]);
+    assert_eq!(findings(&diagnosis)[1], "partitions without a leader: t-0");
+    assert_eq!(titles(&diagnosis), ["Node 2 does not respond"]);
+    assert_eq!(diagnosis.causes[0].command.as_deref(), Some("milena debug"));
+    assert!(diagnosis.hints.is_empty(), "{:?}", diagnosis.hints);
+}
+
+#[test]
+fn a_lost_majority_follows_from_the_dead_nodes() {
+    let cluster = Cluster::healthy().with_silent(2, false).with_silent(3, false);
+    let diagnosis = Cluster { quorum: None, ..cluster }.diagnose(&[]);
+    assert_eq!(titles(&diagnosis), ["Nodes 2, 3 are unavailable"]);
+    assert!(diagnosis.causes[0].consequences[0].starts_with("The metadata quorum is unavailable"));
+    assert_eq!(findings(&diagnosis)[1], "the metadata quorum: no leader responds");
+}
+
+#[test]
+fn a_cluster_is_not_healthy_before_every_broker_has_responded() {
+    let mut cluster = Cluster::healthy();
+    cluster.survey.pending.push(NodeId(3));
+    let diagnosis = cluster.diagnose(&[]);
+    assert!(!diagnosis.healthy);
+    assert_eq!(titles(&diagnosis), ["Waiting for node 3 to respond"]);
+}
+
+#[test]
+fn a_silent_controller_is_unavailable_before_it_lags() {
+    let mut cluster = Cluster::healthy().with_voters([0, 0, 2_001], [0, 0, 2_001]);
+    cluster.survey.reports.pop();
+    let diagnosis = cluster.diagnose(&[]);
+    assert!(!diagnosis.healthy);
+    assert_eq!(titles(&diagnosis), ["Node 3 does not respond"]);
+}
+
+#[test]
+fn lagging_voters_and_a_silent_majority_are_reported() {
+    let diagnose =
+        |fetched, caught_up| Cluster::healthy().with_voters(fetched, caught_up).diagnose(&[]);
+    assert!(diagnose([0, 1_000, 1_001], [0, 1_000, 5_000]).healthy, "one voter may be late");
+    let lagging = diagnose([0; 3], [0, 0, 5_001]);
+    assert_eq!(findings(&lagging), ["voters behind: 3"]);
+    assert_eq!(lagging.causes[0].details, ["Node 3 has not caught up with the leader"]);
+    let silent = "the metadata quorum: the leader has lost its majority: voters 2, 3";
+    assert_eq!(findings(&diagnose([0, 1_001, 1_001], [0; 3])), [silent]);
+}
+
 #[test]
 fn hidden_topics_are_counted_without_names() {
-    let mut seen = ClusterHealthCheck::default();
-    let lost = PartitionHealth { has_leader: false, ..WELL };
-    seen.check_partition(None, PartitionIndex(0), &lost);
-    seen.check_partition(Some("t"), PartitionIndex(1), &lost);
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    let finding = &diagnosis.findings[0];
-    assert_eq!((finding.count, finding.which.as_slice()), (2, &["t-1".to_owned()][..]));
+    let cluster = Cluster::healthy().with_fenced(2);
+    let diagnosis = cluster.check(None, &[(-1, &[2], &[2], &[])]).diagnose(cluster.quorum.as_ref());
+    assert_eq!((diagnosis.findings[1].count, diagnosis.findings[1].which.len()), (1, 0));
+    let consequence = "1 partition has no leader and cannot be read or written";
+    assert_eq!(diagnosis.causes[0].consequences[0], consequence);
 }
 
-/// A cluster without a controller, or with dead brokers or voters, is not healthy.
 #[test]
-fn missing_brokers_and_voters_are_reported() {
-    let missed = |id, host: &str| UnavailableBroker {
-        node_id: NodeId(id),
-        address: host.to_owned(),
-        silent_for: (id == 2).then_some(Duration::from_secs(90)),
-        takes_connections: false,
-    };
-    let (fenced, silent) = (vec![missed(3, "c:9092")], vec![missed(2, "b:9092")]);
-    let diagnosis =
-        ClusterHealthCheck::default().diagnose(&UnavailableBrokers { fenced, silent }, None);
-    let expected = [
-        ("fenced brokers", vec!["3 at c:9092"]),
-        ("brokers that do not answer", vec!["2 at b:9092 for 1 min"]),
-        ("the metadata quorum", vec!["no leader answers"]),
-    ];
-    assert_eq!(kinds(&diagnosis), expected);
-    let told = |caught_up| {
-        let quorum = quorum(caught_up);
-        ClusterHealthCheck::default()
-            .diagnose(&UnavailableBrokers::default(), Some(&quorum))
-            .findings
-    };
-    assert_eq!(told([9_000, 9_000, 4_000]), []);
-    assert_eq!(told([9_000, -1, 3_999])[0].which, ["2", "3"]);
-}
-
-/// Voters that have just died are reported without waiting for the leader to resign.
-#[test]
-fn a_silent_majority_is_reported() {
-    let told = |fetched| {
-        let quorum = quorum_that_fetched(fetched, [9_000; 3]);
-        let diagnosis =
-            ClusterHealthCheck::default().diagnose(&UnavailableBrokers::default(), Some(&quorum));
-        diagnosis.findings.into_iter().flat_map(|finding| finding.which).collect::<Vec<_>>()
-    };
-    assert_eq!(told([9_000, 8_000, 7_999]), [""; 0], "one voter may be late");
-    let silent = "a majority does not answer its leader: voters 2, 3";
-    assert_eq!(told([9_000, 7_999, 7_999]), [silent]);
-}
-
-/// A low replication factor is reported, but does not block a script that waits for a healthy
-/// cluster.
-#[test]
-fn hints_are_no_problems() {
-    let mut seen = ClusterHealthCheck::default();
-    for (fewest, brokers) in [(1, 1), (1, 2), (2, 2), (2, 3), (3, 5)] {
-        seen.check_replication_factor(Some(&format!("{fewest}-on-{brokers}")), fewest, brokers);
-    }
-    let all = [1, 2].map(NodeId);
-    let leaders = [(1, &all[..]), (2, &all[..]), (2, &all[1..]), (-1, &all[..])];
-    for (index, (leader, in_sync)) in (0..).zip(leaders) {
-        let replicas = ReplicaPlacement { all: &all, adding: &[], in_sync, leader: NodeId(leader) };
-        seen.check_replicas(Some("t"), PartitionIndex(index), &replicas);
-    }
-    seen.out_of_sync.clear();
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    assert!(diagnosis.healthy && diagnosis.findings.is_empty());
+fn hints_and_reassignments_are_not_problems() {
+    let diagnosis = Cluster::healthy().diagnose(&[
+        (1, &[1, 2], &[1, 2], &[]),
+        (2, ALL, ALL, &[]),
+        (1, ALL, &[1, 2], &[3]),
+    ]);
+    assert!(diagnosis.healthy && diagnosis.causes.is_empty());
     let hints: Vec<_> = diagnosis.hints.iter().map(|hint| hint.which.join(" ")).collect();
-    assert_eq!(hints, ["1-on-2 2-on-3", "t-1"]);
+    assert_eq!(hints, ["t", "t-1"]);
+    assert_eq!(diagnosis.reassignments, 1);
 }
 
-/// Conditions such as expiring certificates are reported without making the cluster unhealthy
-/// or revealing names that the caller may not see.
 #[test]
-fn what_nodes_notice_is_a_warning() {
-    let noticed = NodeObservations {
+fn observations_are_warnings_without_hidden_names() {
+    let held = HeldLetters { records: 3, why: "topic dlq.b does not exist".to_owned() };
+    let stall = |topic| format!("{}-0 hangs", Name(NameKind::Topic, topic));
+    let report = observing(NodeObservations {
         restless_groups: BTreeMap::from([("billing".to_owned(), 46), ("secret".to_owned(), 9)]),
         held_readers: BTreeMap::from([("my-orders-3".to_owned(), 300)]),
         certificates: BTreeMap::from([("/a.pem".to_owned(), "to 2027-01-14".to_owned())]),
-        held_letters: BTreeMap::from([(
-            "billing".to_owned(),
-            HeldLetters { records: 3, why: "topic dlq.b does not exist".to_owned() },
-        )]),
-        stalls: ["my-orders", "secret"]
-            .map(|topic| format!("{}-0 hangs", Name(NameKind::Topic, topic)))
-            .to_vec(),
-        slow_followers: BTreeMap::from([(
-            3,
-            SlowFollower { partitions: 6, records: 455, seconds: 47 },
-        )]),
+        held_letters: BTreeMap::from([("billing".to_owned(), held)]),
+        stalls: vec![stall("my-orders"), stall("secret")],
+        slow_followers: [(3, SlowFollower { partitions: 6, records: 455, seconds: 47 })].into(),
         ..NodeObservations::default()
-    };
-    let mut seen = ClusterHealthCheck::default();
-    seen.note_observations(NodeId(2), &noticed, |name| {
-        matches!(name, ObservedName::Topic("my-orders") | ObservedName::Group("billing"))
     });
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
+    let report = BrokerReport { long_transactions: vec!["secret".to_owned()], ..report };
+    let cluster = Cluster::healthy().with_report(2, report);
+    let diagnosis = cluster.check(None, &[]).diagnose_for(
+        cluster.quorum.as_ref(),
+        &|name| matches!(name, ObservedName::Topic("my-orders") | ObservedName::Group("billing")),
+        &mut |text| text.replace("dlq.b", "(hidden 1)"),
+    );
     assert!(diagnosis.healthy);
-    let warnings: Vec<_> =
-        diagnosis.warnings.iter().map(|one| (one.count, one.which.join(" "))).collect();
+    let warnings: Vec<_> = diagnosis
+        .warnings
+        .iter()
+        .map(|it| format!("{} {}", it.count, it.which.join(" ")))
+        .collect();
     let expected = [
-        (1, "node 2: my-orders-0 hangs; also a topic-0 hangs"),
-        (1, "node 3 lacks up to 455 records of 6 partitions that node 2 leads, for 47 s"),
-        (1, "/a.pem of node 2, valid to 2027-01-14"),
-        (1, "my-orders-3 for 5 min"),
-        (1, "3 records of billing: topic dlq.b does not exist"),
-        (2, "billing, 46 times in two minutes"),
+        "1 node 2: my-orders-0 hangs; also a topic-0 hangs",
+        "1 node 3 has lagged behind node 2 for 47 s, by up to 455 records in 6 partitions",
+        "1 /a.pem of node 2, valid to 2027-01-14",
+        "1 my-orders-3 for 5 min",
+        "1 3 records of billing: topic (hidden 1) does not exist",
+        "2 billing, 46 times in two minutes",
     ];
-    assert_eq!(warnings, expected.map(|(count, which)| (count, which.to_owned())));
+    assert_eq!(warnings, expected);
 }
 
-/// A cluster with a partition that cannot be written to must not stay healthy.
 #[test]
-fn a_stall_that_lasts_is_a_problem() {
-    let diagnose = |stalled_seconds| {
-        let stalls = vec!["orders-0 hangs".to_owned()];
-        let noticed = NodeObservations { stalls, stalled_seconds, ..Default::default() };
-        let mut seen = ClusterHealthCheck::default();
-        seen.note_observations(NodeId(2), &noticed, |_| true);
-        seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])))
+fn a_lasting_stall_is_a_problem() {
+    let diagnose = |stall: Duration| {
+        let (stalls, stalled_seconds) = (vec!["orders-0 hangs".to_owned()], stall.as_secs());
+        let report = observing(NodeObservations { stalls, stalled_seconds, ..Default::default() });
+        Cluster::healthy().with_report(2, report).diagnose(&[])
     };
-    assert!(diagnose(29).healthy);
-    let diagnosis = diagnose(30);
-    assert_eq!(kinds(&diagnosis), [("nodes that hang", vec!["node 2: orders-0 hangs"])]);
+    assert!(diagnose(Duration::from_secs(29)).healthy);
+    let diagnosis = diagnose(Duration::from_secs(30));
+    assert_eq!(findings(&diagnosis), ["nodes that hang: node 2: orders-0 hangs"]);
     assert_eq!((diagnosis.healthy, diagnosis.warnings), (false, Vec::new()));
 }
 
-/// The finding names the lagging brokers, but not one that a reassignment has only started to
-/// fill.
 #[test]
-fn brokers_out_of_sync_are_named() {
-    let ids = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-    let mut seen = ClusterHealthCheck::default();
-    let placed = [
-        (ids(&[1, 2, 3]), ids(&[]), ids(&[1, 3])),
-        (ids(&[3, 2, 1]), ids(&[]), ids(&[3])),
-        (ids(&[1, 3]), ids(&[]), ids(&[3, 1])),
-        (ids(&[1, 2]), ids(&[2]), ids(&[1])),
-    ];
-    for (index, (all, adding, in_sync)) in (0..).zip(&placed) {
-        let replicas = ReplicaPlacement { all, adding, in_sync, leader: in_sync[0] };
-        seen.check_replicas(Some("t"), PartitionIndex(index), &replicas);
-    }
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    let expected = [("brokers out of sync", vec!["1 in 1 partition", "2 in 2 partitions"])];
-    assert_eq!(kinds(&diagnosis), expected);
-}
-
-/// A broker that refuses every record would be reported as healthy, or one that takes them as
-/// full.
-#[test]
-fn a_disk_is_full_when_storage_refuses_records() {
-    let space = |total_bytes, usable_bytes| DiskSpace { total_bytes, usable_bytes };
-    let mut seen = ClusterHealthCheck::default();
-    seen.check_disk(NodeId(1), "/large", space(1 << 40, 70 << 20));
-    seen.check_disk(NodeId(1), "/small", space(64 << 20, 3 << 20));
-    assert_eq!(seen.full_disks(), None);
-    let mut seen = ClusterHealthCheck::default();
-    seen.check_disk(NodeId(1), "/large", space(1 << 40, 65 << 20));
-    seen.check_disk(NodeId(2), "/small", space(64 << 20, 1 << 20));
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    let which = ["/large of node 1 (68157440 bytes free)", "/small of node 2 (1048576 bytes free)"];
-    assert_eq!(kinds(&diagnosis), [("full disks", which.to_vec())]);
-    assert!(!diagnosis.healthy);
-}
-
-/// A script that waits for a cluster to form must not continue after the first node.
-#[test]
-fn fewer_than_expected_is_a_problem() {
-    let mut diagnosis = ClusterHealthCheck::default()
-        .diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    let quorum = quorum([9_000, 9_000, 3_999]);
-    let expected = |count| ExpectedCount {
-        kind: "missing voters",
-        count,
-        there: active_voters(&quorum),
-        advice: "wait",
+fn a_disk_is_full_when_storage_rejects_records() {
+    let diagnose = |total, free| {
+        findings(&Cluster::healthy().with_report(1, with_disk(total, free)).diagnose(&[]))
     };
-    diagnosis.require_count(&expected(2));
+    assert!(diagnose(1 << 40, 70 << 20).is_empty() && diagnose(64 << 20, 3 << 20).is_empty());
+    assert_eq!(diagnose(1 << 40, 65 << 20), ["full disks: /data of node 1 (68157440 bytes free)"]);
+    assert_eq!(diagnose(64 << 20, 1 << 20), ["full disks: /data of node 1 (1048576 bytes free)"]);
+}
+
+#[test]
+fn fewer_nodes_than_expected_is_a_problem() {
+    let mut diagnosis = Cluster::healthy().diagnose(&[]);
+    diagnosis.require(&MISSING_VOTERS, 3, 3);
     assert!(diagnosis.healthy);
-    diagnosis.require_count(&expected(4));
-    assert_eq!((diagnosis.healthy, diagnosis.findings[0].count), (false, 2));
-}
-
-/// A reassignment must not raise the alarm for a lost replica.
-#[test]
-fn a_reassignment_is_no_problem() {
-    let mut seen = ClusterHealthCheck::default();
-    let moved = PartitionHealth { replicas: 4, adding: 1, is_moving: true, ..WELL };
-    seen.check_partition(Some("t"), PartitionIndex(0), &moved);
-    let diagnosis = seen.diagnose(&UnavailableBrokers::default(), Some(&quorum([9_000; 3])));
-    assert_eq!((diagnosis.healthy, diagnosis.reassignments), (true, 1));
-}
-
-/// A topic stays writable even if its `min.insync.replicas` exceeds its replication factor.
-#[test]
-fn all_replicas_are_enough() {
-    let single = PartitionHealth { replicas: 1, in_sync: 1, min_in_sync: 3, ..WELL };
-    assert!(!single.is_under_min_isr() && single.is_at_min_isr());
-    assert!(!single.is_under_replicated());
-    let emptied = PartitionHealth { in_sync: 0, min_in_sync: 0, ..single };
-    assert!(emptied.is_under_min_isr() && !emptied.is_at_min_isr());
+    diagnosis.require(&MISSING_VOTERS, 5, 3);
+    assert!(!diagnosis.healthy);
+    assert_eq!(titles(&diagnosis), ["2 expected voters are missing"]);
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::telemetry::stalls::Stall;
-use milena_admin::format::duration::format_duration;
+use milena_admin::format::duration::format_seconds;
 
 /// Smaller clock corrections do not count as a jump.
 const JUMP: Duration = Duration::from_secs(1);
@@ -110,7 +110,7 @@ fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
              them and retention keeps them longer",
         ),
     };
-    let shown = format_duration(by + Duration::from_millis(500));
+    let shown = format_seconds((by + Duration::from_millis(500)).as_secs());
     (by > JUMP).then(|| {
         format!(
             "the clock of this machine jumped {word} by {shown}; check its time synchronisation: \

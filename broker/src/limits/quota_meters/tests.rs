@@ -138,3 +138,16 @@ async fn addresses_open_connections_at_their_rate() {
     refused.hold(()).await;
     assert!(meters.connect(limited).is_ok());
 }
+
+/// Prometheus rejects a page with duplicate series.
+#[tokio::test(start_paused = true)]
+async fn clients_whose_ids_differ_only_after_100_characters_are_one_series() {
+    let meters = meters(&[(&[("client-id", None)], "producer_byte_rate", 100.0)]);
+    let prefix = "c".repeat(100);
+    let short = charge_ms(&meters, "ann", &format!("{prefix}1"), 2_000.0);
+    let long = charge_ms(&meters, "ann", &format!("{prefix}2"), 2_500.0);
+    assert!(0 < short && short < long, "each has its own quota: {short} and {long} ms");
+    let throttled = meters.throttled();
+    let series: Vec<_> = throttled.iter().map(|it| (&it.client_id, it.wait.as_millis())).collect();
+    assert_eq!(series, [(&prefix, long)]);
+}

@@ -3,11 +3,13 @@
 
 mod list;
 mod outbox;
+mod queries;
 mod receiver;
 mod series;
 mod summary;
 
 pub use list::{connected_clients, merge_clients, merge_details};
 pub use outbox::PushedMetrics;
+pub use queries::{ClientQuery, ClientsQuery};
 pub use receiver::ClientMetrics;
 pub use summary::{ClientDetails, ClientSummary, ReportedValue};

@@ -4,7 +4,7 @@ use std::fmt;
 
 use prometheus_client::metrics::MetricType;
 
-use super::{MetricsCollector, MetricsPage, counter};
+use super::{MetricsCollector, MetricsPage};
 
 impl MetricsCollector {
     pub(super) fn clients(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
@@ -30,11 +30,7 @@ impl MetricsCollector {
             let mut family = page.family(name, &help, kind)?;
             for (labels, value) in &metric.rows {
                 let labels: Vec<_> = labels.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
-                let mut row = family.encode_family(&labels)?;
-                match metric.is_total {
-                    true => counter(&mut row, *value)?,
-                    false => row.encode_gauge(value)?,
-                }
+                family.add(&labels, *value)?;
             }
         }
         Ok(())

@@ -54,7 +54,7 @@ impl MetricsCollector {
         let name = format!("{prefix}_current_state");
         let help = "This node's role in the metadata quorum";
         let mut family = page.family(&name, help, MetricType::Gauge)?;
-        family.encode_family(&[("current_state", quorum.role)])?.encode_gauge(&1i64)?;
+        family.add(&[("current_state", quorum.role)], 1i64)?;
         self.pace(page)?;
         let name = format!("{prefix}_number_of_voters");
         page.gauge(&name, "Voters of the metadata quorum", quorum.voters)?;
@@ -67,7 +67,7 @@ impl MetricsCollector {
             let node = replica.node.to_string();
             let role = if replica.is_voter { "voter" } else { "observer" };
             let labels = [("node", node.as_str()), ("role", role)];
-            family.encode_family(&labels)?.encode_gauge(&replica.lag)?;
+            family.add(&labels, replica.lag)?;
         }
         Ok(())
     }

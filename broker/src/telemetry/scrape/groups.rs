@@ -1,12 +1,13 @@
 //! Metrics of groups, under the names of `kafka_exporter` where it has them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, LabelSetEncoder};
 use prometheus_client::metrics::MetricType;
 
-use super::{MetricsCollector, MetricsPage, counter};
+use super::page::Labels;
+use super::{MetricsCollector, MetricsPage};
 use crate::telemetry::state::{DeadLetterCounts, GroupPartitionState, GroupState};
 
 impl MetricsCollector {
@@ -25,7 +26,7 @@ impl MetricsCollector {
             page.rows(name, help, rows)
         };
         of_groups(page)?;
-        let noticed = self.metrics.observed.noticed();
+        let noticed = self.metrics.observed.current();
         let held = noticed.held_letters.iter();
         let labels = |group| GroupLabels { group, topic: None, partition: None };
         page.rows(
@@ -73,7 +74,7 @@ impl MetricsCollector {
             let mut family = page.family(&name, help, MetricType::Counter)?;
             for (group, counts) in &self.state.dead_letters {
                 let labels = [("group", group.as_str())];
-                counter(&mut family.encode_family(&labels)?, figure(counts))?;
+                family.add(&labels, figure(counts))?;
             }
         }
         Ok(())
@@ -148,15 +149,11 @@ impl<'a> GroupLabels<'a> {
     }
 }
 
-impl EncodeLabelSet for GroupLabels<'_> {
-    fn encode(&self, encoder: &mut LabelSetEncoder) -> fmt::Result {
-        ("consumergroup", self.group).encode(encoder.encode_label())?;
-        if let Some(topic) = self.topic {
-            ("topic", topic).encode(encoder.encode_label())?;
-        }
-        if let Some(partition) = self.partition {
-            ("partition", partition).encode(encoder.encode_label())?;
-        }
-        Ok(())
+impl Labels for GroupLabels<'_> {
+    fn pairs(&self) -> Vec<(&str, Cow<'_, str>)> {
+        let mut pairs = vec![("consumergroup", Cow::from(self.group))];
+        pairs.extend(self.topic.map(|topic| ("topic", Cow::from(topic))));
+        pairs.extend(self.partition.map(|index| ("partition", Cow::from(index.to_string()))));
+        pairs
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use milena_admin::health::PartitionHealth;
-use prometheus_client::encoding::{EncodeLabel, EncodeLabelSet, LabelSetEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 
+use super::page::Family;
 use super::{MetricsCollector, MetricsPage};
 use crate::telemetry::state::PartitionState;
 
@@ -18,7 +18,7 @@ impl MetricsCollector {
         let mut family = page.family(name, "Partitions of a topic", MetricType::Gauge)?;
         for (topic, partitions) in self.state.topics.iter().take(MAX_PARTITIONS) {
             let labels = [("topic", topic.as_str())];
-            family.encode_family(&labels)?.encode_gauge(partitions)?;
+            family.add(&labels, *partitions)?;
         }
         self.leader_metrics(page)?;
         let told = self.state.partitions.iter().take(MAX_PARTITIONS);
@@ -140,31 +140,14 @@ impl MetricsCollector {
                     ("partition", partition.as_str()),
                     ("replica", replica.as_str()),
                 ];
-                family.encode_family(&labels)?.encode_gauge(lag)?;
+                family.add(&labels, *lag)?;
             }
         }
         Ok(())
     }
 }
 
-fn partition_gauge(
-    family: &mut MetricEncoder<'_>,
-    state: &PartitionState,
-    value: i64,
-) -> fmt::Result {
-    let labels = PartitionLabels { topic: &state.topic, partition: state.partition.0 };
-    family.encode_family(&labels)?.encode_gauge(&value)
-}
-
-#[derive(Debug)]
-struct PartitionLabels<'a> {
-    topic: &'a str,
-    partition: i32,
-}
-
-impl EncodeLabelSet for PartitionLabels<'_> {
-    fn encode(&self, encoder: &mut LabelSetEncoder) -> fmt::Result {
-        ("topic", self.topic).encode(encoder.encode_label())?;
-        ("partition", self.partition).encode(encoder.encode_label())
-    }
+fn partition_gauge(family: &mut Family<'_>, state: &PartitionState, value: i64) -> fmt::Result {
+    let index = state.partition.to_string();
+    family.add(&[("topic", state.topic.as_str()), ("partition", index.as_str())], value)
 }

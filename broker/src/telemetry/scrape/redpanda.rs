@@ -10,7 +10,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
 use super::partitions::MAX_PARTITIONS;
-use super::{ExpositionFormat, MetricsCollector, MetricsPage, counter, histogram, text_of};
+use super::{ExpositionFormat, MetricsCollector, MetricsPage, text_of};
 use crate::telemetry::metrics::{Metrics, MonotonicCounter};
 use crate::telemetry::process::unix_seconds;
 use crate::telemetry::state::{LogDirectoryState, NodeState, PartitionState};
@@ -34,7 +34,7 @@ struct RedpandaCollector(MetricsCollector);
 
 impl Collector for RedpandaCollector {
     fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
-        let mut page = MetricsPage(encoder);
+        let mut page = MetricsPage::Text(encoder);
         self.node(&mut page)?;
         self.disks(&mut page)?;
         self.requests(&mut page)?;
@@ -119,7 +119,7 @@ impl RedpandaCollector {
             let mut family = page.family(name, help, MetricType::Histogram)?;
             for (key, value) in values {
                 if let Some(counts) = self.0.metrics.api(key) {
-                    histogram(&mut family.encode_family(&[(label, value)])?, counts)?;
+                    family.add_durations(&[(label, value)], counts)?;
                 }
             }
         }
@@ -136,7 +136,7 @@ impl RedpandaCollector {
                 [("produce", &counts.bytes_in), ("consume", &counts.bytes_out)];
             for (request, bytes) in requests {
                 let labels = [NAMESPACE, ("redpanda_topic", &topic), ("redpanda_request", request)];
-                counter(&mut family.encode_family(&labels)?, bytes.now())?;
+                family.add(&labels, bytes.now())?;
             }
         }
         let mut replicas: BTreeMap<&str, usize> = BTreeMap::new();

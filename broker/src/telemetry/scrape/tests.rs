@@ -7,6 +7,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 
 use super::partitions::MAX_PARTITIONS;
 use super::*;
+use crate::telemetry::metrics::DURATION_BOUNDS_US;
 use crate::telemetry::state::{
     CertificateState, GroupPartitionState, GroupState, GroupsState, LatencyStats,
     LogDirectoryState, PartitionState, QuorumPerformance, QuorumReplicaState, QuorumState,

@@ -144,3 +144,17 @@ async fn every_share_api_is_refused_while_the_feature_is_off() {
     code(&connection, AlterShareGroupOffsetsRequest::default(), |answer| answer.error_code).await;
     code(&connection, DeleteShareGroupOffsetsRequest::default(), |answer| answer.error_code).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_records_are_not_part_of_the_lag() {
+    let node = QueueNode::start(&[]).await;
+    node.produce(9).await;
+    let admin = Admin::new(node.client().await);
+    let partition = (TOPIC.to_owned(), PartitionIndex(0));
+    let start = BTreeMap::from([(partition.clone(), Offset(0))]);
+    admin.set_share_group_offsets("idle", &start).await.unwrap();
+    for (deleted_before, lag) in [(0, 9), (4, 5), (9, 0)] {
+        admin.delete_records(TOPIC, partition.1, Some(Offset(deleted_before))).await.unwrap();
+        assert_eq!(admin.share_group_offsets("idle").await.unwrap()[&partition].lag, Some(lag));
+    }
+}

@@ -186,6 +186,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
         ApiKey::ApiVersions
         | ApiKey::AlterReplicaLogDirs
         | ApiKey::DescribeLogDirs
+        | ApiKey::DescribeNodeStatus
         | ApiKey::ElectLeaders
         | ApiKey::AlterPartitionReassignments
         | ApiKey::ListPartitionReassignments

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
+use milena_admin::format::duration::format_duration;
 use milena_client::admin::{Admin, LogDirStatus};
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::{Value, json};
@@ -12,7 +13,6 @@ use tokio::time::Instant;
 use super::super::arguments::SelectedBrokers;
 use crate::output::{CliError, ensure_complete, format_bytes, write_json};
 use crate::table::Table;
-use crate::time::shown;
 
 /// The interval over which the speed of moves is measured.
 const MEASURED_OVER: Duration = Duration::from_secs(1);
@@ -150,7 +150,7 @@ fn write(
     let titles = [">BROKER", "PARTITION", "FROM", "TO", ">COPIED", ">OF", ">TIME LEFT"];
     let mut table = Table::new(&titles);
     for one in moves {
-        let left = one.seconds_left.map(|left| shown(Duration::from_secs(left)));
+        let left = one.seconds_left.map(|left| format_duration(Duration::from_secs(left)));
         table.row([
             one.broker.to_string(),
             format!("{}-{}", one.topic, one.partition),

@@ -30,7 +30,9 @@ fn product_source() -> String {
         }
     }
     let mut source = String::new();
-    for name in ["auth", "broker", "cli", "client", "cluster", "http", "protocol", "storage"] {
+    for name in
+        ["admin", "auth", "broker", "cli", "client", "cluster", "http", "protocol", "storage"]
+    {
         append(&root().join(name).join("src"), &mut source);
     }
     source

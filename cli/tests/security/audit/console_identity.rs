@@ -6,6 +6,7 @@ use milena_client::dead_letters::NOTES_TOPIC;
 use milena_harness::process::broker::{create, large, produce, until};
 use milena_harness::process::cluster::topic;
 use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use serde_json::json;
@@ -133,6 +134,11 @@ fn health_reports_damage_without_naming_topics_that_the_caller_may_not_describe(
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     until("the damage is found", || format!("{:?}", admin.ask(&request, 4)).contains("secret"));
     let observations = format!("{:?}", node.connect_as("alice").ask(&request, 4));
+    let report = node.connect_as("alice").ask(&DescribeNodeStatusRequest::default(), 0).report;
+    let storage = node.call("alice", "GET", &format!("{}/storage", node.base), "").body;
+    for text in [&*String::from_utf8_lossy(&report), &storage] {
+        assert!(text.contains("start_offset") && !text.contains("secret"), "{text}");
+    }
     let health = node.call("alice", "GET", &format!("{}/health", node.base), "").body;
     assert!(!observations.contains("secret") && !health.contains("secret"), "{observations}");
     assert!(observations.contains("start_offset") && health.contains("damaged"), "{health}");

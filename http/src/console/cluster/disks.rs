@@ -1,8 +1,8 @@
 //! The data directories of all brokers.
 
 use maud::{Markup, html};
+use milena_admin::health::{BrokerSurvey, DirectoryReport};
 use milena_broker::access::RequestedApi;
-use milena_protocol::api::describe_log_dirs::DescribeLogDirsResult;
 use milena_protocol::ids::NodeId;
 
 use super::header::{DISKS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
@@ -13,22 +13,20 @@ use crate::console::ui::{
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
-use crate::monitoring::cluster_health::BrokerReports;
 
-fn used_fraction(directory: &DescribeLogDirsResult) -> Option<f64> {
-    let (free, total) = (directory.usable_bytes as f64, directory.total_bytes as f64);
+fn used_fraction(directory: &DirectoryReport) -> Option<f64> {
+    let (free, total) = (directory.free_bytes? as f64, directory.total_bytes? as f64);
     (total > 0.0).then(|| 1.0 - free / total)
 }
 
 /// Returns the used fraction of a broker's fullest disk.
-pub fn fullest_disk(reports: &BrokerReports, node: NodeId) -> Option<f64> {
+pub fn fullest_disk(reports: &BrokerSurvey, node: NodeId) -> Option<f64> {
     let own = reports.directories().filter(|(owner, _)| *owner == node);
     own.filter_map(|(_, directory)| used_fraction(directory)).reduce(f64::max)
 }
 
-/// Formats a size that is negative if it is unknown.
-fn known_size(bytes: i64) -> String {
-    u64::try_from(bytes).map_or_else(|_| NONE.to_owned(), size)
+fn known_size(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| NONE.to_owned(), size)
 }
 
 /// Shows the disks.
@@ -36,15 +34,15 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     context.check(RequestedApi::Http(DISKS), DESCRIBE_CLUSTER)?;
     let reports = context.query_brokers(PATIENCE).await?;
     let directories = || reports.directories().map(|(_, directory)| directory);
-    let offline = directories().filter(|directory| !directory.error_code.is_none()).count();
-    let least_free = directories().map(|it| it.usable_bytes).filter(|bytes| *bytes >= 0).min();
+    let offline = directories().filter(|directory| directory.is_offline).count();
+    let least_free = directories().filter_map(|it| it.free_bytes).min();
     let content = html! {
         (unresponsive_alert(&unavailable_nodes(&reports), "Its disks are missing or out of date."))
         (stats(&[
             Stat::new("Data directories", number(directories().count())),
             Stat::new("Offline", number(offline))
                 .tone(if offline > 0 { Tone::Danger } else { Tone::Neutral }),
-            Stat::new("Least free space", known_size(least_free.unwrap_or(-1))),
+            Stat::new("Least free space", known_size(least_free)),
         ]))
         (disk_table(&query, &reports, None))
     };
@@ -52,7 +50,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 }
 
 /// Renders the data directories of one broker, or of all.
-pub fn disk_table(query: &TableQuery, reports: &BrokerReports, only: Option<NodeId>) -> Markup {
+pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeId>) -> Markup {
     let rows = reports.directories().filter(|(node, _)| only.is_none_or(|only| only == *node));
     let unavailable = unavailable_nodes(reports);
     Table::new("Disks", query, rows.collect())
@@ -61,14 +59,14 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerReports, only: Option<Node
         .sort("node", |(node, _)| node.0.into())
         .text("State")
         .number("Free")
-        .sort("free", |(_, directory)| directory.usable_bytes.into())
+        .sort("free", |(_, directory)| directory.free_bytes.map_or(-1, |it| it as i64).into())
         .number("Capacity")
-        .sort("capacity", |(_, directory)| directory.total_bytes.into())
+        .sort("capacity", |(_, directory)| directory.total_bytes.map_or(-1, |it| it as i64).into())
         .wide("Usage")
         .sort("usage", |(_, directory)| used_fraction(directory).unwrap_or(-1.0).into())
         .empty(empty_state("No disks reported", "", &html! {}))
         .render(|(node, directory)| {
-            let state = if !directory.error_code.is_none() {
+            let state = if directory.is_offline {
                 badge(Tone::Danger, "Offline")
             } else if unavailable.contains(node) {
                 badge(Tone::Neutral, "Unknown")
@@ -76,10 +74,10 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerReports, only: Option<Node
                 badge(Tone::Good, "Online")
             };
             vec![
-                html! { code { (user_text(&directory.log_dir)) } },
+                html! { code { (user_text(&directory.path)) } },
                 node_link(*node),
                 state,
-                html! { (known_size(directory.usable_bytes)) },
+                html! { (known_size(directory.free_bytes)) },
                 html! { (known_size(directory.total_bytes)) },
                 used_fraction(directory).map_or_else(|| html! { (NONE) }, |it| usage("Usage", it)),
             ]

@@ -2,11 +2,11 @@
 
 use maud::{Markup, html};
 use milena_admin::format::node_ids::join_ids;
+use milena_admin::health::BrokerSurvey;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::ids::NodeId;
 
 use crate::console::ui::{Page, Section, Tone, alert};
-use crate::monitoring::cluster_health::BrokerReports;
 
 /// The permission to throttle reassignments.
 pub const ALTER_CONFIGS: (AclOperation, AclResource<'static>) =
@@ -47,7 +47,7 @@ pub fn unresponsive_alert(nodes: &[NodeId], consequence: &str) -> Markup {
 }
 
 /// Returns the brokers that are fenced or not responding.
-pub fn unavailable_nodes(reports: &BrokerReports) -> Vec<NodeId> {
-    let brokers = reports.missed.fenced.iter().chain(&reports.missed.silent);
+pub fn unavailable_nodes(reports: &BrokerSurvey) -> Vec<NodeId> {
+    let brokers = reports.unavailable.fenced.iter().chain(&reports.unavailable.silent);
     brokers.map(|broker| broker.node_id).collect()
 }

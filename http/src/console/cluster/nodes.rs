@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
+use milena_admin::health::BrokerSurvey;
 use milena_broker::access::RequestedApi;
 use milena_client::admin::QuorumStatus;
 use milena_client::metadata::host_and_port;
@@ -19,7 +20,6 @@ use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
-use crate::monitoring::cluster_health::BrokerReports;
 
 /// A broker with its state and load.
 pub struct BrokerRow {
@@ -40,14 +40,14 @@ impl BrokerRow {
     /// If the caller may not describe the cluster.
     pub async fn all(
         context: &HttpRequestContext,
-        reports: &BrokerReports,
+        reports: &BrokerSurvey,
     ) -> Result<Vec<Self>, Failure> {
         let brokers = context.registered_brokers().await?;
         let loads = loads(&context.broker.metadata.image());
         let controller = context.broker.controllers.local.quorum().leader;
         let row = |broker: DescribeClusterBroker| {
             let id = broker.broker_id;
-            let unresponsive = reports.missed.silent.iter().find(|it| it.node_id == id);
+            let unresponsive = reports.unavailable.silent.iter().find(|it| it.node_id == id);
             let state = match unresponsive.map(|it| it.silent_for) {
                 _ if broker.is_fenced => badge(Tone::Danger, "Offline (fenced)"),
                 Some(Some(time)) => {

@@ -31,7 +31,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let reports = context.query_brokers(PATIENCE).await?;
     let mut damage: Vec<(NodeId, &DamageReport)> = Vec::new();
     for (node, report) in &reports.reports {
-        damage.extend(report.noticed.damaged_ranges.iter().map(|range| (*node, range)));
+        damage.extend(report.observations.damaged_ranges.iter().map(|range| (*node, range)));
     }
     let total = damage.len();
     damage.retain(|(_, range)| context.may_see(AclResource::Topic(&range.topic)));

@@ -1,7 +1,7 @@
 //! The overview of a topic: its size, its throughput over time, and its main settings.
 
 use maud::{Markup, html};
-use milena_broker::monitoring::TopicRate;
+use milena_admin::history::Metric;
 use milena_client::admin::ConfigDetails;
 
 use super::actions::page_with_actions;
@@ -15,6 +15,7 @@ use crate::console::ui::{
     Chart, PageResult, Stat, Unit, card, command, grid, properties, stats, user_text,
 };
 use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::PATIENCE;
 use crate::rest::configs::owner::ConfigTarget;
 
 /// The settings on the overview, with their labels.
@@ -32,34 +33,27 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
     let topic = find_topic(&context, &name)?;
     let target = ConfigTarget::Topic(name.clone());
     let (settings, history) =
-        tokio::join!(context.describe(&target, None), context.topic_history(&name));
+        tokio::join!(context.describe(&target, None), context.topic_series(&name, PATIENCE));
     let path = topic_path(&name);
-    let latest = history.last().copied().unwrap_or_default();
-    let now = context.broker.clock.now().0;
-    let series = |value: fn(&TopicRate) -> f32| -> Vec<(i64, f64)> {
-        let start = now - 10_000 * history.len() as i64;
-        (1..)
-            .zip(&history)
-            .map(|(step, rate)| (start + 10_000 * step, value(rate).into()))
-            .collect()
-    };
+    let latest = |metric| history.points(metric).last().map_or(0.0, |(_, value)| value.max(0.0));
     let content = html! {
         (stats(&[
             Stat::new("Partitions", number(topic.partition_count()))
                 .link(format!("{path}/partitions")),
             Stat::new("Replication factor", number(replication_factor(&topic))),
-            Stat::new("Produced", byte_rate(latest.bytes_in.into())),
-            Stat::new("Consumed", byte_rate(latest.bytes_out.into())),
+            Stat::new("Produced", byte_rate(latest(Metric::BytesIn))),
+            Stat::new("Consumed", byte_rate(latest(Metric::BytesOut))),
         ]))
         (grid(&html! {
             (Chart::new("Throughput", Unit::BytesPerSecond)
-                .series("Produced", series(|rate| rate.bytes_in))
-                .series("Consumed", series(|rate| rate.bytes_out))
+                .series("Produced", history.points(Metric::BytesIn))
+                .series("Consumed", history.points(Metric::BytesOut))
                 .render())
             (Chart::new("Records", Unit::PerSecond)
-                .series("Produced", series(|rate| rate.records_in))
-                .series("Consumed", series(|rate| rate.records_out))
+                .series("Produced", history.points(Metric::RecordsIn))
+                .series("Consumed", history.points(Metric::RecordsOut))
                 .render())
+            (Chart::new("Size", Unit::Bytes).series("Size", history.points(Metric::Size)).render())
             // Users may see a topic without its settings.
             @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
         }))

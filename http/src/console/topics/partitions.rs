@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::offsets::OffsetRange;
+use milena_broker::monitoring::OffsetRanges;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{PartitionImage, TopicImage};
 use milena_protocol::ids::{NodeId, PartitionIndex};
@@ -18,7 +19,6 @@ use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{ButtonStyle, FormInput, PageResult, Table, TableQuery, command, section};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
-use crate::monitoring::offset_ranges::OffsetRanges;
 
 struct PartitionRow<'a> {
     index: PartitionIndex,

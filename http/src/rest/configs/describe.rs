@@ -1,7 +1,7 @@
 //! Configurations in responses.
 
+use milena_admin::status::StatusKind;
 use milena_broker::access::AclOperation;
-use milena_broker::monitoring::is_observation;
 use milena_client::admin::{ConfigDetails, ConfigEntry, ConfigSource, ConfigSynonym};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -134,7 +134,7 @@ impl HttpRequestContext {
     /// Returns one configuration of a resource.
     pub(super) async fn config(&self, owner: &ConfigTarget, name: &str) -> Result<Config, Failure> {
         // Nodes serve their status under these names, but they are not configurations.
-        if is_observation(name) {
+        if StatusKind::from_setting(name).is_some() {
             return Err(config_not_found(owner, name));
         }
         let found = self.describe(owner, Some(name)).await?.into_iter().next();

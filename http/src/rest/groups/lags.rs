@@ -10,6 +10,7 @@ use milena_admin::groups::SHARE;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
+use milena_broker::monitoring::{local_range, read_age};
 use milena_broker::os::blocking;
 use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
@@ -27,7 +28,6 @@ use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{
     List, Relationship, ResourceMetadata, check_repeated_ids, encode_path_segment,
 };
-use crate::monitoring::group_lag::{local_range, read_age};
 
 /// Limits how many groups have their lag measured at the same time, since each partition needs a
 /// batch of its log in memory.

@@ -12,7 +12,8 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::Batch;
 use milena_storage::LogReader;
 
-use milena_broker::api::{Broker, Partition};
+use crate::broker::Broker;
+use crate::replicas::partition::Partition;
 
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_broker::api::Broker;
 use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
+
+use crate::broker::Broker;
 
 /// Transactions that are open for less than this are normal.
 const USUAL: Duration = Duration::from_secs(60);
@@ -14,11 +15,11 @@ const MAX_PARTITIONS: usize = 1_000;
 
 /// For each blocked partition, the offset at which consumers are blocked, and since when.
 #[derive(Debug, Default)]
-pub struct HeldReaders(Mutex<BTreeMap<String, (Offset, Instant)>>);
+pub struct BlockedConsumers(Mutex<BTreeMap<String, (Offset, Instant)>>);
 
-impl HeldReaders {
+impl BlockedConsumers {
     /// Samples the partitions that this node leads.
-    pub fn look(&self, broker: &Broker) {
+    pub fn sample(&self, broker: &Broker) {
         let partitions = broker.replicas.all();
         let led = partitions.iter().filter(|partition| partition.leader() == broker.node_id);
         let held = led.filter_map(|partition| {
@@ -54,7 +55,7 @@ mod tests {
     /// A hanging transaction is reported, but a series of short ones is not.
     #[test]
     fn only_those_that_stand_still_are_held() {
-        let readers = HeldReaders::default();
+        let readers = BlockedConsumers::default();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for seconds in (0..=100).step_by(10) {

@@ -1,44 +1,56 @@
-//! Removes from a node's observations the topics, groups and transactional ids that the requester
+//! Removes from a node's reports the topics, groups and transactional ids that the requester
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
 use std::collections::BTreeMap;
 use std::mem::take;
 
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
-use milena_admin::health::NodeObservations;
+use milena_admin::health::{BrokerReport, NodeObservations};
+use milena_admin::history::Samples;
+use milena_admin::status::StatusKind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::ca::CA_STATUS_KEY;
 use crate::security::{AclResource, Visibility};
 use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
-use crate::telemetry::observations::{
-    CLIENT_KEY, CLIENTS_KEY, OBSERVATIONS_KEY, TOPIC_HISTORY_KEY, TOPIC_RATES_KEY,
-};
 use crate::telemetry::topic_rates::TopicRate;
 
-/// Filters the JSON value of an observation. A key without a filter here yields nothing.
-pub(super) fn filter(view: &mut Visibility<'_>, key: &str, json: String) -> Option<String> {
+/// Filters a report in JSON. `name` is the topic, group or client that it is about.
+pub fn filter(
+    view: &mut Visibility<'_>,
+    kind: StatusKind,
+    name: &str,
+    json: String,
+) -> Option<String> {
     if view.sees_all() {
         return Some(json);
     }
-    match key {
-        // It names only nodes.
-        CA_STATUS_KEY => Some(json),
-        OBSERVATIONS_KEY => edit(&json, |problems| hide_in_problems(view, problems)),
-        TOPIC_RATES_KEY => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
+    let no_samples = || serde_json::to_string(&Samples::default()).ok();
+    match kind {
+        // These name only nodes.
+        StatusKind::Ca | StatusKind::NodeHistory => Some(json),
+        StatusKind::Health => edit(&json, |report: &mut BrokerReport| {
+            hide_in_problems(view, &mut report.observations);
+            report.long_transactions.retain(|id| view.sees(AclResource::TransactionalId(id)));
+        }),
+        StatusKind::Observations => edit(&json, |problems| hide_in_problems(view, problems)),
+        StatusKind::TopicRates => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
             rates.retain(|topic, _| view.sees(AclResource::Topic(topic)));
         }),
-        CLIENTS_KEY => edit(&json, |clients: &mut Vec<ClientSummary>| {
+        StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
         }),
-        _ if key.starts_with(CLIENT_KEY) => edit(&json, |clients: &mut Vec<ClientDetails>| {
+        StatusKind::Client => edit(&json, |clients: &mut Vec<ClientDetails>| {
             clients.iter_mut().for_each(|client| hide_in_client_details(view, client));
         }),
-        _ => {
-            let topic = AclResource::Topic(key.strip_prefix(TOPIC_HISTORY_KEY)?);
-            Some(if view.sees(topic) { json } else { "[]".to_owned() })
+        StatusKind::RecentTopicRates | StatusKind::TopicHistory
+            if view.sees(AclResource::Topic(name)) =>
+        {
+            Some(json)
         }
+        StatusKind::GroupHistory if view.sees(AclResource::Group(name)) => Some(json),
+        StatusKind::RecentTopicRates => Some("[]".to_owned()),
+        StatusKind::TopicHistory | StatusKind::GroupHistory => no_samples(),
     }
 }
 

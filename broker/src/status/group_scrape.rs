@@ -19,11 +19,11 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use tokio::sync::Semaphore;
 
-use crate::monitoring::group_lag::{GroupOffset, local_range, read_age};
-use crate::monitoring::offset_ranges::OffsetRanges;
-use milena_broker::api::Broker;
-use milena_broker::monitoring::{GroupPartitionState, GroupState, GroupsState};
-use milena_broker::os::blocking;
+use super::group_lag::{GroupOffset, local_range, read_age};
+use super::offset_ranges::OffsetRanges;
+use crate::broker::Broker;
+use crate::system::blocking;
+use crate::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 
 /// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
 const MAX_ROWS: usize = 10_000;
@@ -136,7 +136,7 @@ fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<TopicP
     there.map(|one| (one.topic.to_string(), one.partition)).collect()
 }
 
-fn committed(position: &CommittedPosition) -> GroupOffset {
+pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {
     GroupOffset {
         topic: position.topic.clone(),
         topic_id: position.topic_id,

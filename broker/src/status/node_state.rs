@@ -14,14 +14,14 @@ use milena_storage::FailureScope;
 use milena_storage::disk::DiskSpace;
 
 use milena_admin::health::PartitionHealth;
-use milena_broker::api::Broker;
-use milena_broker::monitoring::{
+
+use super::group_scrape;
+use crate::broker::Broker;
+use crate::config::Config;
+use crate::telemetry::state::{
     CertificateState, GroupsState, LogDirectoryState, NodeState, PartitionState,
     QuorumReplicaState, QuorumState,
 };
-use milena_broker::settings::Config;
-
-use crate::monitoring::group_scrape;
 
 /// Collects the current state. `address` is the node's client-facing address, if known.
 pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState {

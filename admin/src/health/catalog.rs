@@ -1,0 +1,273 @@
+//! Every kind of finding, with its title and its advice.
+
+/// A kind of finding.
+#[derive(Debug)]
+pub(super) struct FindingKind {
+    /// The `kind` in JSON. Scripts match on it, so it never changes.
+    pub id: &'static str,
+    /// The title for one affected item.
+    pub one: &'static str,
+    /// The title for several, which follows their number.
+    pub many: &'static str,
+    /// Plain sentences. The last one introduces the command, if there is one.
+    pub advice: &'static str,
+    pub command: Option<&'static str>,
+}
+
+pub(super) const FENCED_BROKERS: FindingKind = FindingKind {
+    id: "fenced brokers",
+    one: "1 broker is fenced and does not serve clients",
+    many: "brokers are fenced and do not serve clients",
+    advice: "Start the brokers that are down. If a process is running, inspect it on its machine.",
+    command: Some("milena debug"),
+};
+
+pub(super) const SILENT_BROKERS: FindingKind = FindingKind {
+    id: "brokers that do not answer",
+    one: "1 broker does not respond",
+    many: "brokers do not respond",
+    advice: "Start the brokers that are down. If a process is running, inspect it on its machine.",
+    command: Some("milena debug"),
+};
+
+pub(super) const LOST_RANGES: FindingKind = FindingKind {
+    id: "damaged ranges without an intact replica",
+    one: "1 damaged range has no intact replica",
+    many: "damaged ranges have no intact replica",
+    advice: "Consumers cannot read past these offsets. Restore the segment from a backup, or skip \
+             the damaged records.",
+    command: Some("milena topic skip-damaged TOPIC --partition PARTITION"),
+};
+
+pub(super) const REPAIRABLE_RANGES: FindingKind = FindingKind {
+    id: "damaged ranges under repair",
+    one: "1 damaged range is being repaired",
+    many: "damaged ranges are being repaired",
+    advice: "The records are fetched again from another replica. Start any replica that is down, \
+             and check the node's disk. If the other replicas are permanently lost, skip the \
+             damaged records.",
+    command: Some("milena topic skip-damaged TOPIC --partition PARTITION"),
+};
+
+pub(super) const OFFLINE_DIRECTORIES: FindingKind = FindingKind {
+    id: "offline data directories",
+    one: "1 data directory is offline",
+    many: "data directories are offline",
+    advice: "Fix the cause or replace the disk, then restart the node. See \"A failed disk\" in \
+             docs/disk-failures.md.",
+    command: None,
+};
+
+pub(super) const OFFLINE_LOGS: FindingKind = FindingKind {
+    id: "offline logs",
+    one: "1 log is offline",
+    many: "logs are offline",
+    advice: "Fix the cause, then restart the node. It fetches the missing records from other \
+             replicas.",
+    command: None,
+};
+
+pub(super) const HUNG_NODES: FindingKind = FindingKind {
+    id: "nodes that hang",
+    one: "1 node is hung",
+    many: "nodes are hung",
+    advice: "Save a diagnostic report on the node's machine, then kill and restart the node. Other \
+             replicas take over.",
+    command: Some("milena debug"),
+};
+
+pub(super) const OFFLINE_PARTITIONS: FindingKind = FindingKind {
+    id: "partitions without a leader",
+    one: "1 partition has no leader and cannot be read or written",
+    many: "partitions have no leader and cannot be read or written",
+    advice: "Start the brokers that hold the replicas. The topic description lists them.",
+    command: Some("milena topic describe TOPIC"),
+};
+
+pub(super) const UNDER_MIN_ISR: FindingKind = FindingKind {
+    id: "partitions under min.insync.replicas",
+    one: "1 partition is below min.insync.replicas and rejects writes with acks=all",
+    many: "partitions are below min.insync.replicas and reject writes with acks=all",
+    advice: "Start the brokers that are down. Writes resume once enough replicas are in sync.",
+    command: None,
+};
+
+pub(super) const UNDER_REPLICATED: FindingKind = FindingKind {
+    id: "under-replicated partitions",
+    one: "1 partition has fewer in-sync replicas than its replication factor",
+    many: "partitions have fewer in-sync replicas than their replication factor",
+    advice: "Start the brokers that are down, and wait for their replicas to catch up.",
+    command: None,
+};
+
+pub(super) const OUT_OF_SYNC: FindingKind = FindingKind {
+    id: "brokers out of sync",
+    one: "1 broker has replicas that are out of sync",
+    many: "brokers have replicas that are out of sync",
+    advice: "Wait for the replicas to catch up. If their lag does not shrink, check the broker's \
+             log.",
+    command: None,
+};
+
+pub(super) const FULL_DISKS: FindingKind = FindingKind {
+    id: "full disks",
+    one: "1 disk is full",
+    many: "disks are full",
+    advice: "Writes that do not fit are rejected. Enlarge the disk, lower retention.ms or \
+             retention.bytes, or delete old records.",
+    command: Some("milena topic trim --help"),
+};
+
+pub(super) const QUORUM: FindingKind = FindingKind {
+    id: "the metadata quorum",
+    one: "The metadata quorum is unavailable, so leaders cannot be elected and metadata cannot be \
+          changed",
+    many: "problems make the metadata quorum unavailable",
+    advice: "Start voters until a majority is running. Only if they are permanently lost, rebuild \
+             the quorum.",
+    command: Some("milena quorum recover --help"),
+};
+
+pub(super) const LAGGING_VOTERS: FindingKind = FindingKind {
+    id: "voters behind",
+    one: "1 voter is lagging behind the metadata quorum",
+    many: "voters are lagging behind the metadata quorum",
+    advice: "Start the voters that are down. If one is permanently lost, remove it from the quorum \
+             while a majority remains.",
+    command: Some("milena cluster voters remove NODE"),
+};
+
+pub(super) const LOST_RECORDS: FindingKind = FindingKind {
+    id: "partitions that have lost records",
+    one: "1 partition has lost records",
+    many: "partitions have lost records",
+    advice: "Produce the records again from their source, or from any .quarantined files next to \
+             the report. Then acknowledge the loss by deleting the report, the lost-records file \
+             on that node.",
+    command: None,
+};
+
+pub(super) const WAITING_FOR_REPLICAS: FindingKind = FindingKind {
+    id: "partitions waiting for the best replica",
+    one: "1 partition is waiting for the best replica",
+    many: "partitions are waiting for the best replica",
+    advice: "The last in-sync replica has lost records, so all replicas are compared before one \
+             becomes leader. Start the listed brokers. If one is permanently lost, set \
+             unclean.leader.election.enable=true on the topic to elect the best remaining replica.",
+    command: None,
+};
+
+pub(super) const MISSING_BROKERS: FindingKind = FindingKind {
+    id: "missing brokers",
+    one: "1 expected broker is missing",
+    many: "expected brokers are missing",
+    advice: "Start the missing brokers, or add new ones.",
+    command: Some("milena serve --join HOST:PORT"),
+};
+
+pub(super) const MISSING_VOTERS: FindingKind = FindingKind {
+    id: "missing voters",
+    one: "1 expected voter is missing",
+    many: "expected voters are missing",
+    advice: "New nodes become voters automatically until there are three. Beyond that, add voters \
+             yourself.",
+    command: Some("milena cluster voters add NODE"),
+};
+
+pub(super) const STALLED_NODES: FindingKind = FindingKind {
+    id: "nodes in trouble",
+    one: "1 node reports a stall",
+    many: "nodes report a stall",
+    advice: "Inspect the node's threads, locks, disks and recent requests on its machine.",
+    command: Some("milena debug"),
+};
+
+pub(super) const CLOCK_SKEW: FindingKind = FindingKind {
+    id: "clocks that differ from the others",
+    one: "1 clock differs from the others",
+    many: "clocks differ from the others",
+    advice: "Check the machine's time synchronization. Clock skew distorts retention, lag in \
+             seconds and searches by timestamp, and can make certificates and tokens appear \
+             expired.",
+    command: None,
+};
+
+pub(super) const SLOW_FOLLOWERS: FindingKind = FindingKind {
+    id: "followers that do not keep up",
+    one: "1 follower does not keep up with its leader",
+    many: "followers do not keep up with their leaders",
+    advice: "Check the network between the two nodes, then the follower's disk and CPU. Writes \
+             with acks=all wait for the follower until it has lagged for replica.lag.time.max.ms.",
+    command: None,
+};
+
+pub(super) const CA_WARNINGS: FindingKind = FindingKind {
+    id: "warnings about the CA",
+    one: "1 warning about the CA",
+    many: "warnings about the CA",
+    advice: "Review the CAs and the certificate of each node.",
+    command: Some("milena cluster ca status"),
+};
+
+pub(super) const CERTIFICATES: FindingKind = FindingKind {
+    id: "certificates that others refuse or soon will",
+    one: "1 certificate is invalid or expires soon",
+    many: "certificates are invalid or expire soon",
+    advice: "Replace the file with a new certificate, which takes effect within ten seconds. Nodes \
+             started with --secure renew their own certificates, and log the reason if they \
+             cannot.",
+    command: None,
+};
+
+pub(super) const LONG_TRANSACTIONS: FindingKind = FindingKind {
+    id: "transactions that have been open for minutes",
+    one: "1 transaction has been open for minutes",
+    many: "transactions have been open for minutes",
+    advice: "Consumers with isolation.level=read_committed cannot read past an open transaction. \
+             If its producer is gone, abort it.",
+    command: Some("milena txn abort ID"),
+};
+
+pub(super) const BLOCKED_CONSUMERS: FindingKind = FindingKind {
+    id: "partitions whose readers wait for an open transaction",
+    one: "1 partition blocks read_committed consumers with an open transaction",
+    many: "partitions block read_committed consumers with an open transaction",
+    advice: "Find the transaction and abort it. If no coordinator lists it, add --hanging.",
+    command: Some("milena txn list"),
+};
+
+pub(super) const HELD_DEAD_LETTERS: FindingKind = FindingKind {
+    id: "share groups whose dead letters cannot be written",
+    one: "1 share group cannot write its dead letters",
+    many: "share groups cannot write their dead letters",
+    advice: "Rejected records, and those that reached the delivery limit, are held until the write \
+             succeeds. Fix the dead-letter topic, or unset the group's \
+             errors.deadletterqueue.topic.name to archive them without dead letters.",
+    command: None,
+};
+
+pub(super) const REBALANCING_GROUPS: FindingKind = FindingKind {
+    id: "groups that rebalance without end",
+    one: "1 group keeps rebalancing",
+    many: "groups keep rebalancing",
+    advice: "Members keep joining and leaving, so the group consumes little. Check the consumers' \
+             logs for crashes, and for processing that exceeds max.poll.interval.ms.",
+    command: None,
+};
+
+pub(super) const LOW_REPLICATION_FACTOR: FindingKind = FindingKind {
+    id: "topics with fewer copies than the cluster can keep",
+    one: "1 topic has a lower replication factor than the cluster allows",
+    many: "topics have a lower replication factor than the cluster allows",
+    advice: "A broker failure can make such a topic unavailable or lose its records. Add replicas.",
+    command: Some("milena topic alter TOPIC --replicas 3"),
+};
+
+pub(super) const NOT_PREFERRED_LEADER: FindingKind = FindingKind {
+    id: "partitions that are not led by their preferred leader",
+    one: "1 partition is not led by its preferred leader",
+    many: "partitions are not led by their preferred leader",
+    advice: "Leadership moves back within leader.imbalance.check.interval.seconds (30 by default) \
+             after a broker has caught up, unless auto.leader.rebalance.enable is false.",
+    command: None,
+};

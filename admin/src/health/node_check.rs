@@ -1,0 +1,195 @@
+//! The health rules for what nodes report about themselves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_protocol::ids::NodeId;
+
+use super::catalog::{
+    BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS, HELD_DEAD_LETTERS,
+    HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, REBALANCING_GROUPS,
+    SLOW_FOLLOWERS, STALLED_NODES,
+};
+use super::clocks::skewed_clocks;
+use super::damage::ClusterDamage;
+use super::finding::{AffectedItems, Finding};
+use super::observations::{HeldLetters, NodeObservations, SlowFollower};
+use super::offline_storage::OfflineStorageCheck;
+use super::replica_losses::ClusterLosses;
+use super::report::{BrokerReport, DirectoryReport};
+use super::unavailable::UnavailableBrokers;
+use crate::format::counts::counted;
+use crate::format::duration::format_seconds;
+use crate::format::names::{NameKind, rewrite_names};
+
+/// The maximum number of stalls reported per node. Further ones usually follow from these.
+const MAX_STALLS: usize = 3;
+/// A node counts as hung once a stall lasts this long: its clients' requests time out.
+const HUNG_AFTER_SECONDS: u64 = 30;
+
+/// A name in the report of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObservedName<'a> {
+    Topic(&'a str),
+    Group(&'a str),
+    TransactionalId(&'a str),
+}
+
+/// Decides whether the caller is authorized to see a name.
+pub(super) type NameFilter<'a> = &'a dyn Fn(ObservedName<'_>) -> bool;
+
+/// Collects the problems that nodes report.
+#[derive(Debug, Default)]
+pub(super) struct NodeCheck {
+    /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
+    faults: BTreeMap<NodeId, &'static str>,
+    full_disks: Vec<String>,
+    damage: ClusterDamage,
+    offline_storage: OfflineStorageCheck,
+    losses: ClusterLosses,
+    hung: Vec<String>,
+    stalled: Vec<String>,
+    long_transactions: Vec<String>,
+    blocked_consumers: AffectedItems,
+    rebalancing_groups: AffectedItems,
+    held_dead_letters: AffectedItems,
+    certificates: Vec<String>,
+    /// All nodes report the same ones.
+    ca_warnings: BTreeSet<String>,
+    /// By follower and leader.
+    slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
+    /// How far each node's clock is ahead of the local one, in milliseconds.
+    clocks: Vec<(NodeId, i64)>,
+}
+
+/// The findings about nodes, including those without items.
+pub(super) struct NodeFindings {
+    /// Damage, offline storage and hung nodes.
+    pub failures: Vec<Finding>,
+    pub full_disks: Finding,
+    pub losses: [Finding; 2],
+    pub warnings: Vec<Finding>,
+    /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
+    pub faults: BTreeMap<NodeId, &'static str>,
+}
+
+impl NodeCheck {
+    /// Checks a node's report. Items whose names the caller may not see are only counted.
+    pub fn check_report(&mut self, node: NodeId, report: &BrokerReport, may_see: NameFilter<'_>) {
+        let observed = &report.observations;
+        self.check_stalls(node, observed, may_see);
+        self.check_storage(node, report, may_see);
+        self.check_consumers(observed, may_see);
+        let transactions = report.long_transactions.iter();
+        let visible = transactions.filter(|id| may_see(ObservedName::TransactionalId(id)));
+        self.long_transactions.extend(visible.cloned());
+        for (follower, lag) in &observed.slow_followers {
+            self.slow_followers.insert((NodeId(*follower), node), *lag);
+        }
+        self.clocks.extend(observed.clock_ahead_ms.map(|ahead| (node, ahead)));
+        self.ca_warnings.extend(observed.ca_warnings.iter().cloned());
+        for (file, validity) in &observed.certificates {
+            self.certificates.push(format!("{file} of node {node}, valid {validity}"));
+        }
+    }
+
+    fn check_stalls(&mut self, node: NodeId, observed: &NodeObservations, may_see: NameFilter<'_>) {
+        if observed.stalls.is_empty() {
+            return;
+        }
+        let visible = |kind, name: &str| match kind {
+            NameKind::Topic if !may_see(ObservedName::Topic(name)) => "a topic".to_owned(),
+            NameKind::Group if !may_see(ObservedName::Group(name)) => "a group".to_owned(),
+            _ => name.to_owned(),
+        };
+        let first = observed.stalls.iter().take(MAX_STALLS);
+        let mut stalls: Vec<String> = first.map(|stall| rewrite_names(stall, visible)).collect();
+        if observed.stalls.len() > MAX_STALLS {
+            stalls.push(format!("{} more", observed.stalls.len() - MAX_STALLS));
+        }
+        let description = format!("node {node}: {}", stalls.join("; also "));
+        if observed.stalled_seconds >= HUNG_AFTER_SECONDS {
+            self.faults.insert(node, HUNG_NODES.id);
+            self.hung.push(description);
+        } else {
+            self.stalled.push(description);
+        }
+    }
+
+    fn check_storage(&mut self, node: NodeId, report: &BrokerReport, may_see: NameFilter<'_>) {
+        let observed = &report.observations;
+        let may_see_topic = |topic: &str| may_see(ObservedName::Topic(topic));
+        self.offline_storage.note(node, &observed.offline_storage, may_see_topic);
+        for directory in report.directories.iter().filter(|directory| directory.is_offline) {
+            self.offline_storage.note_directory(node, &directory.path);
+        }
+        self.full_disks.extend(describe_full_disks(node, &report.directories));
+        self.losses.add(node, &observed.replica_losses, may_see_topic);
+        for range in &observed.damaged_ranges {
+            self.damage.add(node, range, may_see_topic(&range.topic));
+        }
+        let faults = [
+            (OFFLINE_DIRECTORIES.id, report.directories.iter().any(|it| it.is_offline)),
+            (OFFLINE_LOGS.id, !observed.offline_storage.logs.is_empty()),
+            (FULL_DISKS.id, report.directories.iter().any(DirectoryReport::is_full)),
+        ];
+        if let Some((kind, _)) = faults.into_iter().find(|(_, applies)| *applies) {
+            self.faults.entry(node).or_insert(kind);
+        }
+    }
+
+    fn check_consumers(&mut self, observed: &NodeObservations, may_see: NameFilter<'_>) {
+        for (partition, seconds) in &observed.held_readers {
+            let topic = partition.rsplit_once('-').map_or(&**partition, |(topic, _)| topic);
+            let description = format!("{partition} for {}", format_seconds(*seconds));
+            self.blocked_consumers.add(may_see(ObservedName::Topic(topic)).then_some(description));
+        }
+        for (group, times) in &observed.restless_groups {
+            let description = format!("{group}, {times} times in two minutes");
+            self.rebalancing_groups.add(may_see(ObservedName::Group(group)).then_some(description));
+        }
+        for (group, HeldLetters { records, why }) in &observed.held_letters {
+            let records = counted(usize::try_from(*records).unwrap_or(0), "record");
+            let description = format!("{records} of {group}: {why}");
+            self.held_dead_letters.add(may_see(ObservedName::Group(group)).then_some(description));
+        }
+    }
+
+    pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
+        let mut failures = Vec::from(self.damage.findings());
+        failures.extend(self.offline_storage.findings());
+        failures.push(Finding::new(&HUNG_NODES, self.hung));
+        let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
+        let slow = slow.map(|((follower, leader), lag)| lag.describe(*follower, *leader));
+        NodeFindings {
+            failures,
+            full_disks: Finding::new(&FULL_DISKS, self.full_disks),
+            losses: self.losses.findings(),
+            warnings: vec![
+                Finding::new(&STALLED_NODES, self.stalled),
+                Finding::new(&CLOCK_SKEW, skewed_clocks(self.clocks)),
+                Finding::new(&SLOW_FOLLOWERS, slow.collect()),
+                Finding::new(&CA_WARNINGS, self.ca_warnings.into_iter().collect()),
+                Finding::new(&CERTIFICATES, self.certificates),
+                Finding::new(&LONG_TRANSACTIONS, self.long_transactions),
+                self.blocked_consumers.into_finding(&BLOCKED_CONSUMERS),
+                self.held_dead_letters.into_finding(&HELD_DEAD_LETTERS),
+                self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
+            ],
+            faults: self.faults,
+        }
+    }
+}
+
+/// Returns the finding about a node's full disks, if it has any.
+#[must_use]
+pub fn full_disks(node: NodeId, directories: &[DirectoryReport]) -> Option<Finding> {
+    let full = describe_full_disks(node, directories);
+    (!full.is_empty()).then(|| Finding::new(&FULL_DISKS, full))
+}
+
+fn describe_full_disks(node: NodeId, directories: &[DirectoryReport]) -> Vec<String> {
+    let describe = |it: &DirectoryReport| {
+        format!("{} of node {node} ({} bytes free)", it.path, it.free_bytes.unwrap_or(0))
+    };
+    directories.iter().filter(|directory| directory.is_full()).map(describe).collect()
+}

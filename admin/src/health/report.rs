@@ -1,0 +1,172 @@
+//! What a health check needs from each broker, and how to request it.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use milena_client::connection::Connection;
+use milena_client::{ClientError, Refused};
+use milena_cluster::transaction::TransactionState;
+use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
+use milena_protocol::api::list_transactions::ListTransactionsRequest;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{NodeId, Timestamp};
+use milena_storage::disk::DiskSpace;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use super::observations::NodeObservations;
+use crate::status::{self, StatusKind, StatusQuery};
+
+/// A transaction that stays open for longer than this blocks its consumers.
+const LONG_TRANSACTION: Duration = Duration::from_secs(120);
+
+/// A broker's report about itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrokerReport {
+    /// Its data directories.
+    pub directories: Vec<DirectoryReport>,
+    /// The problems that only the broker itself can detect.
+    pub observations: NodeObservations,
+    /// The transactional ids that it coordinates and whose transactions have been open for minutes.
+    pub long_transactions: Vec<String>,
+    /// The work of its scrubber; `None` if the broker does not report it.
+    pub repairs: Option<RepairCounts>,
+}
+
+/// A data directory of a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct DirectoryReport {
+    /// The path on the broker.
+    pub path: String,
+    /// Whether the directory has failed.
+    pub is_offline: bool,
+    /// Whether the directory is cordoned, so that it receives no new replicas.
+    pub is_cordoned: bool,
+    /// The size of its volume; null if unknown.
+    pub total_bytes: Option<u64>,
+    /// The free space on its volume; null if unknown.
+    pub free_bytes: Option<u64>,
+    /// The number of replicas that are moving here from another directory of the broker.
+    pub incoming_replicas: usize,
+    /// The bytes of those replicas that have been copied.
+    pub incoming_copied_bytes: u64,
+    /// The bytes of those replicas that remain to be copied.
+    pub incoming_remaining_bytes: u64,
+}
+
+/// What a broker has scrubbed and repaired since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct RepairCounts {
+    /// The bytes whose checksums the scrubber has verified.
+    pub scrubbed_bytes: u64,
+    /// The scrubber's complete passes over all logs.
+    pub scrub_passes: u64,
+    /// The repairs that have completed.
+    pub completed_repairs: u64,
+    /// The damaged offsets that an operator has skipped.
+    pub skipped_offsets: u64,
+}
+
+struct HealthQuery;
+
+impl StatusQuery for HealthQuery {
+    const KIND: StatusKind = StatusKind::Health;
+    type Report = BrokerReport;
+}
+
+/// Requests only the [`NodeObservations`] of a broker.
+#[derive(Clone, Copy, Debug)]
+pub struct ObservationsQuery;
+
+impl StatusQuery for ObservationsQuery {
+    const KIND: StatusKind = StatusKind::Observations;
+    type Report = NodeObservations;
+}
+
+impl BrokerReport {
+    /// How long a report waits for the transaction coordinators. They stall while their partitions
+    /// are unavailable, which must not make the broker look unresponsive.
+    pub const TRANSACTIONS_TIMEOUT: Duration = Duration::from_millis(500);
+
+    /// Requests a broker's report.
+    ///
+    /// # Errors
+    /// If the broker does not respond, or the caller may not describe the cluster.
+    pub async fn request(connection: &Connection, broker: NodeId) -> Result<Self, ClientError> {
+        let mut report = match status::query_over(connection, broker, &HealthQuery).await? {
+            Some(report) => report,
+            None => Self::request_in_parts(connection, broker).await?,
+        };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        report.observations = report.observations.received(Timestamp(now.as_millis() as i64));
+        Ok(report)
+    }
+
+    /// Assembles the report of a broker that runs an earlier release, or Apache Kafka.
+    async fn request_in_parts(
+        connection: &Connection,
+        broker: NodeId,
+    ) -> Result<Self, ClientError> {
+        let without_partitions = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+        let directories = connection.ask(&without_partitions).await?;
+        Refused::check(directories.error_code, None)
+            .map_err(|refused| refused.of(format!("broker {broker}")))?;
+        let observations = match status::query_over(connection, broker, &ObservationsQuery).await {
+            Ok(observations) => observations,
+            // Apache Kafka treats the key as a setting, which needs another permission.
+            Err(ClientError::Refused { .. }) => None,
+            Err(error) => return Err(error),
+        };
+        let mut long_transactions = Vec::new();
+        // Version 0 cannot filter by duration.
+        if connection.version_of::<ListTransactionsRequest>().is_ok_and(|version| version >= 1) {
+            let request = long_transactions_request();
+            let listed = timeout(Self::TRANSACTIONS_TIMEOUT, connection.ask(&request)).await;
+            let states = listed.into_iter().flatten().flat_map(|it| it.transaction_states);
+            long_transactions.extend(states.map(|state| state.transactional_id.to_string()));
+        }
+        Ok(Self {
+            directories: directories.results.iter().map(DirectoryReport::from).collect(),
+            observations: observations.unwrap_or_default(),
+            long_transactions,
+            repairs: None,
+        })
+    }
+}
+
+impl DirectoryReport {
+    /// Whether the volume is so full that the broker rejects writes.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        let space = self.total_bytes.zip(self.free_bytes).filter(|_| !self.is_offline);
+        space.is_some_and(|(total_bytes, usable_bytes)| {
+            DiskSpace { total_bytes, usable_bytes }.is_full()
+        })
+    }
+}
+
+impl From<&DescribeLogDirsResult> for DirectoryReport {
+    fn from(directory: &DescribeLogDirsResult) -> Self {
+        Self {
+            path: directory.log_dir.to_string(),
+            is_offline: directory.error_code == ErrorCode::KAFKA_STORAGE_ERROR,
+            is_cordoned: directory.is_cordoned,
+            total_bytes: u64::try_from(directory.total_bytes).ok(),
+            free_bytes: u64::try_from(directory.usable_bytes).ok(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Builds the request for the transactions that have been open for minutes.
+#[must_use]
+pub fn long_transactions_request() -> ListTransactionsRequest {
+    ListTransactionsRequest {
+        state_filters: TransactionState::OPEN.map(|state| state.name().into()).to_vec(),
+        duration_filter: LONG_TRANSACTION.as_millis() as i64,
+        ..Default::default()
+    }
+}

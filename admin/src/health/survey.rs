@@ -1,0 +1,112 @@
+//! Queries all brokers at once, to collect their reports and to find those that are unavailable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_client::admin::DescribedBroker;
+use milena_client::tcp::TcpStream;
+use milena_protocol::ids::NodeId;
+use tokio::time::timeout;
+
+use super::report::{BrokerReport, DirectoryReport};
+use super::unavailable::{UnavailableBroker, UnavailableBrokers};
+
+/// How long a health check waits for a broker, or for the leader of the metadata quorum.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a process may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The outcome of querying one broker.
+#[derive(Clone, Debug)]
+pub struct BrokerResponse {
+    /// Its latest report, which is stale unless the broker is responding.
+    pub report: Option<Arc<BrokerReport>>,
+    /// Whether it responded.
+    pub state: Responsiveness,
+}
+
+/// Whether a broker responds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Responsiveness {
+    /// It has responded.
+    Responding,
+    /// The caller stopped waiting before it could tell.
+    Pending,
+    /// It does not respond, and has not for this long if that is known.
+    Silent(Option<Duration>),
+}
+
+/// The state of all brokers.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerSurvey {
+    /// The number of brokers that are not fenced.
+    pub unfenced: usize,
+    /// The brokers that are down or hung.
+    pub unavailable: UnavailableBrokers,
+    /// The brokers whose response is still outstanding.
+    pub pending: Vec<NodeId>,
+    /// The latest report of each broker that has sent one.
+    pub reports: Vec<(NodeId, Arc<BrokerReport>)>,
+}
+
+impl BrokerSurvey {
+    /// Returns the data directories of all brokers.
+    pub fn directories(&self) -> impl Iterator<Item = (NodeId, &DirectoryReport)> {
+        self.reports.iter().flat_map(|(node, it)| it.directories.iter().map(|one| (*node, one)))
+    }
+}
+
+/// Runs `query` for every unfenced broker. This finds brokers that have just died and are not
+/// fenced yet, brokers that hang, and brokers that stay unfenced because no controller is left.
+///
+/// An unavailable broker's address is then probed for at most `probe_timeout`, to tell a hung
+/// process from a dead one.
+pub async fn survey_brokers<F: Future<Output = BrokerResponse>>(
+    brokers: &[DescribedBroker],
+    probe_timeout: Duration,
+    query: impl Fn(NodeId) -> F,
+) -> BrokerSurvey {
+    let mut queries = Vec::new();
+    for broker in brokers {
+        let response = (!broker.is_fenced).then(|| query(broker.node_id));
+        queries.push(survey_broker(broker, response, probe_timeout.min(CONNECT_TIMEOUT)));
+    }
+    let mut survey = BrokerSurvey::default();
+    for (broker, (response, takes_connections)) in brokers.iter().zip(join_all(queries).await) {
+        let node_id = broker.node_id;
+        let unavailable = |silent_for| UnavailableBroker {
+            node_id,
+            address: broker.address.clone(),
+            silent_for,
+            takes_connections,
+        };
+        survey.unfenced += usize::from(!broker.is_fenced);
+        survey.reports.extend(response.report.map(|report| (node_id, report)));
+        match response.state {
+            _ if broker.is_fenced => survey.unavailable.fenced.push(unavailable(None)),
+            Responsiveness::Silent(time) => survey.unavailable.silent.push(unavailable(time)),
+            Responsiveness::Pending => survey.pending.push(node_id),
+            Responsiveness::Responding => {}
+        }
+    }
+    survey
+}
+
+/// Returns a broker's response, and whether it is silent although it accepts connections. The
+/// kernel accepts them on behalf of a hung process.
+async fn survey_broker(
+    broker: &DescribedBroker,
+    response: Option<impl Future<Output = BrokerResponse>>,
+    probe_timeout: Duration,
+) -> (BrokerResponse, bool) {
+    let response = match response {
+        Some(response) => response.await,
+        None => BrokerResponse { report: None, state: Responsiveness::Silent(None) },
+    };
+    if !matches!(response.state, Responsiveness::Silent(_)) {
+        return (response, false);
+    }
+    let connected = timeout(probe_timeout, TcpStream::connect(broker.address.as_str())).await;
+    (response, matches!(connected, Ok(Ok(_))))
+}

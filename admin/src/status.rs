@@ -1,0 +1,189 @@
+//! Typed queries for the reports that a broker keeps about itself.
+//!
+//! They travel as DescribeNodeStatus requests. Earlier releases serve some of the reports as hidden
+//! broker settings instead, which [`query`] falls back to.
+
+use milena_client::admin::Admin;
+use milena_client::connection::Connection;
+use milena_client::{ClientError, Refused};
+use milena_cluster::metadata::image::ConfigResource;
+use milena_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The kinds of report. The numbers are part of the wire protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum StatusKind {
+    /// Everything that a health check needs from a broker.
+    Health = 0,
+    /// The problems that only the broker itself can detect.
+    Observations = 1,
+    /// The current throughput of the busiest topics.
+    TopicRates = 2,
+    /// The throughput of one topic in the last ten minutes.
+    RecentTopicRates = 3,
+    /// The connected clients.
+    Clients = 4,
+    /// All metrics of one client.
+    Client = 5,
+    /// The state of the cluster's CA.
+    Ca = 6,
+    /// The broker's key metrics in the last hour.
+    NodeHistory = 7,
+    /// The throughput and size of one topic in the last hour.
+    TopicHistory = 8,
+    /// The consumer lag of one group in the last hour.
+    GroupHistory = 9,
+}
+
+impl StatusKind {
+    /// All kinds, in the order of their numbers.
+    pub const ALL: [Self; 10] = [
+        Self::Health,
+        Self::Observations,
+        Self::TopicRates,
+        Self::RecentTopicRates,
+        Self::Clients,
+        Self::Client,
+        Self::Ca,
+        Self::NodeHistory,
+        Self::TopicHistory,
+        Self::GroupHistory,
+    ];
+
+    /// Returns the kind with this number.
+    #[must_use]
+    pub fn from_number(number: i8) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| *kind as i8 == number)
+    }
+
+    /// Parses the key of a hidden broker setting into the kind and the name that it stands for.
+    #[must_use]
+    pub fn from_setting(key: &str) -> Option<(Self, &str)> {
+        Self::ALL.into_iter().find_map(|kind| {
+            let prefix = kind.setting()?;
+            let name = key.strip_prefix(prefix)?;
+            (name.is_empty() || prefix.ends_with(':')).then_some((kind, name))
+        })
+    }
+
+    /// The hidden broker setting under which earlier releases serve and request this report. A name
+    /// follows the colon.
+    fn setting(self) -> Option<&'static str> {
+        match self {
+            Self::Observations => Some("milena.observations"),
+            Self::TopicRates => Some("milena.topic.rates"),
+            Self::RecentTopicRates => Some("milena.topic.history:"),
+            Self::Clients => Some("milena.clients"),
+            Self::Client => Some("milena.client:"),
+            Self::Ca => Some("milena.ca.status"),
+            Self::Health | Self::NodeHistory | Self::TopicHistory | Self::GroupHistory => None,
+        }
+    }
+}
+
+/// A request for one kind of report.
+pub trait StatusQuery {
+    /// The kind of report.
+    const KIND: StatusKind;
+    /// The report's type.
+    type Report: Serialize + DeserializeOwned;
+
+    /// The topic, group or client that the report is about.
+    fn name(&self) -> &str {
+        ""
+    }
+}
+
+/// Requests a report from a broker. Returns `None` if the broker does not have it, as with Apache
+/// Kafka. Names that the caller may not describe are hidden.
+///
+/// # Errors
+/// If the broker does not respond, or the caller may not describe the cluster.
+pub async fn query<Q: StatusQuery>(
+    admin: &Admin,
+    broker: NodeId,
+    query: &Q,
+) -> Result<Option<Q::Report>, ClientError> {
+    query_over(&*admin.client().broker(broker).await?, broker, query).await
+}
+
+/// Like [`query`], over an open connection to the broker.
+///
+/// # Errors
+/// As [`query`].
+pub async fn query_over<Q: StatusQuery>(
+    connection: &Connection,
+    broker: NodeId,
+    query: &Q,
+) -> Result<Option<Q::Report>, ClientError> {
+    let json = if connection.version_of::<DescribeNodeStatusRequest>().is_ok() {
+        request_report(connection, broker, Q::KIND, query.name()).await?
+    } else {
+        request_setting(connection, broker, Q::KIND, query.name()).await?
+    };
+    Ok(serde_json::from_slice(&json).ok())
+}
+
+async fn request_report(
+    connection: &Connection,
+    broker: NodeId,
+    kind: StatusKind,
+    name: &str,
+) -> Result<Vec<u8>, ClientError> {
+    let request = DescribeNodeStatusRequest { kind: kind as i8, name: name.into() };
+    let response = connection.ask(&request).await?;
+    if response.error_code != ErrorCode::UNSUPPORTED_VERSION {
+        check(response.error_code, broker)?;
+    }
+    Ok(response.report.into())
+}
+
+async fn request_setting(
+    connection: &Connection,
+    broker: NodeId,
+    kind: StatusKind,
+    name: &str,
+) -> Result<Vec<u8>, ClientError> {
+    let Some(prefix) = kind.setting() else { return Ok(Vec::new()) };
+    let key = format!("{prefix}{name}");
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResource::BROKER,
+        resource_name: broker.to_string().into(),
+        configuration_keys: Some(vec![key.as_str().into()]),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let mut json = Vec::new();
+    for result in connection.ask(&request).await?.results {
+        check(result.error_code, broker)?;
+        // A long value is split across several entries.
+        for part in result.configs.iter().filter(|config| *config.name == *key) {
+            json.extend_from_slice(part.value.as_deref().unwrap_or_default().as_bytes());
+        }
+    }
+    Ok(json)
+}
+
+fn check(code: ErrorCode, broker: NodeId) -> Result<(), ClientError> {
+    Refused::check(code, None).map_err(|refused| refused.of(format!("broker {broker}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_released_settings_name_a_report() {
+        let parse = StatusKind::from_setting;
+        assert_eq!(parse("milena.observations"), Some((StatusKind::Observations, "")));
+        assert_eq!(parse("milena.clients"), Some((StatusKind::Clients, "")));
+        assert_eq!(parse("milena.client:a:b"), Some((StatusKind::Client, "a:b")));
+        assert_eq!(parse("milena.topic.history:t"), Some((StatusKind::RecentTopicRates, "t")));
+        assert_eq!(parse("milena.clients.max"), None);
+        assert_eq!(parse("milena.client.metrics.series"), None);
+    }
+}

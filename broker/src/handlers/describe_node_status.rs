@@ -1,0 +1,37 @@
+//! DescribeNodeStatus (24000), version 0: this broker's reports about itself.
+
+use std::sync::Arc;
+
+use milena_admin::status::StatusKind;
+use milena_protocol::api::describe_node_status::{
+    DescribeNodeStatusRequest, DescribeNodeStatusResponse,
+};
+use milena_protocol::error_code::ErrorCode;
+
+use crate::broker::Broker;
+use crate::request::RequestContext;
+use crate::security::{AclOperation, AclResource};
+use crate::status::{reports, visibility};
+
+/// Returns a report, without the names that the client may not describe.
+pub async fn handle(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    request: DescribeNodeStatusRequest,
+) -> DescribeNodeStatusResponse {
+    let rejected = |error_code| DescribeNodeStatusResponse { error_code, ..Default::default() };
+    if !broker.security.authorizer.allows(
+        context.origin(),
+        AclOperation::Describe,
+        AclResource::Cluster,
+    ) {
+        return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    let Some(kind) = StatusKind::from_number(request.kind) else {
+        return rejected(ErrorCode::UNSUPPORTED_VERSION);
+    };
+    let report = reports::report(&broker, kind, &request.name).await;
+    let mut view = broker.visibility(&context.peer.requester);
+    let report = report.and_then(|json| visibility::filter(&mut view, kind, &request.name, json));
+    DescribeNodeStatusResponse { report: report.unwrap_or_default().into(), ..Default::default() }
+}

@@ -1,0 +1,149 @@
+//! Samples the total lag of the groups that this broker coordinates.
+//!
+//! Unlike a scrape, a sample covers every partition of a group. It reads no log, and holds only a
+//! bounded number of committed offsets at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_admin::groups::lag::PartitionLag;
+use milena_client::admin::TopicPartition;
+use milena_cluster::group::{
+    Answer, GroupProgress, GroupProgressPage, GroupRequest, SharePartitions,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::ids::Offset;
+use tokio::time::timeout;
+
+use super::group_scrape::committed;
+use super::offset_ranges::OffsetRanges;
+use super::share_lag;
+use crate::broker::{Broker, groups};
+use crate::system::tasks;
+use crate::telemetry::history::{GroupSample, MAX_GROUPS};
+
+/// Rows per request to a coordinator.
+const PAGE_ROWS: usize = 500;
+/// The number of committed offsets whose lag is looked up together.
+const BATCH_ROWS: usize = 5_000;
+/// How long to wait for coordinators to load, and for each leader.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time limit for all consumer groups, and again for all share groups.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A sample in progress.
+#[derive(Default)]
+struct Sampling {
+    groups: BTreeMap<Text, GroupSample>,
+    /// Committed offsets whose lag has not been added yet, each with its group.
+    batch: Vec<(Text, TopicPartition, Offset)>,
+    /// The groups without committed offsets, which include all share groups.
+    without_offsets: Vec<Text>,
+}
+
+/// Returns a sample of up to [`MAX_GROUPS`] groups, or `None` if a coordinator does not respond.
+pub(super) async fn sample_groups(broker: &Arc<Broker>) -> Option<BTreeMap<Text, GroupSample>> {
+    let mut sampling = Sampling::default();
+    // A node that no consumer has used does not load its coordinators just for this.
+    if broker.coordinators.groups.loaded().is_empty() {
+        return Some(sampling.groups);
+    }
+    // Loading continues after the timeout, so that the next sample finds the coordinators loaded.
+    let loader = Arc::clone(broker);
+    let loading = tasks::spawn(async move { loader.coordinators.groups.all().await.missing });
+    let _ = timeout(RESPONSE_TIMEOUT, loading).await;
+    timeout(SAMPLE_TIMEOUT, sampling.add_committed_offsets(broker)).await.ok()??;
+    // Share groups that are not reached in time keep an unknown lag.
+    let _ = timeout(SAMPLE_TIMEOUT, sampling.add_share_groups(broker)).await;
+    Some(sampling.groups)
+}
+
+impl Sampling {
+    async fn add_committed_offsets(&mut self, broker: &Broker) -> Option<()> {
+        for shard in broker.coordinators.groups.loaded() {
+            let mut last_row = None;
+            loop {
+                let request = GroupRequest::Progress { behind: last_row, max_rows: PAGE_ROWS };
+                let Answer::Progress(GroupProgressPage { rows, left }) =
+                    shard.ask(request).await.ok()?
+                else {
+                    return None;
+                };
+                last_row = rows.last().cloned();
+                self.add_rows(broker, rows);
+                if self.batch.len() >= BATCH_ROWS {
+                    self.add_lags(broker).await;
+                }
+                if left == 0 || last_row.is_none() {
+                    break;
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        self.add_lags(broker).await;
+        Some(())
+    }
+
+    fn add_rows(&mut self, broker: &Broker, rows: Vec<GroupProgress>) {
+        let image = broker.metadata.image();
+        for row in rows {
+            if self.groups.len() >= MAX_GROUPS && !self.groups.contains_key(&row.group) {
+                continue;
+            }
+            let lag = row.committed.is_some().then_some(0);
+            let sample = GroupSample { generation: row.generation, lag };
+            self.groups.entry(row.group.clone()).or_insert(sample);
+            match row.committed.as_ref().map(committed) {
+                Some(it) if it.is_there(&image) => {
+                    self.batch.push((row.group, (it.topic.to_string(), it.partition), it.offset));
+                }
+                Some(_) => {}
+                None => self.without_offsets.push(row.group),
+            }
+        }
+    }
+
+    /// Adds the lag of the batch. A partial sum would look like progress, so a group with a
+    /// partition whose leader does not respond has no lag.
+    async fn add_lags(&mut self, broker: &Broker) {
+        let partitions = self.batch.iter().map(|(_, partition, _)| partition.clone()).collect();
+        let ranges = OffsetRanges::of(broker, partitions, RESPONSE_TIMEOUT).await;
+        for (group, partition, offset) in self.batch.drain(..) {
+            let Some(sample) = self.groups.get_mut(&group) else { continue };
+            let lag = ranges.get(&partition).copied().and_then(|range| {
+                let mut lag = PartitionLag::new(partition, Some(offset));
+                lag.set_range(range);
+                lag.offsets()
+            });
+            sample.lag = sample.lag.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
+        }
+    }
+
+    async fn add_share_groups(&mut self, broker: &Broker) {
+        for group in std::mem::take(&mut self.without_offsets) {
+            let lag = share_group_lag(broker, &group).await;
+            self.groups.entry(group).and_modify(|sample| sample.lag = lag);
+        }
+    }
+}
+
+/// Returns the total lag of a share group; `None` if it is unknown, or this is no share group.
+async fn share_group_lag(broker: &Broker, group: &Text) -> Option<i64> {
+    let request = GroupRequest::SharePartitions(group.clone());
+    let known: SharePartitions =
+        groups::call_group_coordinator(broker, group, request).await.ok()?;
+    let image = broker.metadata.image_owned();
+    let mut total = None;
+    for (topic_id, partitions) in known.0 {
+        let Some(topic) = image.topic_by_id(topic_id) else { continue };
+        let summaries = share_lag::summaries(broker, group, topic, &partitions).await;
+        if summaries.iter().any(Option::is_none) {
+            return None;
+        }
+        for lag in share_lag::lags(broker, topic, &partitions, &summaries).await {
+            total = lag.ok()?.map(|lag| lag.saturating_add(total.unwrap_or(0))).or(total);
+        }
+    }
+    total
+}

@@ -1,0 +1,93 @@
+//! This node's contribution to a health check.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use milena_admin::health::{
+    BrokerReport, DirectoryReport, NodeObservations, RepairCounts, long_transactions_request,
+};
+use milena_cluster::transaction::{TransactionRequest, TransactionResponse};
+use milena_protocol::ids::NodeId;
+use tokio::time::timeout;
+
+use crate::broker::Broker;
+
+/// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
+pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> BrokerReport {
+    let mut long_transactions = Vec::new();
+    // After a timeout, the transactions of the coordinators that responded are still reported.
+    let listing = list_long_transactions(broker, &mut long_transactions);
+    let _ = timeout(transactions_timeout, listing).await;
+    let damage = &broker.metrics.observed.damage;
+    BrokerReport {
+        directories: directories(broker),
+        observations: observations(broker).received(broker.clock.now()),
+        long_transactions,
+        repairs: Some(RepairCounts {
+            scrubbed_bytes: damage.scrubbed_bytes.load(Ordering::Relaxed),
+            scrub_passes: damage.scrub_passes.load(Ordering::Relaxed),
+            completed_repairs: damage.repairs.load(Ordering::Relaxed),
+            skipped_offsets: damage.skipped_offsets.load(Ordering::Relaxed),
+        }),
+    }
+}
+
+/// Requests another broker's report as this node, so it is not filtered for any caller. Returns
+/// `None` if the broker does not respond.
+pub async fn request_health_report(broker: &Broker, node: NodeId) -> Option<BrokerReport> {
+    let connection = broker.peers.questions.connection(node).await?;
+    match BrokerReport::request(&connection, node).await {
+        Ok(report) => Some(report),
+        // A broker that rejects the request is alive.
+        Err(error) => error.code().map(|_| BrokerReport::default()),
+    }
+}
+
+/// Returns the problems that only this node can detect.
+pub(super) fn observations(broker: &Broker) -> NodeObservations {
+    NodeObservations {
+        // Not from the last sample: a node that has just started must not seem healthy.
+        offline_storage: broker.replicas.storage_failures().into_iter().collect(),
+        replica_losses: broker.replicas.losses(),
+        ..broker.metrics.observed.current()
+    }
+}
+
+/// Describes this node's data directories, including those that could not be opened.
+#[must_use]
+pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
+    let image = broker.metadata.image_owned();
+    let registered = image.broker(broker.node_id);
+    let cordoned = registered.and_then(|it| it.cordoned_log_dirs.as_deref()).unwrap_or_default();
+    let moves = broker.replicas.moves().all();
+    let open = broker.replicas.directories().iter().map(|directory| {
+        let usage = directory.usage();
+        let incoming = moves.iter().filter(|it| it.target_id() == directory.id());
+        let incoming: Vec<_> = incoming.map(|it| it.progress()).collect();
+        DirectoryReport {
+            path: directory.path().display().to_string(),
+            is_offline: usage.offline_reason.is_some(),
+            is_cordoned: cordoned.contains(&directory.id()),
+            total_bytes: usage.space.map(|space| space.total_bytes),
+            free_bytes: usage.space.map(|space| space.usable_bytes),
+            incoming_replicas: incoming.len(),
+            incoming_copied_bytes: incoming.iter().map(|it| it.copied_bytes).sum(),
+            incoming_remaining_bytes: incoming.iter().map(|it| it.bytes_left).sum(),
+        }
+    });
+    let unusable = broker.replicas.unusable_directories().iter().map(|failure| DirectoryReport {
+        path: failure.path.display().to_string(),
+        is_offline: true,
+        ..DirectoryReport::default()
+    });
+    open.chain(unusable).collect()
+}
+
+async fn list_long_transactions(broker: &Broker, ids: &mut Vec<String>) {
+    for shard in broker.coordinators.transactions.all().await.shards {
+        let request = TransactionRequest::List(long_transactions_request());
+        if let Ok(TransactionResponse::List(listed)) = shard.ask(request).await {
+            ids.extend(listed.transaction_states.iter().map(|it| it.transactional_id.to_string()));
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! What a node finds out about itself, and how others request it.
+//!
+//! The sampler runs on every node, with or without HTTP, and stores its results in
+//! `telemetry::observations`. Other nodes and the command line request them with
+//! DescribeNodeStatus.
+
+mod blocked_consumers;
+pub mod group_lag;
+mod group_samples;
+mod group_scrape;
+mod health_report;
+pub mod node_state;
+pub mod offset_ranges;
+mod otlp_metrics;
+pub mod reports;
+mod sampler;
+pub mod share_lag;
+pub mod visibility;
+
+pub use health_report::{directories, health_report, request_health_report};
+pub use otlp_metrics::export_metrics;
+pub use sampler::sample;

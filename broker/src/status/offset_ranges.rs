@@ -1,0 +1,129 @@
+//! First and end offsets of partitions, for pages and metrics that cannot wait for a failover.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_admin::offsets::OffsetRange;
+use milena_client::admin::TopicPartition;
+use milena_client::consumer::Isolation;
+use milena_protocol::api::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use milena_protocol::api::metadata::MetadataTopic;
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+use tokio::time::timeout;
+
+use super::group_lag::local_range;
+use crate::broker::Broker;
+
+/// The special timestamps for the first offset and the end offset.
+const EARLIEST: Timestamp = Timestamp(-2);
+const LATEST: Timestamp = Timestamp(-1);
+/// The newest version of ListOffsets that they need.
+const VERSION: i16 = 6;
+
+/// The offsets of the partitions for which they could be determined.
+pub type Ranges = BTreeMap<TopicPartition, OffsetRange>;
+
+/// Looks up the first and end offsets of partitions, with this node's identity.
+pub struct OffsetRanges;
+
+impl OffsetRanges {
+    /// Returns the offsets from local replicas, or else from the leaders that respond within
+    /// `limit`. A follower learns the end offset slightly later than its leader.
+    pub async fn of(broker: &Broker, partitions: Vec<TopicPartition>, limit: Duration) -> Ranges {
+        let image = broker.metadata.image_owned();
+        let (mut ranges, mut remote) = (Ranges::new(), Vec::new());
+        for partition in partitions {
+            let Some(topic) = image.topic(&partition.0) else { continue };
+            if let Ok(local) = broker.replicas.hosting(&topic.id(), partition.1) {
+                ranges.insert(partition, local_range(&local, Isolation::ReadUncommitted));
+            } else {
+                remote.push(partition);
+            }
+        }
+        ranges.extend(Self::at_leaders(broker, remote, limit).await);
+        ranges
+    }
+
+    /// As [`OffsetRanges::of`], for partitions of one topic.
+    pub async fn of_topic(
+        broker: &Broker,
+        topic: &MetadataTopic,
+        partitions: impl Iterator<Item = PartitionIndex>,
+        limit: Duration,
+    ) -> BTreeMap<PartitionIndex, (Offset, Offset)> {
+        let name = topic.name.as_deref().unwrap_or_default();
+        let partitions = partitions.map(|index| (name.to_owned(), index)).collect();
+        let ranges = Self::of(broker, partitions, limit).await.into_iter();
+        ranges.map(|((_, index), range)| (index, (range.first, range.end))).collect()
+    }
+
+    /// Returns the offsets from the leaders that respond within `limit`.
+    pub async fn at_leaders(
+        broker: &Broker,
+        mut partitions: Vec<TopicPartition>,
+        limit: Duration,
+    ) -> Ranges {
+        partitions.sort_unstable();
+        partitions.dedup();
+        let image = broker.metadata.image_owned();
+        let mut ranges = Ranges::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+        for partition in partitions {
+            let Some(topic) = image.topic(&partition.0) else { continue };
+            let leader = topic.partition(partition.1).map_or(NodeId::NONE, |it| it.leader);
+            if leader == broker.node_id {
+                if let Ok(local) = broker.replicas.leading(&topic.id(), partition.1) {
+                    ranges.insert(partition, local_range(&local, Isolation::ReadUncommitted));
+                }
+            } else if leader != NodeId::NONE {
+                by_leader.entry(leader).or_default().push(partition);
+            }
+        }
+        let mut requests = Vec::new();
+        for (leader, partitions) in &by_leader {
+            requests.push(timeout(limit, request_ranges(broker, *leader, partitions)));
+        }
+        ranges.extend(join_all(requests).await.into_iter().flatten().flatten());
+        ranges
+    }
+}
+
+async fn request_ranges(broker: &Broker, leader: NodeId, partitions: &[TopicPartition]) -> Ranges {
+    // In this order, so that the first offset cannot overtake the end offset.
+    let firsts = request_offsets(broker, leader, partitions, EARLIEST).await;
+    let ends = request_offsets(broker, leader, partitions, LATEST).await;
+    let ranges = firsts.into_iter().filter_map(|(partition, first)| {
+        let end = *ends.get(&partition)?;
+        Some((partition, OffsetRange { first, end }))
+    });
+    ranges.collect()
+}
+
+async fn request_offsets(
+    broker: &Broker,
+    leader: NodeId,
+    partitions: &[TopicPartition],
+    timestamp: Timestamp,
+) -> BTreeMap<TopicPartition, Offset> {
+    let mut request = ListOffsetsRequest { replica_id: NodeId::NONE, ..Default::default() };
+    for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
+        let Some((name, _)) = of_topic.first() else { continue };
+        let partitions = of_topic.iter().map(|(_, index)| ListOffsetsPartition {
+            partition_index: *index,
+            current_leader_epoch: LeaderEpoch::NONE,
+            timestamp,
+        });
+        let (name, partitions) = (name.as_str().into(), partitions.collect());
+        request.topics.push(ListOffsetsTopic { name, partitions });
+    }
+    let response = broker.peers.questions.ask(leader, &request, VERSION).await;
+    let mut offsets = BTreeMap::new();
+    for topic in response.into_iter().flat_map(|response| response.topics) {
+        let found = topic.partitions.iter().filter(|partition| partition.error_code.is_none());
+        offsets.extend(found.map(|it| ((topic.name.to_string(), it.partition_index), it.offset)));
+    }
+    offsets
+}

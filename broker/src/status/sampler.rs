@@ -1,0 +1,208 @@
+//! Samples the node at a regular interval, for its history and for its health report.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use milena_admin::health::{NodeObservations, PartitionHealth};
+use milena_admin::history::Metric;
+use milena_protocol::api::ApiKey;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+use super::blocked_consumers::BlockedConsumers;
+use super::group_samples::sample_groups;
+use crate::broker::Broker;
+use crate::ca::certificates::expiring_certificates;
+use crate::telemetry::history::{GROUP_INTERVAL, INTERVAL};
+use crate::telemetry::logging::problems_logged;
+use crate::telemetry::metrics::DURATION_BOUNDS_US;
+use crate::telemetry::topic_rates::TopicReading;
+
+/// Takes samples until the runtime shuts down.
+pub async fn sample(broker: Arc<Broker>) {
+    // Groups depend on other nodes, which must not delay the node's own samples.
+    tokio::join!(sample_node(&broker), sample_lag(&broker));
+}
+
+async fn sample_node(broker: &Broker) {
+    let mut ticks = ticks_every(INTERVAL);
+    let blocked = BlockedConsumers::default();
+    let mut previous = Counters::read(broker);
+    loop {
+        blocked.sample(broker);
+        broker.metrics.observed.publish(observe(broker, &blocked));
+        ticks.tick().await;
+        let current = Counters::read(broker);
+        let observed = &broker.metrics.observed;
+        observed.history.push_node(&current.metrics_since(&previous, broker));
+        let seconds = (current.at - previous.at).as_secs_f64();
+        observed.rates.sample(read_topics(broker), seconds, |topic| record_bytes(broker, topic));
+        previous = current;
+    }
+}
+
+async fn sample_lag(broker: &Arc<Broker>) {
+    let mut ticks = ticks_every(GROUP_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let sample = sample_groups(broker).await;
+        broker.metrics.observed.history.push_groups(sample);
+    }
+}
+
+/// The first tick comes after one [`INTERVAL`].
+fn ticks_every(period: Duration) -> Interval {
+    let mut ticks = interval_at(Instant::now() + INTERVAL, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+fn observe(broker: &Broker, blocked: &BlockedConsumers) -> NodeObservations {
+    let blocked = blocked.long(std::time::Instant::now()).into_iter();
+    NodeObservations {
+        restless_groups: broker.metrics.observed.history.rebalancing_groups(),
+        held_readers: blocked.map(|(partition, wait)| (partition, wait.as_secs())).collect(),
+        held_letters: broker.share.partitions.held_letters(),
+        slow_followers: broker.replicas.slow_followers(),
+        certificates: expiring_certificates(&broker.config, SystemTime::now()),
+        ..NodeObservations::default()
+    }
+}
+
+/// A snapshot of the node's counters.
+#[derive(Debug)]
+struct Counters {
+    at: Instant,
+    records_in: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+    requests: u64,
+    errors: u64,
+    produce_us: u64,
+    /// Produce requests by duration.
+    produce_buckets: Vec<u64>,
+    logged_problems: u64,
+}
+
+impl Counters {
+    fn read(broker: &Broker) -> Self {
+        let topics = broker.metrics.all_topics();
+        let produce = broker.metrics.api(ApiKey::Produce);
+        let apis = || ApiKey::all().filter_map(|key| broker.metrics.api(key));
+        Self {
+            at: Instant::now(),
+            records_in: topics.messages_in.now(),
+            bytes_in: topics.bytes_in.now(),
+            bytes_out: topics.bytes_out.now(),
+            requests: apis().map(|api| api.requests.now()).sum(),
+            errors: apis().map(|api| api.errors.now()).sum::<u64>()
+                + topics.failed_produce_requests.now()
+                + topics.failed_fetch_requests.now(),
+            produce_us: produce.map_or(0, |api| api.duration_us.now()),
+            produce_buckets: produce
+                .iter()
+                .flat_map(|api| &api.durations)
+                .map(|it| it.now())
+                .collect(),
+            logged_problems: problems_logged(),
+        }
+    }
+
+    /// Returns the node's metrics for the time since an earlier snapshot; NaN if one has no value.
+    fn metrics_since(&self, earlier: &Self, broker: &Broker) -> Vec<(Metric, f64)> {
+        let seconds = (self.at - earlier.at).as_secs_f64();
+        let added =
+            |counter: fn(&Self) -> u64| counter(self).saturating_sub(counter(earlier)) as f64;
+        let buckets = self.produce_buckets.iter().zip(&earlier.produce_buckets);
+        let buckets: Vec<u64> = buckets.map(|(now, then)| now.saturating_sub(*then)).collect();
+        let produces = buckets.iter().sum::<u64>() as f64;
+        let latency_ms =
+            if produces > 0.0 { added(|it| it.produce_us) / 1e3 / produces } else { f64::NAN };
+        vec![
+            (Metric::RecordsIn, added(|it| it.records_in) / seconds),
+            (Metric::BytesIn, added(|it| it.bytes_in) / seconds),
+            (Metric::BytesOut, added(|it| it.bytes_out) / seconds),
+            (Metric::Requests, added(|it| it.requests) / seconds),
+            (Metric::ProduceRequests, produces / seconds),
+            (Metric::Errors, added(|it| it.errors) / seconds),
+            (Metric::ProduceLatency, latency_ms),
+            (Metric::ProduceLatencyP99, p99_ms(&buckets, latency_ms)),
+            (Metric::Connections, broker.metrics.connections() as f64),
+            (Metric::UnderReplicatedPartitions, count_under_replicated(broker) as f64),
+            (Metric::LoggedProblems, added(|it| it.logged_problems) / seconds * 60.0),
+        ]
+    }
+}
+
+/// Estimates the 99th percentile by interpolating within its bucket, as Prometheus does. The last
+/// bucket has no upper bound, so there the result is its lower bound or the mean, if that is higher.
+fn p99_ms(buckets: &[u64], mean_ms: f64) -> f64 {
+    let mut rank = buckets.iter().sum::<u64>() as f64 * 0.99;
+    if rank == 0.0 {
+        return f64::NAN;
+    }
+    let mut lower_ms = 0.0;
+    for (count, upper_us) in buckets.iter().zip(DURATION_BOUNDS_US) {
+        let (count, upper_ms) = (*count as f64, upper_us as f64 / 1e3);
+        if rank <= count {
+            return lower_ms + (upper_ms - lower_ms) * rank / count;
+        }
+        (rank, lower_ms) = (rank - count, upper_ms);
+    }
+    mean_ms.max(lower_ms)
+}
+
+/// Counts the under-replicated partitions that this node leads.
+fn count_under_replicated(broker: &Broker) -> usize {
+    let image = broker.metadata.image();
+    let partitions = image.topics().flat_map(|topic| topic.partitions());
+    let led = partitions.filter(|(_, partition)| partition.leader == broker.node_id);
+    led.filter(|(_, partition)| PartitionHealth::of(partition, 1).is_under_replicated()).count()
+}
+
+/// Reads the counters and sizes of the topics that have traffic or a replica on this node.
+fn read_topics(broker: &Broker) -> BTreeMap<String, TopicReading> {
+    let counted = broker.metrics.topic_totals().into_iter();
+    let mut topics: BTreeMap<String, TopicReading> =
+        counted.map(|(topic, totals)| (topic, TopicReading { totals, size_bytes: 0 })).collect();
+    for partition in broker.replicas.all() {
+        let is_leader = partition.leader() == broker.node_id;
+        let size_bytes = if is_leader { partition.reader().size_bytes() } else { 0 };
+        match topics.get_mut(partition.topic().as_str()) {
+            Some(reading) => reading.size_bytes += size_bytes,
+            None => {
+                let reading = TopicReading { totals: [0; 3], size_bytes };
+                topics.insert(partition.topic().to_string(), reading);
+            }
+        }
+    }
+    topics
+}
+
+/// Estimates the size of a record in the log, from one of the topic's local partitions.
+fn record_bytes(broker: &Broker, topic: &str) -> Option<f64> {
+    let image = broker.metadata.image();
+    let topic = image.topic(topic)?;
+    topic.partitions().find_map(|(index, _)| {
+        let partition = broker.replicas.hosting(&topic.id(), index).ok()?;
+        let offsets = partition.reader().offsets();
+        let records = offsets.high_watermark.0 - offsets.log_start_offset.0;
+        (records > 0).then(|| partition.reader().size_bytes() as f64 / records as f64)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_p99_lies_in_the_bucket_of_the_slowest_percent() {
+        let mut buckets = [0; DURATION_BOUNDS_US.len() + 1];
+        assert!(p99_ms(&buckets, f64::NAN).is_nan());
+        // 98 requests within 50 µs, and 2 between 5 and 10 ms.
+        (buckets[0], buckets[7]) = (98, 2);
+        assert_eq!(p99_ms(&buckets, 0.2), 7.5);
+        buckets[DURATION_BOUNDS_US.len()] = 100;
+        assert_eq!(p99_ms(&buckets, 4_000.0), 4_000.0);
+    }
+}

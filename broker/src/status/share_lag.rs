@@ -1,0 +1,77 @@
+//! The lag of a share group: the records that it has yet to process.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_admin::offsets::OffsetRange;
+use milena_cluster::metadata::image::TopicImage;
+use milena_cluster::share::state::{SharePartitionKey, ShareStateSummary};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex};
+
+use super::offset_ranges::OffsetRanges;
+use crate::broker::Broker;
+
+/// The maximum number of concurrent state reads.
+const MAX_CONCURRENT: usize = 1000;
+/// How long to wait for the offsets from a partition's leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reads a group's state in each partition from the share coordinators; `None` where that fails.
+pub async fn summaries(
+    broker: &Broker,
+    group: &Text,
+    topic: &TopicImage,
+    partitions: &[PartitionIndex],
+) -> Vec<Option<ShareStateSummary>> {
+    let mut summaries = Vec::with_capacity(partitions.len());
+    for chunk in partitions.chunks(MAX_CONCURRENT) {
+        let mut reads = Vec::with_capacity(chunk.len());
+        for &partition in chunk {
+            reads.push(async move {
+                let epoch = topic.partition(partition)?.leader_epoch;
+                let key =
+                    SharePartitionKey { group: group.clone(), topic_id: topic.id(), partition };
+                broker.share.states.summary(&key, epoch).await.ok()
+            });
+        }
+        summaries.extend(join_all(reads).await);
+    }
+    summaries
+}
+
+/// Returns the lag in each partition: `None` if the group has no position in it, and an error if
+/// its leader does not respond.
+pub async fn lags(
+    broker: &Broker,
+    topic: &TopicImage,
+    partitions: &[PartitionIndex],
+    summaries: &[Option<ShareStateSummary>],
+) -> Vec<Result<Option<i64>, ErrorCode>> {
+    let mut positions = Vec::with_capacity(partitions.len());
+    for (index, summary) in partitions.iter().zip(summaries) {
+        positions
+            .push(summary.and_then(done_offset).map(|it| ((topic.name().to_string(), *index), it)));
+    }
+    let started = positions.iter().flatten().map(|(partition, _)| partition.clone()).collect();
+    let ranges = OffsetRanges::at_leaders(broker, started, LEADER_TIMEOUT).await;
+    let lags = positions.into_iter().map(|position| {
+        let Some((partition, done)) = position else { return Ok(None) };
+        let range = ranges.get(&partition).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
+        Ok(Some(lag(done, *range)))
+    });
+    lags.collect()
+}
+
+/// Returns the offset that the group would have reached if its completed records had no gaps.
+fn done_offset(summary: ShareStateSummary) -> Option<Offset> {
+    let (start, count) = summary.start.zip(summary.delivery_complete_count)?;
+    Some(start.plus(i64::from(count)))
+}
+
+/// The stored state moves past deleted records only when a member fetches, so they are subtracted
+/// here. A new leader may not know the end offset yet, which must not make the lag negative.
+fn lag(done: Offset, range: OffsetRange) -> i64 {
+    range.end.0.saturating_sub(done.max(range.first).0).max(0)
+}

@@ -1,0 +1,196 @@
+//! Where collectors write their metrics: to Prometheus' text encoder, or to an OTLP message.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+
+use super::otlp::OtlpMetrics;
+use crate::telemetry::metrics::{ApiCounts, DURATION_BOUNDS_US, MonotonicCounter};
+
+/// The labels of a series.
+pub(super) trait Labels {
+    fn pairs(&self) -> Vec<(&str, Cow<'_, str>)>;
+}
+
+impl<V: AsRef<str>, const N: usize> Labels for [(&str, V); N] {
+    fn pairs(&self) -> Vec<(&str, Cow<'_, str>)> {
+        self.iter().map(|(name, value)| (*name, value.as_ref().into())).collect()
+    }
+}
+
+impl Labels for Vec<(&str, &str)> {
+    fn pairs(&self) -> Vec<(&str, Cow<'_, str>)> {
+        self.iter().map(|(name, value)| (*name, (*value).into())).collect()
+    }
+}
+
+/// A series without labels.
+pub(super) const NO_LABELS: &[(&str, &str); 0] = &[];
+
+/// The value of a series. Integers stay exact in the text format.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Number {
+    Signed(i64),
+    Unsigned(u64),
+    Float(f64),
+}
+
+impl From<i64> for Number {
+    fn from(value: i64) -> Self {
+        Self::Signed(value)
+    }
+}
+
+impl From<i32> for Number {
+    fn from(value: i32) -> Self {
+        Self::Signed(value.into())
+    }
+}
+
+impl From<u64> for Number {
+    fn from(value: u64) -> Self {
+        Self::Unsigned(value)
+    }
+}
+
+impl From<usize> for Number {
+    fn from(value: usize) -> Self {
+        Self::Unsigned(value as u64)
+    }
+}
+
+impl From<f64> for Number {
+    fn from(value: f64) -> Self {
+        Self::Float(value)
+    }
+}
+
+/// The page while it is written.
+pub(super) enum MetricsPage<'a> {
+    Text(DescriptorEncoder<'a>),
+    Otlp(&'a mut OtlpMetrics),
+}
+
+/// The series of one metric name while they are written.
+pub(super) enum Family<'a> {
+    Text { encoder: MetricEncoder<'a>, is_counter: bool },
+    Otlp(&'a mut OtlpMetrics),
+}
+
+impl MetricsPage<'_> {
+    pub(super) fn family<'s>(
+        &'s mut self,
+        name: &'s str,
+        help: &str,
+        kind: MetricType,
+    ) -> Result<Family<'s>, fmt::Error> {
+        Ok(match self {
+            Self::Text(page) => Family::Text {
+                is_counter: matches!(kind, MetricType::Counter),
+                encoder: page.encode_descriptor(name, help, None, kind)?,
+            },
+            Self::Otlp(metrics) => {
+                metrics.start_family(name, help, kind);
+                Family::Otlp(metrics)
+            }
+        })
+    }
+
+    /// Writes a family of gauges.
+    pub(super) fn rows(
+        &mut self,
+        name: &str,
+        help: &str,
+        rows: impl Iterator<Item = (impl Labels, impl Into<Number>)>,
+    ) -> fmt::Result {
+        let mut family = self.family(name, help, MetricType::Gauge)?;
+        for (labels, value) in rows {
+            family.add(&labels, value)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn gauge(
+        &mut self,
+        name: &str,
+        help: &str,
+        value: impl Into<Number>,
+    ) -> fmt::Result {
+        self.family(name, help, MetricType::Gauge)?.add(NO_LABELS, value)
+    }
+
+    pub(super) fn counter(
+        &mut self,
+        name: &str,
+        help: &str,
+        value: impl Into<Number>,
+    ) -> fmt::Result {
+        self.family(name, help, MetricType::Counter)?.add(NO_LABELS, value)
+    }
+}
+
+impl Family<'_> {
+    /// Adds a series to a family of gauges or counters.
+    pub(super) fn add(&mut self, labels: &dyn Labels, value: impl Into<Number>) -> fmt::Result {
+        self.add_number(labels.pairs(), value.into())
+    }
+
+    fn add_number(&mut self, labels: Vec<(&str, Cow<'_, str>)>, value: Number) -> fmt::Result {
+        match self {
+            Self::Text { encoder, is_counter } if labels.is_empty() => {
+                encode_number(encoder, *is_counter, value)
+            }
+            Self::Text { encoder, is_counter } => {
+                encode_number(&mut encoder.encode_family(&labels)?, *is_counter, value)
+            }
+            Self::Otlp(metrics) => {
+                let value = match value {
+                    Number::Signed(value) => value as f64,
+                    Number::Unsigned(value) => value as f64,
+                    Number::Float(value) => value,
+                };
+                metrics.add_number(&labels, value);
+                Ok(())
+            }
+        }
+    }
+
+    /// Adds the request durations of an API to a family of histograms.
+    pub(super) fn add_durations(&mut self, labels: &dyn Labels, counts: &ApiCounts) -> fmt::Result {
+        let bounds = DURATION_BOUNDS_US.iter().map(|micros| *micros as f64 / 1e6);
+        let durations = counts.durations.iter().map(MonotonicCounter::now);
+        let buckets: Vec<(f64, u64)> = bounds.chain([f64::INFINITY]).zip(durations).collect();
+        let seconds = counts.duration_us.now() as f64 / 1e6;
+        let labels = labels.pairs();
+        match self {
+            Self::Text { encoder, .. } => {
+                // Requests continue while the buckets are read, so only the sum of the buckets is a
+                // consistent count.
+                let count = buckets.iter().map(|(_, count)| count).sum();
+                let mut series = encoder.encode_family(&labels)?;
+                series.encode_histogram::<NoLabelSet>(seconds, count, &buckets, None)
+            }
+            Self::Otlp(metrics) => {
+                metrics.add_histogram(&labels, seconds, &buckets);
+                Ok(())
+            }
+        }
+    }
+}
+
+fn encode_number(encoder: &mut MetricEncoder<'_>, is_counter: bool, value: Number) -> fmt::Result {
+    match (is_counter, value) {
+        (false, Number::Signed(value)) => encoder.encode_gauge(&value),
+        (false, Number::Unsigned(value)) => encoder.encode_gauge(&value),
+        (false, Number::Float(value)) => encoder.encode_gauge(&value),
+        (true, Number::Signed(value)) => {
+            encoder.encode_counter::<NoLabelSet, _, u64>(&(value.max(0) as u64), None)
+        }
+        (true, Number::Unsigned(value)) => {
+            encoder.encode_counter::<NoLabelSet, _, u64>(&value, None)
+        }
+        (true, Number::Float(value)) => encoder.encode_counter::<NoLabelSet, _, u64>(&value, None),
+    }
+}

@@ -1,0 +1,91 @@
+//! The last hour of the cluster, of a topic and of a group, combined from all brokers.
+//!
+//! Any node can serve these. They are not authorized here: the page or route checks that its caller
+//! may describe the cluster, the topic or the group.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_admin::history::{
+    GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
+};
+use milena_broker::monitoring::{RecentTopicRatesQuery, TopicRate, query_status};
+use milena_protocol::ids::NodeId;
+
+use crate::context::request_context::HttpRequestContext;
+
+/// Whose history to request.
+#[derive(Clone, Copy, Debug)]
+enum Subject<'a> {
+    Node,
+    Topic(&'a str),
+    Group(&'a str),
+}
+
+impl HttpRequestContext {
+    /// Returns [`Metric::OF_NODE`] for the whole cluster, from the brokers that respond within
+    /// `timeout`.
+    pub async fn cluster_series(&self, timeout: Duration) -> TimeSeries {
+        self.series(&Metric::OF_NODE, self.all_brokers(), Subject::Node, timeout).await
+    }
+
+    /// Returns [`Metric::OF_NODE`] for one broker.
+    pub async fn broker_series(&self, broker: NodeId, timeout: Duration) -> TimeSeries {
+        self.series(&Metric::OF_NODE, vec![broker], Subject::Node, timeout).await
+    }
+
+    /// Returns [`Metric::OF_TOPIC`] for a topic.
+    pub async fn topic_series(&self, topic: &str, timeout: Duration) -> TimeSeries {
+        self.series(&Metric::OF_TOPIC, self.all_brokers(), Subject::Topic(topic), timeout).await
+    }
+
+    /// Returns [`Metric::Lag`] for a consumer, streams or share group, from its coordinator.
+    pub async fn lag_series(&self, group: &str, timeout: Duration) -> TimeSeries {
+        let coordinator = vec![self.coordinator(group)];
+        self.series(&[Metric::Lag], coordinator, Subject::Group(group), timeout).await
+    }
+
+    fn all_brokers(&self) -> Vec<NodeId> {
+        self.broker.metadata.image().brokers().map(|broker| broker.id).collect()
+    }
+
+    async fn series(
+        &self,
+        metrics: &[Metric],
+        brokers: Vec<NodeId>,
+        subject: Subject<'_>,
+        timeout: Duration,
+    ) -> TimeSeries {
+        let mut requests = Vec::new();
+        for broker in &brokers {
+            requests.push(tokio::time::timeout(timeout, self.request_samples(*broker, subject)));
+        }
+        let responses = join_all(requests).await;
+        let samples = responses.iter().map(|response| response.as_ref().ok()?.as_ref());
+        let samples: Vec<_> = brokers.into_iter().zip(samples).collect();
+        TimeSeries::combine(metrics, &samples, self.broker.clock.now())
+    }
+
+    async fn request_samples(&self, node: NodeId, subject: Subject<'_>) -> Option<Samples> {
+        let broker = &self.broker;
+        if node != broker.node_id && !self.live_brokers().contains(&node) {
+            return None;
+        }
+        match subject {
+            Subject::Node => query_status(broker, node, &NodeHistoryQuery).await.ok()?,
+            Subject::Group(group) => {
+                query_status(broker, node, &GroupHistoryQuery(group)).await.ok()?
+            }
+            Subject::Topic(topic) => {
+                let samples = query_status(broker, node, &TopicHistoryQuery(topic)).await.ok()?;
+                if samples.is_some() {
+                    return samples;
+                }
+                // An earlier release has the rates of the last ten minutes, and no sizes.
+                let rates =
+                    query_status(broker, node, &RecentTopicRatesQuery(topic)).await.ok()??;
+                Some(TopicRate::to_samples(&rates, Duration::ZERO))
+            }
+        }
+    }
+}
