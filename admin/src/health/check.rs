@@ -65,7 +65,8 @@ impl<'a> ClusterHealthCheck<'a> {
         let mut findings = Vec::from(survey.unavailable.findings(quorum));
         findings.extend(nodes.failures);
         findings.extend(partitions.findings());
-        findings.extend([nodes.full_disks, quorum_finding(quorum)]);
+        findings.push(nodes.full_disks);
+        findings.extend((!survey.is_controller_pending).then(|| quorum_finding(quorum)));
         findings.extend(nodes.losses);
         findings.retain(|finding| finding.count > 0);
         let mut warnings = nodes.warnings;
@@ -77,7 +78,7 @@ impl<'a> ClusterHealthCheck<'a> {
         let reassignments = partitions.reassigning;
         let mut hints = partitions.into_hints();
         hints.retain(|hint| hint.count > 0);
-        let healthy = findings.is_empty() && survey.pending.is_empty();
+        let healthy = findings.is_empty() && !survey.is_incomplete();
         Diagnosis { healthy, causes, findings, warnings, reassignments, hints }
     }
 }

@@ -82,9 +82,13 @@ impl<'a> RootCauses<'a> {
             causes.push(self.unavailable_nodes(findings.iter().find(|it| it.kind == QUORUM.id)));
         }
         causes.extend(findings.iter().filter_map(|finding| self.own_cause(finding)));
-        if causes.is_empty() && !self.survey.pending.is_empty() {
+        if causes.is_empty() && self.survey.is_incomplete() {
+            let nodes = match &self.survey.pending[..] {
+                [] => "the active controller".to_owned(),
+                pending => name_nodes(pending),
+            };
             causes.push(Cause {
-                title: format!("Waiting for {} to respond", name_nodes(&self.survey.pending)),
+                title: format!("Waiting for {nodes} to respond"),
                 next_step: "Check again in a few seconds.".to_owned(),
                 node_ids: self.survey.pending.iter().map(|node| node.0).collect(),
                 ..Cause::default()

@@ -46,11 +46,18 @@ pub struct BrokerSurvey {
     pub unavailable: UnavailableBrokers,
     /// The brokers whose response is still outstanding.
     pub pending: Vec<NodeId>,
+    /// Whether the response of the active controller is still outstanding.
+    pub is_controller_pending: bool,
     /// The latest report of each broker that has sent one.
     pub reports: Vec<(NodeId, Arc<BrokerReport>)>,
 }
 
 impl BrokerSurvey {
+    /// Whether a node has neither responded nor timed out.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.is_controller_pending || !self.pending.is_empty()
+    }
+
     /// Returns the data directories of all brokers.
     pub fn directories(&self) -> impl Iterator<Item = (NodeId, &DirectoryReport)> {
         self.reports.iter().flat_map(|(node, it)| it.directories.iter().map(|one| (*node, one)))

@@ -340,7 +340,8 @@ mod tests {
         This page is generated from the code. To regenerate it, run \
         `UPDATE=1 cargo test -p milena-broker protocol_support`.\n\n\
         The supported versions of each API. Any other request closes the connection, as in \
-        Apache Kafka 4.4.0.\n\n\
+        Apache Kafka 4.4.0. Only Milena has DescribeNodeStatus, which reports a \
+        broker's health and recent metrics.\n\n\
         - Handled by: the node that processes the request. Clients may send a controller request \
         to any broker, which forwards it to the active controller.\n\
         - Permissions: for those that a given request needs, see [Permissions](rights.md).\n\n\

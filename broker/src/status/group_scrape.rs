@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use super::group_lag::{GroupOffset, local_range, read_age};
 use super::offset_ranges::OffsetRanges;
 use crate::broker::Broker;
-use crate::system::blocking;
+use crate::system::{blocking, tasks};
 use crate::telemetry::state::{GroupPartitionState, GroupState, GroupsState};
 
 /// The maximum number of rows in a scrape: one per committed offset, and one per group without any.
@@ -74,7 +74,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let deadline = tokio::time::Instant::now() + COORDINATOR_TIMEOUT;
     // Continues after a timeout, so that the next scrape finds the coordinators loaded.
     let asked = Arc::clone(broker);
-    let loading = tokio::spawn(async move { asked.coordinators.groups.all().await.missing });
+    let loading = tasks::spawn(async move { asked.coordinators.groups.all().await.missing });
     if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
         tracing::debug!(%code, "a coordinator cannot be loaded for a scrape");
     }

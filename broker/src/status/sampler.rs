@@ -135,7 +135,7 @@ impl Counters {
 }
 
 /// Estimates the 99th percentile by interpolating within its bucket, as Prometheus does. The last
-/// bucket has no upper bound, so there the result is its lower bound or the mean, if that is higher.
+/// bucket has no upper bound, so there the result is the higher of its lower bound and the mean.
 fn p99_ms(buckets: &[u64], mean_ms: f64) -> f64 {
     let mut rank = buckets.iter().sum::<u64>() as f64 * 0.99;
     if rank == 0.0 {

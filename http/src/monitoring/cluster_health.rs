@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::CachedResponse;
 
 /// How long a broker's last report vouches for it while a newer one is outstanding. Live pages
 /// refresh more often, so a distant broker does not look unresponsive.
@@ -74,13 +75,17 @@ impl HttpRequestContext {
 
     /// Returns the status of the metadata quorum; `None` if no leader responds in time.
     pub async fn known_quorum(&self, timeout: Duration) -> Option<Arc<QuorumStatus>> {
+        let cached = self.query_quorum(timeout).await;
+        cached.answer.filter(|_| cached.silent_for.is_none())
+    }
+
+    async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
         let context = self.clone();
         let cached = self.nodes.quorum.ask((), timeout, move || {
             let context = context.clone();
             async move { context.quorum_status().await.ok() }
         });
-        let cached = cached.await;
-        cached.answer.filter(|_| cached.silent_for.is_none())
+        cached.await
     }
 
     /// Diagnoses the cluster, waiting at most `timeout` for other nodes to respond. Topics and
@@ -94,8 +99,10 @@ impl HttpRequestContext {
             (AclOperation::Describe, AclResource::Cluster),
         )?;
         let (survey, quorum) =
-            tokio::join!(self.query_brokers(timeout), self.known_quorum(timeout));
-        let survey = survey?;
+            tokio::join!(self.query_brokers(timeout), self.query_quorum(timeout));
+        let mut survey = survey?;
+        survey.is_controller_pending = quorum.answer.is_none() && quorum.silent_for.is_none();
+        let quorum = quorum.answer.filter(|_| quorum.silent_for.is_none());
         let mut check = ClusterHealthCheck::new(&survey);
         self.check_topics(&mut check);
         let may_see = |name: ObservedName<'_>| {

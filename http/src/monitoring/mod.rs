@@ -1,7 +1,6 @@
 //! Probes, metrics, and the health and history of the whole cluster.
 
 pub mod cluster_health;
-pub mod history;
 pub mod probes;
 pub mod reassignment_jobs;
 pub mod reassignment_progress;

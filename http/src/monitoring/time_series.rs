@@ -15,11 +15,11 @@ use milena_protocol::ids::NodeId;
 use crate::context::request_context::HttpRequestContext;
 
 /// Whose history to request.
-#[derive(Clone, Copy, Debug)]
-enum Subject<'a> {
+#[derive(Clone, Debug)]
+enum Subject {
     Node,
-    Topic(&'a str),
-    Group(&'a str),
+    Topic(String),
+    Group(String),
 }
 
 impl HttpRequestContext {
@@ -36,13 +36,19 @@ impl HttpRequestContext {
 
     /// Returns [`Metric::OF_TOPIC`] for a topic.
     pub async fn topic_series(&self, topic: &str, timeout: Duration) -> TimeSeries {
-        self.series(&Metric::OF_TOPIC, self.all_brokers(), Subject::Topic(topic), timeout).await
+        self.series(
+            &Metric::OF_TOPIC,
+            self.all_brokers(),
+            Subject::Topic(topic.to_owned()),
+            timeout,
+        )
+        .await
     }
 
     /// Returns [`Metric::Lag`] for a consumer, streams or share group, from its coordinator.
     pub async fn lag_series(&self, group: &str, timeout: Duration) -> TimeSeries {
         let coordinator = vec![self.coordinator(group)];
-        self.series(&[Metric::Lag], coordinator, Subject::Group(group), timeout).await
+        self.series(&[Metric::Lag], coordinator, Subject::Group(group.to_owned()), timeout).await
     }
 
     fn all_brokers(&self) -> Vec<NodeId> {
@@ -53,20 +59,25 @@ impl HttpRequestContext {
         &self,
         metrics: &[Metric],
         brokers: Vec<NodeId>,
-        subject: Subject<'_>,
+        subject: Subject,
         timeout: Duration,
     ) -> TimeSeries {
         let mut requests = Vec::new();
-        for broker in &brokers {
-            requests.push(tokio::time::timeout(timeout, self.request_samples(*broker, subject)));
+        for &broker in &brokers {
+            let (context, subject) = (self.clone(), subject.clone());
+            // In a task, so that a connection that is too slow for this page serves the next one.
+            let request =
+                tokio::spawn(async move { context.request_samples(broker, &subject).await });
+            requests.push(tokio::time::timeout(timeout, request));
         }
         let responses = join_all(requests).await;
-        let samples = responses.iter().map(|response| response.as_ref().ok()?.as_ref());
+        let samples =
+            responses.iter().map(|response| response.as_ref().ok()?.as_ref().ok()?.as_ref());
         let samples: Vec<_> = brokers.into_iter().zip(samples).collect();
         TimeSeries::combine(metrics, &samples, self.broker.clock.now())
     }
 
-    async fn request_samples(&self, node: NodeId, subject: Subject<'_>) -> Option<Samples> {
+    async fn request_samples(&self, node: NodeId, subject: &Subject) -> Option<Samples> {
         let broker = &self.broker;
         if node != broker.node_id && !self.live_brokers().contains(&node) {
             return None;

@@ -22,7 +22,6 @@ use tokio::time::timeout;
 
 use crate::context::connection::{ClientConnection, LISTENER, SocketEndpoints};
 use crate::context::error::Failure;
-use crate::monitoring::history::History;
 use crate::server::authentication::Logins;
 use crate::server::routes;
 use crate::server::tls::{self, HttpStream, OpenError, OpenStream};
@@ -61,10 +60,10 @@ struct ListenerContext {
 /// Serves HTTP on the node's `http.listeners`, until the current runtime shuts down.
 pub fn serve(node: &mut Node) {
     let logins = Arc::new(Logins::new(node.broker()));
-    let history = Arc::new(History::default());
+    let shared = Arc::new(routes::SharedState::default());
     for bound in node.take_http_listeners() {
         let (broker, logins) = (node.broker().clone(), logins.clone());
-        let history = history.clone();
+        let shared = shared.clone();
         let context = ListenerContext {
             listener: bound.listener,
             security: broker.config.http_security.clone(),
@@ -73,7 +72,7 @@ pub fn serve(node: &mut Node) {
             refused: RejectedClients::default(),
         };
         tokio::spawn(async move {
-            if let Err(error) = accept(broker, (logins, history), context, bound.socket).await {
+            if let Err(error) = accept(broker, (logins, shared), context, bound.socket).await {
                 tracing::error!(%error, "the HTTP listener has stopped");
             }
         });
@@ -82,7 +81,7 @@ pub fn serve(node: &mut Node) {
 
 async fn accept(
     broker: Arc<Broker>,
-    (logins, history): (Arc<Logins>, Arc<History>),
+    (logins, shared): (Arc<Logins>, Arc<routes::SharedState>),
     context: ListenerContext,
     listener: std::net::TcpListener,
 ) -> io::Result<()> {
@@ -100,9 +99,7 @@ async fn accept(
                 // this one.
                 let Ok(place) = quotas.enter(&name, remote.ip(), false).await else { continue };
                 let router = router
-                    .get_or_insert_with(|| {
-                        routes::router(broker.clone(), logins.clone(), history.clone())
-                    })
+                    .get_or_insert_with(|| routes::router(broker.clone(), logins.clone(), &shared))
                     .clone();
                 let context = context.clone();
                 tokio::spawn(async move { context.serve(router, stream, place).await });

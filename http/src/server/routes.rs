@@ -12,8 +12,9 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::console;
 use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
+use crate::context::known_nodes::KnownNodes;
 use crate::context::{request_context, request_limits};
-use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::Migrations;
 use crate::monitoring::{cluster_health, probes};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
@@ -80,17 +81,23 @@ impl Modify for SecuritySchemes {
     }
 }
 
+/// The state that all HTTP listeners of a node share.
+#[derive(Debug, Default)]
+pub struct SharedState {
+    nodes: Arc<KnownNodes>,
+    reassignments: Arc<Migrations>,
+}
+
 /// Builds the router of a node.
-pub fn router(node: Arc<Broker>, logins: Arc<Logins>, history: Arc<History>) -> Router {
+pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> Router {
     let cloud = Router::from(resources());
-    let nodes = history.nodes.clone();
     Router::from(all())
-        .merge(console::router().layer(Extension(history)))
+        .merge(console::router().layer(Extension(shared.reassignments.clone())))
         .nest(request_context::CLOUD_PREFIX, cloud)
         .fallback(error::no_such_route)
         .method_not_allowed_fallback(error::no_such_method)
         .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
-        .layer(Extension(nodes))
+        .layer(Extension(shared.nodes.clone()))
         .layer(Extension(Arc::new(SchemaRegistry::default())))
         // Each handler has its own limit for the size of its body.
         .layer(DefaultBodyLimit::disable())

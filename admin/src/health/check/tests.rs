@@ -200,6 +200,15 @@ fn a_cluster_is_not_healthy_before_every_broker_has_responded() {
 }
 
 #[test]
+fn a_slow_controller_is_not_a_lost_quorum() {
+    let mut cluster = Cluster { quorum: None, ..Cluster::healthy() };
+    cluster.survey.is_controller_pending = true;
+    let diagnosis = cluster.diagnose(&[]);
+    assert!(!diagnosis.healthy && diagnosis.findings.is_empty(), "{diagnosis:?}");
+    assert_eq!(titles(&diagnosis), ["Waiting for the active controller to respond"]);
+}
+
+#[test]
 fn a_silent_controller_is_unavailable_before_it_lags() {
     let mut cluster = Cluster::healthy().with_voters([0, 0, 2_001], [0, 0, 2_001]);
     cluster.survey.reports.pop();

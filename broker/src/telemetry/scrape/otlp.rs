@@ -50,7 +50,7 @@ impl OtlpMetrics {
         }
     }
 
-    /// Adds a histogram. Each bucket has its upper bound and its own count, which is not cumulative.
+    /// Adds a histogram. Each bucket has its upper bound and its count, which is not cumulative.
     pub(super) fn add_histogram(
         &mut self,
         labels: &[(&str, Cow<'_, str>)],

@@ -23,8 +23,7 @@ use crate::console::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::{ALTER_CLUSTER, DESCRIBE_CLUSTER};
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::history::History;
-use crate::monitoring::reassignment_jobs::NewMigration;
+use crate::monitoring::reassignment_jobs::{Migrations, NewMigration};
 
 fn drain_page(node: NodeId) -> Page {
     Page::new(Section::Nodes, &format!("Drain node {node}"))
@@ -134,12 +133,12 @@ fn plan_table(
 pub async fn submit(
     context: HttpRequestContext,
     Path(id): Path<i32>,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let node = NodeId(id);
-    Ok(match start(&context, &history, node, &input) {
+    Ok(match start(&context, &jobs, node, &input) {
         Ok(()) => redirect(&node_path(node)),
         Err(error) => form(&context, node, input.has("fewer"), &input.rejected(error))
             .respond(&context, drain_page(node)),
@@ -148,7 +147,7 @@ pub async fn submit(
 
 fn start(
     context: &HttpRequestContext,
-    history: &History,
+    jobs: &Arc<Migrations>,
     node: NodeId,
     input: &FormInput,
 ) -> Result<(), FormError> {
@@ -159,6 +158,6 @@ fn start(
     checked.map_err(|why| Failure::unprocessable(context.visibility().redact(&why)))?;
     let title = format!("Drain node {node}");
     let job = NewMigration { title, drained: Some(node), wanted, is_way_back: false, limit };
-    history.migrations.start(context, job).map_err(Failure::unprocessable)?;
+    jobs.start(context, job).map_err(Failure::unprocessable)?;
     Ok(())
 }

@@ -21,14 +21,14 @@ use crate::console::ui::{
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
-use crate::monitoring::history::History;
+use crate::monitoring::reassignment_jobs::Migrations;
 use crate::rest::brokers::broker_not_found;
 
 /// Shows a node.
 pub async fn show(
     context: HttpRequestContext,
     Path(id): Path<i32>,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}"), DESCRIBE_CLUSTER)?;
@@ -49,7 +49,7 @@ pub async fn show(
         page = page.action(link_button("Preview drain", &path, ButtonStyle::Secondary));
     }
     let content = html! {
-        @for job in history.migrations.all().iter().filter(|job| job.drained == Some(node)) {
+        @for job in jobs.all().iter().filter(|job| job.drained == Some(node)) {
             (job_status(&context, job))
         }
         @if row.load.replicas == 0 {

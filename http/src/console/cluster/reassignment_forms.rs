@@ -17,8 +17,7 @@ use crate::console::ui::{Field, Form, FormError, FormInput, PageResult, redirect
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::history::History;
-use crate::monitoring::reassignment_jobs::{NewMigration, limits};
+use crate::monitoring::reassignment_jobs::{Migrations, NewMigration, limits};
 
 /// The maximum number of partitions in one cancellation request.
 const CANCEL_BATCH: usize = 500;
@@ -76,11 +75,11 @@ pub fn start_form<'a>(context: &HttpRequestContext, topic: &str, input: &'a Form
 /// Starts a reassignment.
 pub async fn start(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
-    Ok(match start_job(&context, &history, &input) {
+    Ok(match start_job(&context, &jobs, &input) {
         Ok(()) => redirect(REASSIGNMENTS),
         Err(error) => start_form(&context, "", &input.rejected(error))
             .respond(&context, cluster_page(REASSIGNMENTS)),
@@ -89,7 +88,7 @@ pub async fn start(
 
 fn start_job(
     context: &HttpRequestContext,
-    history: &History,
+    jobs: &Arc<Migrations>,
     input: &FormInput,
 ) -> Result<(), FormError> {
     let topic = input.parse("topic", |name| find_topic(context, name))?;
@@ -109,7 +108,7 @@ fn start_job(
         is_way_back: false,
         limit,
     };
-    history.migrations.start(context, job).map_err(Failure::unprocessable)?;
+    jobs.start(context, job).map_err(Failure::unprocessable)?;
     Ok(())
 }
 
@@ -155,13 +154,13 @@ pub fn cancel_form<'a>(
 /// Cancels one reassignment, or all.
 pub async fn cancel(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let image = context.broker.metadata.image_owned();
     let chosen: Vec<(String, PartitionIndex)> = if input.has("all") {
-        history.migrations.stop_all();
+        jobs.stop_all();
         let moving = ClusterSnapshot::of(&image).ongoing_moves();
         moving.into_iter().map(|moved| (moved.id.topic.to_string(), moved.id.partition)).collect()
     } else {
@@ -170,7 +169,7 @@ pub async fn cancel(
         let partition = (input.text("topic").to_owned(), PartitionIndex(index));
         // Jobs remember the partition, so it must be one that exists.
         if image.topic(&partition.0).is_some_and(|topic| topic.partition(partition.1).is_some()) {
-            history.migrations.give_up(&TopicPartition::new(&*partition.0, partition.1));
+            jobs.give_up(&TopicPartition::new(&*partition.0, partition.1));
         }
         vec![partition]
     };
@@ -195,11 +194,11 @@ pub fn throttle_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> 
 /// Changes or removes the throttle.
 pub async fn throttle(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::IncrementalAlterConfigs, ALTER_CONFIGS)?;
-    Ok(match change_throttle(&context, &history, &input).await {
+    Ok(match change_throttle(&context, &jobs, &input).await {
         Ok(()) => redirect(REASSIGNMENTS),
         Err(error) => throttle_form(&context, &input.rejected(error))
             .respond(&context, cluster_page(REASSIGNMENTS)),
@@ -208,15 +207,15 @@ pub async fn throttle(
 
 async fn change_throttle(
     context: &HttpRequestContext,
-    history: &History,
+    jobs: &Arc<Migrations>,
     input: &FormInput,
 ) -> Result<(), FormError> {
     let changed = if input.has("remove") {
-        history.migrations.remove_limit(context).await
+        jobs.remove_limit(context).await
     } else {
         let rate = read_throttle(context, input)?;
         let rate = rate.ok_or_else(|| FormError::invalid("rate", "enter a rate"))?;
-        history.migrations.set_limit(context, rate).await
+        jobs.set_limit(context, rate).await
     };
     changed.map_err(|error| context.redacted_failure(&error).into())
 }

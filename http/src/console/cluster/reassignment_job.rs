@@ -17,8 +17,7 @@ use crate::console::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::history::History;
-use crate::monitoring::reassignment_jobs::Migration;
+use crate::monitoring::reassignment_jobs::{Migration, Migrations};
 
 /// Renders a job's status, with a button to stop or revert it.
 pub fn job_status(context: &HttpRequestContext, job: &Migration) -> Markup {
@@ -75,12 +74,12 @@ fn unknown_job() -> Failure {
 /// Stops a job and cancels its reassignments.
 pub async fn stop(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let number = input.text("number").parse().map_err(|_| unknown_job())?;
-    if let Some(title) = history.migrations.stop(number) {
+    if let Some(title) = jobs.stop(number) {
         let api = RequestedApi::Http("/console/migrations/stop");
         context.audit(api, AclResource::Cluster, format!("reassignment stopped: {title}"));
     }
@@ -90,12 +89,12 @@ pub async fn stop(
 /// Moves the partitions of a job back to their previous replicas.
 pub async fn revert(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     input: FormInput,
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let number = input.text("number").parse().map_err(|_| unknown_job())?;
-    let job = history.migrations.way_back(number).ok_or_else(unknown_job)?;
-    history.migrations.start(&context, job).map_err(Failure::unprocessable)?;
+    let job = jobs.way_back(number).ok_or_else(unknown_job)?;
+    jobs.start(&context, job).map_err(Failure::unprocessable)?;
     Ok(redirect(REASSIGNMENTS))
 }

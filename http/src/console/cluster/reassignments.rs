@@ -19,14 +19,13 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::monitoring::history::History;
-use crate::monitoring::reassignment_jobs::limits;
+use crate::monitoring::reassignment_jobs::{Migrations, limits};
 use crate::monitoring::reassignment_progress::{CopiedBytes, MovingPartition};
 
 /// Shows the reassignments with their progress.
 pub async fn show(
     context: HttpRequestContext,
-    Extension(history): Extension<Arc<History>>,
+    Extension(jobs): Extension<Arc<Migrations>>,
     query: TableQuery,
 ) -> PageResult {
     context.check(RequestedApi::Http(REASSIGNMENTS), DESCRIBE_CLUSTER)?;
@@ -45,7 +44,7 @@ pub async fn show(
         .action(throttle_form(&context, &input).dialog("Set throttle", ButtonStyle::Secondary))
         .action(start.dialog("Reassign partitions", ButtonStyle::Primary));
     let content = html! {
-        @for job in history.migrations.all() { (job_status(&context, &job)) }
+        @for job in jobs.all() { (job_status(&context, &job)) }
         (summary(&moving, &rates))
         (table(&context, &query, moving))
     };
