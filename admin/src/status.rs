@@ -38,11 +38,13 @@ pub enum StatusKind {
     TopicHistory = 8,
     /// The consumer lag of one group in the last hour.
     GroupHistory = 9,
+    /// The size of the partitions that the broker leads, by topic.
+    TopicSizes = 10,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -53,6 +55,7 @@ impl StatusKind {
         Self::NodeHistory,
         Self::TopicHistory,
         Self::GroupHistory,
+        Self::TopicSizes,
     ];
 
     /// Returns the kind with this number.
@@ -81,7 +84,11 @@ impl StatusKind {
             Self::Clients => Some("milena.clients"),
             Self::Client => Some("milena.client:"),
             Self::Ca => Some("milena.ca.status"),
-            Self::Health | Self::NodeHistory | Self::TopicHistory | Self::GroupHistory => None,
+            Self::Health
+            | Self::NodeHistory
+            | Self::TopicHistory
+            | Self::GroupHistory
+            | Self::TopicSizes => None,
         }
     }
 }

@@ -104,7 +104,9 @@ pub mod monitoring {
     pub use crate::telemetry::metrics::Metrics;
     pub use crate::telemetry::scrape::ExpositionFormat;
     pub use crate::telemetry::state::{NodeState, ThrottledClient};
-    pub use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRate, TopicRatesQuery};
+    pub use crate::telemetry::topic_rates::{
+        RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,
+    };
 }
 
 /// What the command line needs beyond the Kafka protocol: a node's files, its debug socket, and

@@ -37,6 +37,9 @@ pub fn filter(
         StatusKind::TopicRates => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
             rates.retain(|topic, _| view.sees(AclResource::Topic(topic)));
         }),
+        StatusKind::TopicSizes => edit(&json, |sizes: &mut BTreeMap<String, u64>| {
+            sizes.retain(|topic, _| view.sees(AclResource::Topic(topic)));
+        }),
         StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
         }),

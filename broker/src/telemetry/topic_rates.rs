@@ -32,6 +32,15 @@ impl StatusQuery for TopicRatesQuery {
     type Report = BTreeMap<String, TopicRate>;
 }
 
+/// Requests the size in bytes of the partitions that a broker leads, by topic.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicSizesQuery;
+
+impl StatusQuery for TopicSizesQuery {
+    const KIND: StatusKind = StatusKind::TopicSizes;
+    type Report = BTreeMap<String, u64>;
+}
+
 /// Requests the last ten minutes of the named topic's rates, which earlier releases have too.
 #[derive(Clone, Copy, Debug)]
 pub struct RecentTopicRatesQuery<'a>(pub &'a str);
@@ -223,6 +232,14 @@ impl TopicRates {
         let mut busy: Vec<_> = rates.filter(|(_, rate)| !rate.is_idle()).collect();
         busy.sort_by(|(_, a), (_, b)| b.bytes().total_cmp(&a.bytes()));
         busy.into_iter().take(MAX_LISTED).map(|(topic, rate)| (topic.clone(), rate)).collect()
+    }
+
+    /// Returns the latest size of each topic that has records in partitions that this node leads.
+    #[must_use]
+    pub fn sizes(&self) -> BTreeMap<String, u64> {
+        let table = self.0.lock();
+        let sizes = table.topics.iter().map(|(topic, it)| (topic, it.latest.size_bytes as u64));
+        sizes.filter(|(_, size)| *size > 0).map(|(topic, size)| (topic.clone(), size)).collect()
     }
 
     /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.

@@ -1,43 +1,52 @@
 //! The overview page: the cluster's health, size and traffic.
 
 use maud::{Markup, html};
-use milena_admin::health::{Cause, Diagnosis, Finding};
-use milena_admin::history::Metric;
+use milena_admin::history::{Metric, TimeSeries};
 use milena_broker::access::AclResource;
 
-use super::cluster::header::REASSIGNMENTS;
-use super::cluster::metrics::chart;
+use super::cluster::header::{METRICS, REASSIGNMENTS};
 use super::cluster::nodes::{BrokerRow, broker_table};
+use super::health::{anomalies, finding, problems};
+use super::series::{
+    SERIES_TIMEOUT, latency_chart, missing_note, throughput_chart, throughput_stat,
+};
 use super::topics::create;
-use super::ui::format::{decimal, number};
+use super::topics::header::topic_path;
+use super::ui::format::{byte_rate, count, decimal, number};
 use super::ui::{
-    ButtonStyle, FormInput, Page, PageResult, Section, Stat, TableQuery, Tone, alert, grid,
-    path_of, prose, section, sentence, stats, user_link,
+    ButtonStyle, FormInput, Page, PageResult, Section, Stat, Table, TableQuery, Tone, alert, grid,
+    section, stats, user_link,
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::PATIENCE;
+use crate::monitoring::topic_throughput::ClusterRates;
 
-/// The maximum number of names listed for a finding.
-const MAX_NAMES: usize = 12;
+/// The number of topics in the list of the busiest.
+const BUSIEST_TOPICS: usize = 5;
 
 /// Shows the findings of `milena cluster health`, and the size and traffic of the cluster.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
-    let (diagnosis, reports, series) = tokio::join!(
+    let (diagnosis, survey, series, rates) = tokio::join!(
         context.diagnose(PATIENCE),
         context.query_brokers(PATIENCE),
-        context.cluster_series(PATIENCE)
+        context.cluster_series(SERIES_TIMEOUT),
+        context.topic_rates(),
     );
     let diagnosis = diagnosis?;
-    let brokers = BrokerRow::all(&context, &reports?).await?;
+    let brokers = BrokerRow::all(&context, &survey?).await?;
     let content = html! {
-        (health(&diagnosis))
+        (problems(&diagnosis))
         (anomalies(&context))
-        (headline(&context, &brokers, &diagnosis))
-        (grid(&html! {
-            (chart(&series, Metric::BytesIn))
-            (chart(&series, Metric::BytesOut))
-        }))
+        @if diagnosis.reassignments > 0 {
+            @let partitions = count(diagnosis.reassignments, "partition");
+            (alert(Tone::Info, &format!("Reassigning {partitions}"),
+                &html! { p { a href=(REASSIGNMENTS) { "Show progress" } } }))
+        }
+        (headline(&context, &brokers, &series))
+        (grid(&html! { (throughput_chart(&series)) (latency_chart(&series)) }))
+        (missing_note(&series))
         (section("Brokers", &html! {}, &broker_table(&query, brokers)))
+        (busiest_topics(&context, &rates))
         @if !diagnosis.hints.is_empty() {
             (section("Recommendations", &html! {}, &html! {
                 @for hint in &diagnosis.hints { (finding(Tone::Neutral, hint)) }
@@ -51,79 +60,43 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     Ok(page.command("milena cluster health").live().render(&context, &content))
 }
 
-fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], diagnosis: &Diagnosis) -> Markup {
+fn headline(context: &HttpRequestContext, brokers: &[BrokerRow], series: &TimeSeries) -> Markup {
     let image = context.broker.metadata.image_owned();
     let partitions: usize = image.topics().map(|topic| topic.partitions().len()).sum();
+    let replicas: usize = brokers.iter().map(|row| row.load.replicas).sum();
     let online = brokers.iter().filter(|row| row.is_online).count();
     stats(&[
         Stat::new("Brokers online", format!("{online} of {}", brokers.len()))
             .tone(if online < brokers.len() { Tone::Danger } else { Tone::Neutral })
             .link(Section::Nodes.path()),
         Stat::new("Topics", number(image.topics().len())).link(Section::Topics.path()),
-        Stat::new("Partitions", number(partitions)).link("/console/topics?sort=partitions"),
-        Stat::new("Reassigning", number(diagnosis.reassignments)).link(REASSIGNMENTS),
+        Stat::new("Partitions", number(partitions))
+            .note(count(replicas, "replica"))
+            .link("/console/topics?sort=partitions"),
+        throughput_stat("Produced", series, (Metric::BytesIn, Metric::RecordsIn)).link(METRICS),
+        throughput_stat("Consumed", series, (Metric::BytesOut, Metric::RecordsOut)).link(METRICS),
     ])
 }
 
-fn health(diagnosis: &Diagnosis) -> Markup {
-    // Without findings, the only cause is a broker that has not responded yet.
-    let tone = if diagnosis.findings.is_empty() { Tone::Warning } else { Tone::Danger };
-    html! {
-        @if diagnosis.healthy && diagnosis.warnings.is_empty() {
-            (alert(Tone::Good, "The cluster is healthy.", &html! {}))
-        }
-        @for problem in &diagnosis.causes {
-            (cause(tone, problem))
-        }
-        @for warning in &diagnosis.warnings { (finding(Tone::Warning, warning)) }
-    }
-}
-
-fn cause(tone: Tone, cause: &Cause) -> Markup {
-    let body = html! {
-        @for detail in &cause.details { p { (prose(detail)) } }
-        @if !cause.consequences.is_empty() {
-            ul { @for consequence in &cause.consequences { li { (prose(consequence)) } } }
-        }
-        p { strong { "Next step: " } (cause.next_step) }
-        @if let Some(command) = &cause.command { p { code { (command) } } }
-    };
-    alert(tone, &cause.title, &body)
-}
-
-fn finding(tone: Tone, finding: &Finding) -> Markup {
-    let body = html! {
-        @if !finding.which.is_empty() {
-            ul { @for name in finding.which.iter().take(MAX_NAMES) { li { (prose(name)) } } }
-        }
-        p { (sentence(finding.advice)) }
-        @if let Some(command) = finding.command { p { code { (command) } } }
-    };
-    alert(tone, &finding.title, &body)
-}
-
-/// Renders the values that are far from their own history.
-fn anomalies(context: &HttpRequestContext) -> Markup {
-    let history = &context.broker.metrics.observed.history;
-    let compare =
-        |now: f64, usual: f64| format!("{} now, usually {}", decimal(now), decimal(usual));
-    let (metrics, mut groups) = (history.anomalous_metrics(), history.anomalous_groups());
-    groups.retain(|(group, _)| context.may_see(AclResource::Group(group)));
-    if metrics.is_empty() && groups.is_empty() {
+fn busiest_topics(context: &HttpRequestContext, rates: &ClusterRates) -> Markup {
+    let mut rows = rates.busiest_first();
+    rows.retain(|(topic, _)| context.may_see(AclResource::Topic(topic)));
+    rows.truncate(BUSIEST_TOPICS);
+    if rows.is_empty() {
         return html! {};
     }
-    let body = html! {
-        ul {
-            @for (metric, found) in &metrics {
-                li { (metric.title()) ": " (compare(found.now, found.usual)) }
-            }
-            @for (group, found) in groups.iter().take(MAX_NAMES) {
-                li {
-                    "Consumer lag of " (user_link(&path_of(Section::Groups.path(), group), group))
-                    ": " (compare(found.now, found.usual))
-                }
-            }
-        }
-    };
-    alert(Tone::Info, "Anomalies on this node", &body)
+    let table = Table::new("Busiest topics", &TableQuery::default(), rows)
+        .wide("Topic")
+        .number("Records produced")
+        .number("Produced")
+        .number("Consumed")
+        .render(|(topic, rate)| {
+            vec![
+                user_link(&topic_path(topic), topic),
+                html! { (decimal(rate.records_in.into())) "/s" },
+                html! { (byte_rate(rate.bytes_in.into())) },
+                html! { (byte_rate(rate.bytes_out.into())) },
+            ]
+        });
+    section("Busiest topics", &html! { a href=(Section::Topics.path()) { "All topics" } }, &table)
 }

@@ -24,6 +24,8 @@ pub struct KnownNodes {
     pub transactions: LastAnswers<NodeId, CoordinatedTransactions>,
     /// The topic rates on each broker.
     pub rates: LastAnswers<NodeId, BTreeMap<String, TopicRate>>,
+    /// The topic sizes on each broker; `None` for an earlier release, which does not report them.
+    pub topic_sizes: LastAnswers<NodeId, Option<BTreeMap<String, u64>>>,
     /// The clients of each broker.
     pub clients: LastAnswers<NodeId, Vec<ClientSummary>>,
     /// The size of each broker's replicas of the partitions being reassigned.

@@ -1,9 +1,9 @@
-//! The throughput of topics, summed over all nodes.
+//! The throughput and size of topics, summed over all nodes.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use milena_broker::monitoring::{TopicRate, TopicRatesQuery, query_status};
+use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
 use milena_protocol::ids::NodeId;
 
 use crate::context::request_context::HttpRequestContext;
@@ -23,6 +23,15 @@ impl ClusterRates {
     pub fn of(&self, topic: &str) -> TopicRate {
         self.topics.get(topic).copied().unwrap_or_default()
     }
+
+    /// Returns the topics that have traffic, ordered by their bytes in and out.
+    pub fn busiest_first(&self) -> Vec<(&str, TopicRate)> {
+        let bytes = |rate: &TopicRate| rate.bytes_in + rate.bytes_out;
+        let mut topics: Vec<_> =
+            self.topics.iter().map(|(name, it)| (name.as_str(), *it)).collect();
+        topics.sort_by(|(_, left), (_, right)| bytes(right).total_cmp(&bytes(left)));
+        topics
+    }
 }
 
 impl HttpRequestContext {
@@ -30,6 +39,25 @@ impl HttpRequestContext {
     pub fn live_brokers(&self) -> Vec<NodeId> {
         let image = self.broker.metadata.image();
         image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
+    }
+
+    /// Returns the size of each topic that has records, counting each partition once. Returns `None`
+    /// unless every live broker has reported, because a partial sum would be misleading.
+    pub async fn topic_sizes(&self) -> Option<BTreeMap<String, u64>> {
+        let requests = self.live_brokers().into_iter().map(|node| {
+            let broker = self.broker.clone();
+            self.nodes.topic_sizes.ask(node, PATIENCE, move || {
+                let broker = broker.clone();
+                async move { query_status(&broker, node, &TopicSizesQuery).await.ok() }
+            })
+        });
+        let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
+        for response in join_all(requests).await {
+            for (topic, size) in response.answer.as_deref()?.as_ref()? {
+                *sizes.entry(topic.clone()).or_default() += size;
+            }
+        }
+        Some(sizes)
     }
 
     /// Returns the produce and fetch rates of each topic.

@@ -6,9 +6,10 @@ use milena_broker::access::RequestedApi;
 use milena_protocol::ids::NodeId;
 
 use super::header::{DISKS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
-use crate::console::ui::format::{NONE, number, size};
+use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{
-    PageResult, Stat, Table, TableQuery, Tone, badge, empty_state, stats, usage, user_text,
+    PageResult, Stat, Table, TableQuery, Tone, badge, empty_state, progress, stats, usage,
+    user_text,
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
@@ -64,12 +65,15 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeI
         .sort("capacity", |(_, directory)| directory.total_bytes.map_or(-1, |it| it as i64).into())
         .wide("Usage")
         .sort("usage", |(_, directory)| used_fraction(directory).unwrap_or(-1.0).into())
+        .wide("Incoming from other disks")
         .empty(empty_state("No disks reported", "", &html! {}))
         .render(|(node, directory)| {
             let state = if directory.is_offline {
                 badge(Tone::Danger, "Offline")
             } else if unavailable.contains(node) {
                 badge(Tone::Neutral, "Unknown")
+            } else if directory.is_cordoned {
+                badge(Tone::Warning, "Cordoned")
             } else {
                 badge(Tone::Good, "Online")
             };
@@ -80,6 +84,22 @@ pub fn disk_table(query: &TableQuery, reports: &BrokerSurvey, only: Option<NodeI
                 html! { (known_size(directory.free_bytes)) },
                 html! { (known_size(directory.total_bytes)) },
                 used_fraction(directory).map_or_else(|| html! { (NONE) }, |it| usage("Usage", it)),
+                incoming(directory),
             ]
         })
+}
+
+/// Renders the progress of the replicas that are moving to a directory within its broker.
+fn incoming(directory: &DirectoryReport) -> Markup {
+    let copied = directory.incoming_copied_bytes;
+    let total = copied.saturating_add(directory.incoming_remaining_bytes);
+    html! {
+        @if directory.incoming_replicas > 0 {
+            (progress("Copied", copied as f64 / total.max(1) as f64))
+            span.sub {
+                (count(directory.incoming_replicas, "replica")) ", "
+                (size(copied)) " of " (size(total))
+            }
+        } @else { span.quiet { (NONE) } }
+    }
 }

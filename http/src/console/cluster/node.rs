@@ -1,4 +1,4 @@
-//! The page of a node: its state, load and disks.
+//! The page of a node: its state, load, disks and metrics.
 
 use std::sync::Arc;
 
@@ -11,8 +11,10 @@ use milena_protocol::ids::NodeId;
 use super::disks::disk_table;
 use super::header::node_path;
 use super::leaders::election_notice;
+use super::metrics::totals;
 use super::nodes::BrokerRow;
 use super::reassignment_job::job_status;
+use crate::console::series::SERIES_TIMEOUT;
 use crate::console::ui::format::{NONE, number, percent};
 use crate::console::ui::{
     ButtonStyle, Page, PageResult, Section, Stat, TableQuery, Tone, alert, badge, link_button,
@@ -33,7 +35,9 @@ pub async fn show(
 ) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes/{id}"), DESCRIBE_CLUSTER)?;
     let node = NodeId(id);
-    let reports = context.query_brokers(PATIENCE).await?;
+    let (reports, series) =
+        tokio::join!(context.query_brokers(PATIENCE), context.broker_series(node, SERIES_TIMEOUT));
+    let reports = reports?;
     let brokers = BrokerRow::all(&context, &reports).await?;
     let row = brokers.into_iter().find(|row| row.broker.broker_id == node);
     let row = row.ok_or_else(|| broker_not_found(id))?;
@@ -65,6 +69,7 @@ pub async fn show(
             Stat::new("Rack", row.broker.rack.as_deref().unwrap_or(NONE)),
         ]))
         (section("Disks", &html! {}, &disk_table(&query, &reports, Some(node))))
+        (section("Metrics", &html! {}, &totals(&series)))
     };
     Ok(page.command("milena cluster info").live().render(&context, &content))
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_admin::health::DamageReport;
+use milena_admin::health::{BrokerSurvey, DamageReport};
 use milena_broker::access::{AclResource, RequestedApi};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::NodeId;
 
 use super::header::{REPAIRS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
 use crate::console::topics::header::partition_link;
-use crate::console::ui::format::number;
+use crate::console::ui::format::{number, size};
 use crate::console::ui::{
     PageResult, Table, TableQuery, Tone, badge, empty_state, progress, section, sentence,
 };
@@ -46,8 +46,10 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
             @if hidden > 0 {
                 p.error { "Damaged ranges in topics that you may not describe: " (number(hidden)) }
             }
-            @if hidden == 0 || !damage.is_empty() { (damage_table(&query, damage)) }
+            @if hidden == 0 || !damage.is_empty() { (damage_table(&context, &query, damage)) }
         }))
+        (section("Checksum verification since each broker started", &html! {},
+            &scrubber_table(&query.prefixed("scrubber."), &reports)))
     };
     Ok(cluster_page(REPAIRS).command("milena cluster health").live().render(&context, &content))
 }
@@ -94,8 +96,13 @@ fn catch_up_table(
         })
 }
 
-fn damage_table(query: &TableQuery, damage: Vec<(NodeId, &DamageReport)>) -> Markup {
+fn damage_table(
+    context: &HttpRequestContext,
+    query: &TableQuery,
+    damage: Vec<(NodeId, &DamageReport)>,
+) -> Markup {
     let hint = "Brokers verify checksums in the background, and repair damage from other replicas.";
+    let mut visibility = context.visibility();
     Table::new("Damaged records", query, damage)
         .search("Filter by topic", |(_, range)| vec![&range.topic])
         .wide("Partition")
@@ -120,9 +127,30 @@ fn damage_table(query: &TableQuery, damage: Vec<(NodeId, &DamageReport)>) -> Mar
                 html! { (number((range.end_offset - range.start_offset).max(0))) },
                 html! {
                     (state)
-                    span.sub { (sentence(&range.cause)) }
-                    @if !range.obstacle.is_empty() { span.sub { (sentence(&range.obstacle)) } }
+                    span.sub { (sentence(&visibility.redact(&range.cause))) }
+                    @if !range.obstacle.is_empty() {
+                        span.sub { (sentence(&visibility.redact(&range.obstacle))) }
+                    }
                 },
+            ]
+        })
+}
+
+fn scrubber_table(query: &TableQuery, survey: &BrokerSurvey) -> Markup {
+    let rows = survey.reports.iter().filter_map(|(node, report)| Some((*node, report.repairs?)));
+    Table::new("Checksum verification", query, rows.collect())
+        .wide("Broker")
+        .number("Verified")
+        .number("Complete passes")
+        .number("Completed repairs")
+        .number("Skipped offsets")
+        .render(|(node, counts)| {
+            vec![
+                node_link(*node),
+                html! { (size(counts.scrubbed_bytes)) },
+                html! { (number(counts.scrub_passes)) },
+                html! { (number(counts.completed_repairs)) },
+                html! { (number(counts.skipped_offsets)) },
             ]
         })
 }

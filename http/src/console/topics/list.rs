@@ -1,12 +1,9 @@
 //! The list of topics.
 
-use std::collections::HashMap;
-
 use maud::{Markup, html};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::TopicRate;
 use milena_cluster::metadata::image::TopicImage;
-use milena_protocol::ids::Uuid;
 
 use super::create;
 use super::header::topic_path;
@@ -22,17 +19,13 @@ use crate::context::request_context::HttpRequestContext;
 struct TopicRow<'a> {
     topic: &'a TopicImage,
     replication: TopicReplication,
-    bytes: u64,
+    bytes: Option<u64>,
     rate: TopicRate,
 }
 
 /// Shows a page of the topics that the caller may describe.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
-    let rates = context.topic_rates().await;
-    let mut sizes: HashMap<Uuid, u64> = HashMap::new();
-    for partition in context.broker.replicas.all() {
-        *sizes.entry(partition.topic_id()).or_default() += partition.reader().size_bytes();
-    }
+    let (rates, sizes) = tokio::join!(context.topic_rates(), context.topic_sizes());
     let image = context.broker.metadata.image_owned();
     let resolver = context.broker.resolver(&image);
     let visible = image.topics().filter(|topic| context.may_see(AclResource::Topic(topic.name())));
@@ -40,7 +33,9 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .map(|topic| TopicRow {
             topic,
             replication: TopicReplication::of(topic, &resolver),
-            bytes: sizes.get(&topic.id()).copied().unwrap_or(0),
+            bytes: sizes
+                .as_ref()
+                .map(|sizes| sizes.get(topic.name().as_str()).copied().unwrap_or(0)),
             rate: rates.of(topic.name()),
         })
         .collect();
@@ -83,8 +78,8 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
         .number("Partitions")
         .sort("partitions", |row| row.topic.partition_count().into())
         .number("Replicas")
-        .number("Size on this node")
-        .sort("size", |row| row.bytes.into())
+        .number("Size")
+        .sort("size", |row| row.bytes.unwrap_or(0).into())
         .number("Produced")
         .sort("written", |row| row.rate.bytes_in.into())
         .number("Consumed")
@@ -102,7 +97,7 @@ fn table(query: &TableQuery, rows: Vec<TopicRow<'_>>) -> Markup {
                 row.replication.badge(),
                 html! { (number(row.topic.partition_count())) },
                 html! { (replication_factor(row.topic)) },
-                html! { (size(row.bytes)) },
+                html! { (row.bytes.map_or_else(|| NONE.to_owned(), size)) },
                 throughput(row.rate.bytes_in, row.rate.records_in),
                 throughput(row.rate.bytes_out, row.rate.records_out),
                 link_button("Records", &format!("{path}/records"), ButtonStyle::Small),

@@ -10,12 +10,14 @@ use super::lookup::find_topic;
 use super::replication::replication_factor;
 use super::setting_field::display_value;
 use crate::console::fields::NameInPath;
-use crate::console::ui::format::{byte_rate, number};
+use crate::console::series::{
+    SERIES_TIMEOUT, chart, latest, missing_note, throughput_chart, throughput_stat,
+};
+use crate::console::ui::format::{NONE, number, size};
 use crate::console::ui::{
-    Chart, PageResult, Stat, Unit, card, command, grid, properties, stats, user_text,
+    PageResult, Stat, Unit, card, command, grid, properties, stats, user_text,
 };
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
 use crate::rest::configs::owner::ConfigTarget;
 
 /// The settings on the overview, with their labels.
@@ -33,27 +35,26 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
     let topic = find_topic(&context, &name)?;
     let target = ConfigTarget::Topic(name.clone());
     let (settings, history) =
-        tokio::join!(context.describe(&target, None), context.topic_series(&name, PATIENCE));
+        tokio::join!(context.describe(&target, None), context.topic_series(&name, SERIES_TIMEOUT));
     let path = topic_path(&name);
-    let latest = |metric| history.points(metric).last().map_or(0.0, |(_, value)| value.max(0.0));
+    let bytes = latest(&history, Metric::Size);
+    let records = [("Produced", Metric::RecordsIn), ("Consumed", Metric::RecordsOut)];
     let content = html! {
         (stats(&[
             Stat::new("Partitions", number(topic.partition_count()))
                 .link(format!("{path}/partitions")),
             Stat::new("Replication factor", number(replication_factor(&topic))),
-            Stat::new("Produced", byte_rate(latest(Metric::BytesIn))),
-            Stat::new("Consumed", byte_rate(latest(Metric::BytesOut))),
+            Stat::new("Size", bytes.map_or_else(|| NONE.to_owned(), |bytes| size(bytes as u64)))
+                .note("Without replication"),
+            throughput_stat("Produced", &history, (Metric::BytesIn, Metric::RecordsIn)),
+            throughput_stat("Consumed", &history, (Metric::BytesOut, Metric::RecordsOut))
+                .link(format!("{path}/groups")),
         ]))
+        (missing_note(&history))
         (grid(&html! {
-            (Chart::new("Throughput", Unit::BytesPerSecond)
-                .series("Produced", history.points(Metric::BytesIn))
-                .series("Consumed", history.points(Metric::BytesOut))
-                .render())
-            (Chart::new("Records", Unit::PerSecond)
-                .series("Produced", history.points(Metric::RecordsIn))
-                .series("Consumed", history.points(Metric::RecordsOut))
-                .render())
-            (Chart::new("Size", Unit::Bytes).series("Size", history.points(Metric::Size)).render())
+            (throughput_chart(&history))
+            (chart("Records", Unit::PerSecond, &history, &records))
+            (chart("Size", Unit::Bytes, &history, &[("Now", Metric::Size)]))
             // Users may see a topic without its settings.
             @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
         }))

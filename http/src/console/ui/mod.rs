@@ -47,5 +47,5 @@ pub use navigation::{Section, is_folder, path_of};
 pub use page::{Page, PageFailure, PageResult, redirect};
 pub use status::{Tone, alert, badge, progress, usage};
 pub use table::Table;
-pub use table_query::TableQuery;
+pub use table_query::{TableQuery, segments};
 pub use text::{escape, long_text, prose, sentence, user_link, user_text};

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::format::number;
 use super::layout::empty_state;
-use super::table_query::TableQuery;
+use super::table_query::{TableQuery, segments};
 
 const PAGE_SIZE: usize = 50;
 
@@ -213,14 +213,7 @@ impl TableView {
     fn add_filter<'a>(&mut self, name: &str, options: &[(&'a str, &str)]) -> &'a str {
         let mut values = options.iter().map(|(value, _)| *value);
         let chosen = values.find(|value| *value == self.query.text(name)).unwrap_or_default();
-        self.filters.push(html! {
-            div.segments {
-                @for (value, label) in options {
-                    a href=(self.query.link(&[(name, value), ("page", "")]))
-                        aria-current=[(*value == chosen).then_some("true")] { (label) }
-                }
-            }
-        });
+        self.filters.push(segments(&self.query, name, options, chosen));
         chosen
     }
 

@@ -2,6 +2,7 @@
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
+use maud::{Markup, html};
 
 use super::page::PageFailure;
 use crate::context::error::Failure;
@@ -57,5 +58,17 @@ impl<S: Send + Sync> FromRequestParts<S> for TableQuery {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageFailure> {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
         Ok(query.map_err(Failure::bad_query)?.0.into())
+    }
+}
+
+/// Renders a switch between values of the query parameter `name`, from values and their labels.
+pub fn segments(query: &TableQuery, name: &str, options: &[(&str, &str)], chosen: &str) -> Markup {
+    html! {
+        div.segments {
+            @for (value, label) in options {
+                a href=(query.link(&[(name, value), ("page", "")]))
+                    aria-current=[(*value == chosen).then_some("true")] { (label) }
+            }
+        }
     }
 }
