@@ -6,16 +6,14 @@
 
 use std::collections::HashMap;
 
-use milena_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
+use milena_protocol::api::list_offsets::ListOffsetsRequest;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::options::Start;
 use super::place::Key;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::offsets::{Isolation, OffsetSpec, missing, read};
+use crate::offsets::{self, Isolation, OffsetSpec, missing, read};
 
 /// A partition whose starting offset is looked up.
 #[derive(Clone, Debug)]
@@ -113,34 +111,15 @@ async fn ask(
 }
 
 fn request(isolation: Isolation, asked: &[(&StartLookup, OffsetSpec)]) -> ListOffsetsRequest {
-    let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for (sought, spec) in asked {
-        let partition = ListOffsetsPartition {
-            partition_index: sought.key.1,
-            current_leader_epoch: sought.epoch,
-            timestamp: spec.timestamp(),
-        };
-        // The lookups are sorted, so the partitions of a topic are adjacent.
-        match topics.last_mut().filter(|topic| *topic.name == *sought.key.0) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(ListOffsetsTopic {
-                name: (*sought.key.0).into(),
-                partitions: vec![partition],
-            }),
-        }
-    }
-    ListOffsetsRequest {
-        replica_id: NodeId::NONE,
-        isolation_level: isolation.number(),
-        topics,
-        ..Default::default()
-    }
+    let lookups = asked.iter().map(|(it, spec)| (&*it.key.0, it.key.1, it.epoch, *spec));
+    offsets::request(lookups, isolation)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
+    use milena_protocol::api::list_offsets::ListOffsetsPartition;
     use milena_protocol::ids::{PartitionIndex, Timestamp};
 
     use super::*;

@@ -25,4 +25,5 @@ mod step;
 
 pub use consumer::{GroupConsumer, GroupEvent, GroupMetadata};
 pub use offsets::{CommittedOffset, Offsets};
+pub(crate) use offsets::{commit_request, send_commit, try_fetch};
 pub use options::{ClassicAssignor, GroupOptions, GroupProtocol, Subscription};

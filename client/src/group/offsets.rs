@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::step::MemberIdentity;
 use crate::backoff::Backoff;
 use crate::client::Client;
+use crate::connection::Connection;
 use crate::consumer::Key;
 use crate::error::{ClientError, Refused};
 
@@ -100,17 +101,27 @@ impl OffsetCommitter {
         let connection = self.client.coordinator(&self.group).await?.1;
         let standing = self.standing.borrow_and_update().clone();
         let request = OffsetCommitRequest {
-            group_id: self.group.as_str().into(),
             generation_id_or_member_epoch: standing.epoch,
             member_id: standing.member_id.as_str().into(),
             group_instance_id: self.instance_id.as_deref().map(Into::into),
-            topics: by_topic(offsets),
-            ..Default::default()
+            ..commit_request(&self.group, offsets)
         };
-        let version = connection.version_of::<OffsetCommitRequest>()?.min(LAST_VERSION_WITH_NAMES);
-        let response = connection.submit(&request, version)?.wait().await?;
-        check_response(&self.group, &response)
+        check_response(&self.group, &send_commit(&connection, &request).await?)
     }
+}
+
+/// Builds a commit that names no member.
+pub fn commit_request(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
+    OffsetCommitRequest { group_id: group.into(), topics: by_topic(offsets), ..Default::default() }
+}
+
+/// Sends a commit to the group's coordinator.
+pub async fn send_commit(
+    connection: &Connection,
+    request: &OffsetCommitRequest,
+) -> Result<OffsetCommitResponse, ClientError> {
+    let version = connection.version_of::<OffsetCommitRequest>()?.min(LAST_VERSION_WITH_NAMES);
+    connection.submit(request, version)?.wait().await
 }
 
 fn by_topic(offsets: &Offsets) -> Vec<OffsetCommitRequestTopic> {
@@ -163,7 +174,7 @@ pub async fn fetch(
     let deadline = Instant::now() + patience;
     let mut backoff = Backoff::default();
     loop {
-        match try_fetch(client, group, wanted, stable).await {
+        match try_fetch(client, group, Some(wanted), stable).await {
             Err(error) if error.is_retriable() && Instant::now() < deadline => {
                 sleep(backoff.next_delay()).await;
             }
@@ -177,16 +188,17 @@ pub async fn fetch(
     }
 }
 
-async fn try_fetch(
+/// Fetches committed offsets once: those of the `wanted` partitions, or all.
+pub async fn try_fetch(
     client: &Client,
     group: &str,
-    wanted: &[Key],
+    wanted: Option<&[Key]>,
     stable: bool,
 ) -> Result<Offsets, ClientError> {
     let connection = client.coordinator(group).await?.1;
     let version = connection.version_of::<OffsetFetchRequest>()?.min(LAST_VERSION_WITH_NAMES);
     let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
-    for (topic, partition) in wanted {
+    for (topic, partition) in wanted.unwrap_or_default() {
         topics.entry(topic).or_default().push(*partition);
     }
     let mut request = OffsetFetchRequest { require_stable: stable, ..Default::default() };
@@ -198,7 +210,7 @@ async fn try_fetch(
         });
         request.groups = vec![OffsetFetchRequestGroup {
             group_id: group.into(),
-            topics: Some(topics.collect()),
+            topics: wanted.map(|_| topics.collect()),
             ..Default::default()
         }];
     } else {
@@ -207,7 +219,7 @@ async fn try_fetch(
             partition_indexes,
         });
         request.group_id = group.into();
-        request.topics = Some(topics.collect());
+        request.topics = wanted.map(|_| topics.collect());
         // Versions before 7 cannot wait for transactions.
         request.require_stable &= version >= 7;
     }
