@@ -55,7 +55,7 @@ pub mod settings {
 pub mod api {
     pub use crate::broker::Broker;
     pub use crate::broker::throttle::HandlingTime;
-    pub use crate::handlers::{describe_cluster, fetch, metadata, produce};
+    pub use crate::handlers::{fetch, metadata, produce};
     pub use crate::in_process::{Reach, client, with_caller};
     pub use crate::network::dispatch;
     pub use crate::peers::{BrokerConnectionPool, BrokerConnector, PeerPurpose};

@@ -21,7 +21,8 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-        let found = self.retry_on_coordinator(|| try_fetch(&self.client, group, None, false)).await?;
+        let found =
+            self.retry_on_coordinator(|| try_fetch(&self.client, group, None, false)).await?;
         let found = found.into_iter();
         Ok(found.map(|((topic, index), it)| ((topic.to_string(), index), it.offset)).collect())
     }
@@ -39,7 +40,9 @@ impl Admin {
         let (_, connection) = self.client.coordinator(group).await?;
         let offsets: Offsets = offsets
             .iter()
-            .map(|((topic, index), offset)| ((topic.as_str().into(), *index), CommittedOffset::at(*offset)))
+            .map(|((topic, index), offset)| {
+                ((topic.as_str().into(), *index), CommittedOffset::at(*offset))
+            })
             .collect();
         let response = send_commit(&connection, &commit_request(group, &offsets)).await?;
         let each = response.topics.iter().flat_map(|topic| {

@@ -8,11 +8,9 @@ use std::time::Instant;
 use axum::extract::{FromRequestParts, OriginalUri};
 use axum::http::header::HOST;
 use axum::http::request::Parts;
+use milena_client::admin::{ClusterDescription, DescribedBroker};
 use milena_client::metadata::host_and_port;
 use milena_protocol::api;
-use milena_protocol::api::describe_cluster::{
-    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
-};
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataTopic};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -25,9 +23,7 @@ use crate::context::error::Failure;
 use crate::context::known_nodes::KnownNodes;
 use milena_broker::access::{AclOperation, AclResource, Requester};
 use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
-use milena_broker::api::{
-    Broker, ConnectionPeer, ListenerScope, RequestContext, describe_cluster, metadata,
-};
+use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, metadata};
 
 /// A second prefix of all `/v3` paths, as in Confluent Cloud.
 pub const CLOUD_PREFIX: &str = "/kafka";
@@ -148,32 +144,19 @@ impl HttpRequestContext {
     /// that reached the local address of this connection.
     ///
     /// # Errors
-    /// If the caller is not authorized.
-    pub async fn cluster(&self) -> Result<DescribeClusterResponse, Failure> {
-        self.describe_cluster(false).await
+    /// If the response exceeds a limit.
+    pub async fn cluster(&self) -> Result<ClusterDescription, Failure> {
+        let mut cluster = self.admin().describe_cluster().await?;
+        cluster.brokers.retain(|broker| !broker.is_fenced);
+        Ok(cluster)
     }
 
     /// Returns all registered brokers, including fenced ones.
     ///
     /// # Errors
     /// As [`HttpRequestContext::cluster`].
-    pub async fn registered_brokers(&self) -> Result<Vec<DescribeClusterBroker>, Failure> {
-        Ok(self.describe_cluster(true).await?.brokers)
-    }
-
-    async fn describe_cluster(
-        &self,
-        include_fenced_brokers: bool,
-    ) -> Result<DescribeClusterResponse, Failure> {
-        let mut context = self.context::<DescribeClusterRequest>();
-        if let Some(peer) = self.as_kafka_client() {
-            context.peer = Arc::new(peer);
-        }
-        let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
-        let response = describe_cluster::handle(self.broker.clone(), context, request).await;
-        let right = (AclOperation::Describe, AclResource::Cluster);
-        self.check_answer(response.error_code, response.error_message.as_ref(), right)?;
-        Ok(response)
+    pub async fn registered_brokers(&self) -> Result<Vec<DescribedBroker>, Failure> {
+        Ok(self.admin().describe_cluster().await?.brokers)
     }
 
     /// Returns the caller as if it were connected to the broker's first Kafka listener. A

@@ -10,8 +10,7 @@ use milena_admin::health::{
 };
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{health_report, request_health_report};
-use milena_client::admin::{DescribedBroker, QuorumStatus};
-use milena_client::metadata::host_and_port;
+use milena_client::admin::QuorumStatus;
 use milena_cluster::configs::topic_keys;
 use milena_protocol::ids::NodeId;
 use tokio::time::Instant;
@@ -32,13 +31,7 @@ impl HttpRequestContext {
     /// # Errors
     /// If the brokers cannot be listed.
     pub async fn query_brokers(&self, timeout: Duration) -> Result<BrokerSurvey, Failure> {
-        let brokers = self.registered_brokers().await?.into_iter().map(|broker| DescribedBroker {
-            node_id: broker.broker_id,
-            address: host_and_port(&broker.host, broker.port),
-            rack: None,
-            is_fenced: broker.is_fenced,
-        });
-        let brokers: Vec<DescribedBroker> = brokers.collect();
+        let brokers = self.registered_brokers().await?;
         let query = |node| self.query_broker(node, timeout);
         let mut survey = survey_brokers(&brokers, timeout, query).await;
         if !self.broker.config.process_roles.broker {

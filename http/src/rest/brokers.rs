@@ -7,9 +7,9 @@ use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
+use milena_client::admin::DescribedBroker;
 use milena_cluster::metadata::image::{BrokerImage, EndpointImage, MetadataImage};
 use milena_protocol::api::ApiKey;
-use milena_protocol::api::describe_cluster::DescribeClusterBroker;
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -99,9 +99,10 @@ impl BrokerView {
 }
 
 impl Broker {
-    fn of(call: &HttpRequestContext, look: &BrokerView, broker: DescribeClusterBroker) -> Self {
-        let id = broker.broker_id;
+    fn of(call: &HttpRequestContext, look: &BrokerView, broker: DescribedBroker) -> Self {
+        let id = broker.node_id;
         let path = format!("/brokers/{id}");
+        let (host, port) = broker.address.rsplit_once(':').unwrap_or_default();
         let registered = look.image.broker(id);
         let endpoints = registered.map_or(&[][..], |it| &it.endpoints);
         let load = look.loads.get(&id).copied().unwrap_or_default();
@@ -110,9 +111,9 @@ impl Broker {
             metadata: call.resource(&path, &format!("/broker={id}")),
             cluster_id: call.broker.cluster_id.to_string(),
             broker_id: id.0,
-            host: broker.host.to_string(),
-            port: broker.port,
-            rack: broker.rack.map(|rack| rack.to_string()),
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: port.parse().unwrap_or(-1),
+            rack: broker.rack,
             endpoints: endpoints.iter().map(BrokerEndpoint::of).collect(),
             broker_epoch: registered.map_or(-1, |it| it.epoch.0),
             is_fenced: broker.is_fenced,
@@ -165,7 +166,7 @@ pub async fn one(at: ClusterRequest<BrokerPath>) -> Result<Json<Broker>, Failure
     let id = at.path.broker_id;
     let mut brokers = at.registered_brokers().await?.into_iter();
     let broker =
-        brokers.find(|broker| broker.broker_id.0 == id).ok_or_else(|| broker_not_found(id))?;
+        brokers.find(|broker| broker.node_id.0 == id).ok_or_else(|| broker_not_found(id))?;
     Ok(Json(Broker::of(&at, &BrokerView::at(&at), broker)))
 }
 

@@ -1,7 +1,6 @@
 //! The cluster resource. A node knows only its own cluster.
 
 use axum::Json;
-use milena_protocol::ids::NodeId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -31,13 +30,12 @@ pub struct Cluster {
 
 impl Cluster {
     async fn of(call: &HttpRequestContext) -> Result<Self, Failure> {
-        let controller = call.cluster().await?.controller_id;
+        let controller = call.cluster().await?.controller;
         Ok(Self {
             kind: "KafkaCluster",
             metadata: call.resource("", ""),
             cluster_id: call.broker.cluster_id.to_string(),
-            controller: (controller != NodeId::NONE)
-                .then(|| call.link(&format!("/brokers/{controller}"))),
+            controller: controller.map(|id| call.link(&format!("/brokers/{id}"))),
             acls: call.link("/acls"),
             brokers: call.link("/brokers"),
             broker_configs: call.link("/broker-configs"),

@@ -39,7 +39,7 @@ pub async fn show(
         tokio::join!(context.query_brokers(PATIENCE), context.broker_series(node, SERIES_TIMEOUT));
     let reports = reports?;
     let brokers = BrokerRow::all(&context, &reports).await?;
-    let row = brokers.into_iter().find(|row| row.broker.broker_id == node);
+    let row = brokers.into_iter().find(|row| row.broker.node_id == node);
     let row = row.ok_or_else(|| broker_not_found(id))?;
     let mut page = Page::new(Section::Nodes, &format!("Node {node}"))
         .parent("Nodes", Section::Nodes.path())

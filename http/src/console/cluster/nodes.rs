@@ -4,9 +4,8 @@ use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::health::BrokerSurvey;
 use milena_broker::access::RequestedApi;
+use milena_client::admin::DescribedBroker;
 use milena_client::admin::QuorumStatus;
-use milena_client::metadata::host_and_port;
-use milena_protocol::api::describe_cluster::DescribeClusterBroker;
 use milena_protocol::ids::NodeId;
 
 use super::disks::fullest_disk;
@@ -23,7 +22,7 @@ use crate::context::response_cache::PATIENCE;
 
 /// A broker with its state and load.
 pub struct BrokerRow {
-    pub broker: DescribeClusterBroker,
+    pub broker: DescribedBroker,
     pub load: NodeLoad,
     /// Whether it is unfenced and responds.
     pub is_online: bool,
@@ -45,8 +44,8 @@ impl BrokerRow {
         let brokers = context.registered_brokers().await?;
         let loads = loads(&context.broker.metadata.image());
         let controller = context.broker.controllers.local.quorum().leader;
-        let row = |broker: DescribeClusterBroker| {
-            let id = broker.broker_id;
+        let row = |broker: DescribedBroker| {
+            let id = broker.node_id;
             let unresponsive = reports.unavailable.silent.iter().find(|it| it.node_id == id);
             let state = match unresponsive.map(|it| it.silent_for) {
                 _ if broker.is_fenced => badge(Tone::Danger, "Offline (fenced)"),
@@ -70,7 +69,7 @@ impl BrokerRow {
 
     /// Returns the broker's `host:port`.
     pub fn address(&self) -> String {
-        host_and_port(&self.broker.host, self.broker.port)
+        self.broker.address.clone()
     }
 }
 
@@ -105,7 +104,7 @@ pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
     Table::new("Brokers", query, brokers)
         .default_sort("node")
         .wide("Broker")
-        .sort("node", |row| row.broker.broker_id.0.into())
+        .sort("node", |row| row.broker.node_id.0.into())
         .text("State")
         .text("Address")
         .optional()
@@ -121,7 +120,7 @@ pub fn broker_table(query: &TableQuery, brokers: Vec<BrokerRow>) -> Markup {
         .render(|row| {
             vec![
                 html! {
-                    (node_link(row.broker.broker_id))
+                    (node_link(row.broker.node_id))
                     @if row.is_controller { " " (badge(Tone::Info, "Active controller")) }
                 },
                 row.state.clone(),

@@ -16,7 +16,7 @@ use crate::rest::brokers;
 
 /// Checks that the broker exists.
 async fn broker(call: &HttpRequestContext, id: i32) -> Result<ConfigTarget, Failure> {
-    let there = call.cluster().await?.brokers.iter().any(|broker| broker.broker_id.0 == id);
+    let there = call.cluster().await?.brokers.iter().any(|broker| broker.node_id.0 == id);
     if there { Ok(ConfigTarget::Broker(id)) } else { Err(brokers::broker_not_found(id)) }
 }
 
@@ -81,7 +81,7 @@ pub async fn list_all(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Confi
     let brokers = at.cluster().await?.brokers.into_iter();
     let asked = brokers.map(|broker| {
         let call = &at;
-        async move { call.configs(&ConfigTarget::Broker(broker.broker_id.0)).await }
+        async move { call.configs(&ConfigTarget::Broker(broker.node_id.0)).await }
     });
     let data = try_join_all(asked).await?.into_iter().flatten().collect();
     Ok(Json(at.list("KafkaBrokerConfigList", "/brokers/-/configs", data)))
