@@ -42,7 +42,7 @@ pub fn observer_to_add(
     if let Some((address, listeners)) = address.zip(quorum.listeners.get(&node))
         && !listeners.iter().any(|it| (it.host.as_str(), it.port) == address)
     {
-        let message = format!("node {node} is a voter already, with another address");
+        let message = format!("node {node} is already a voter, with another address");
         return Err(OperationError::Invalid(message));
     }
     Ok(None)

@@ -101,7 +101,7 @@ pub fn check_operations(
     let Some(unknown) = operations.iter().find(|operation| !has(operation)) else { return Ok(()) };
     let known: Vec<&str> = operations_of(resource_type).map(AclOperation::name).collect();
     let known = known.join(", ");
-    Err(format!("{unknown} is not an operation on a {resource_type}; it has {known}, ALL"))
+    Err(format!("{unknown} is not an operation on a {resource_type}; use one of {known}, ALL"))
 }
 
 /// Parses a principal: `alice` means `User:alice`.
@@ -112,7 +112,7 @@ pub fn parse_principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         None if !text.is_empty() => Ok(format!("User:{text}")),
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(text.to_owned()),
-        _ => Err("write a principal as NAME or User:NAME".to_owned()),
+        _ => Err("a principal must have the form NAME or User:NAME".to_owned()),
     }
 }
 
@@ -125,5 +125,5 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     if text == WILDCARD || address.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
     }
-    Err("write an IP address or a network such as 10.0.0.0/8: host names never match".to_owned())
+    Err("use an IP address or a network such as 10.0.0.0/8: host names never match".to_owned())
 }

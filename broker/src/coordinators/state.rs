@@ -69,7 +69,7 @@ impl Coordinators {
         tasks: &TaskBoard,
     ) {
         let Self { groups, transactions, .. } = self;
-        tasks.spawn("loading of transactions", load_transactions(transactions.clone()));
+        tasks.spawn("transaction loading", load_transactions(transactions.clone()));
         tasks.spawn(
             "transaction coordinators",
             follow_leadership(transactions.clone(), replicas.clone()),

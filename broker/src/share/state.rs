@@ -59,7 +59,7 @@ impl ShareGroups {
     /// Starts the tasks that load share coordinators and write pending dead-letter records.
     pub fn spawn_tasks(&self, config: &Config, replicas: &Arc<ReplicaManager>, tasks: &TaskBoard) {
         let Self { coordinators, partitions, .. } = self;
-        tasks.spawn("loading of share groups", load_share_states(coordinators.clone()));
+        tasks.spawn("share group loading", load_share_states(coordinators.clone()));
         tasks
             .spawn("share coordinators", follow_leadership(coordinators.clone(), replicas.clone()));
         let metadata = partitions.context().metadata.clone();

@@ -103,7 +103,7 @@ impl Rights {
             denies: self.deny,
             host: self.host.as_deref(),
         };
-        let options = "name resources with --topic NAME, --group NAME, --txn ID or --cluster";
+        let options = "specify resources with --topic NAME, --group NAME, --txn ID or --cluster";
         grant.acls().map_err(|why| CliError::Usage(format!("{why}; {options}")))
     }
 }

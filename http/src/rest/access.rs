@@ -66,7 +66,7 @@ pub enum AclPreset {
 /// `--consumer` do.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/acls:grant",
     operation_id = "grantAcls", tag = "ACLs", params(ClusterPath), request_body = AclGrant,
-    responses((status = 200, description = "The matching ACLs.", body = List<KafkaAcl>), Failure))]
+    responses((status = 200, description = "The created ACLs.", body = List<KafkaAcl>), Failure))]
 pub async fn grant(
     at: ClusterRequest<ClusterPath>,
     JsonBody(new): JsonBody<AclGrant>,
@@ -85,7 +85,7 @@ pub async fn grant(
         resources.extend(names.iter().map(|name| (resource_type, name.as_str())));
     }
     if resources.len() > MAX_RESOURCES {
-        let message = format!("a request may name {MAX_RESOURCES} resources; use a prefix");
+        let message = format!("a request may have at most {MAX_RESOURCES} resources; use a prefix");
         return Err(Failure::bad_request(message));
     }
     let principal = parse_principal(&new.principal).map_err(Failure::bad_request)?;

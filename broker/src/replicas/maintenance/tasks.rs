@@ -12,9 +12,9 @@ pub fn spawn_tasks(context: &Arc<MaintenanceContext>, tasks: &TaskBoard) {
     tasks.spawn("retention", retention::enforce_retention(context.clone()));
     tasks.spawn("log repair", log_repair::repair_logs(context.clone()));
     tasks.spawn("compaction", log_cleaner::compact(context.clone()));
-    tasks.spawn("opening of logs", log_directories::open_remaining_logs(context.clone()));
+    tasks.spawn("log loading", log_directories::open_remaining_logs(context.clone()));
     tasks.spawn("offline logs", log_directories::report_offline_logs(context.clone()));
     tasks
         .spawn("incomplete replicas", log_directories::review_incomplete_replicas(context.clone()));
-    tasks.spawn("moves between disks", directory_moves::move_replicas(context.clone()));
+    tasks.spawn("log directory moves", directory_moves::move_replicas(context.clone()));
 }
