@@ -14,9 +14,9 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
+use crate::decode_failure::Misfit;
 use crate::input::Input;
 use crate::json::JsonWriter;
-use crate::misfit::Misfit;
 use crate::names::full_name;
 use crate::{calendar, decimal};
 

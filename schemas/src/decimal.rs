@@ -1,6 +1,6 @@
 //! Formats decimals from the bytes of an unscaled integer and a scale.
 
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 /// The maximum size of a number, in bytes. Longer ones would be slow to format.
 const MAX_BYTES: usize = 1_024;

@@ -1,6 +1,6 @@
 //! A cursor over the bytes of a key or a value.
 
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 const CUT_OFF: &str = "it is truncated";
 

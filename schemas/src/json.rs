@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Serialize;
 
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 /// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 64;

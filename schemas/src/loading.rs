@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::decode_failure::Misfit;
 use crate::index::{SchemaIndex, SchemaRecord};
-use crate::misfit::Misfit;
 use crate::schema::{Schema, SchemaType};
 
 /// The maximum number of schemas that one may reference, directly or transitively.

@@ -1,6 +1,6 @@
 //! The full names of types.
 
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 /// The maximum length of a full name, in bytes. Every type repeats its package or namespace in its
 /// name.

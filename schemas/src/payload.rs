@@ -8,8 +8,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use crate::decode_failure::Misfit;
 use crate::input::Input;
-use crate::misfit::Misfit;
 
 /// The header that names the schema of the key.
 pub const KEY_HEADER: &str = "__key_schema_id";

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::decode_failure::Misfit;
 use crate::index::{SchemaIndex, SchemaVersion};
 use crate::loading::SchemaParts;
-use crate::misfit::Misfit;
 use crate::payload::{Payload, SchemaId};
 use crate::schema::Schema;
 

@@ -4,8 +4,8 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::avro::AvroSchema;
+use crate::decode_failure::Misfit;
 use crate::json::JsonWriter;
-use crate::misfit::Misfit;
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
 

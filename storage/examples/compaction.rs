@@ -58,7 +58,7 @@ fn measure(
         ..LogConfig::default()
     };
     let id = Uuid::from_u128(7);
-    let mut log = directory.open_log("figures", id, PartitionIndex(0), config).unwrap();
+    let mut log = directory.open_log("measurements", id, PartitionIndex(0), config).unwrap();
     fill(&mut log, bytes, value_bytes, compression, once_in);
     log.roll(NOW).unwrap();
     directory.maintain().unwrap();

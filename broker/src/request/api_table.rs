@@ -267,7 +267,7 @@ pub struct ServedApi {
     pub answered_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
     /// the request. The handler checks them, because it knows the resource names and how to report
-    /// a denial. The `rights` test verifies this and generates `docs/rights.md`.
+    /// a denial. The `rights` test verifies this and generates `docs/permissions.md`.
     pub rights: &'static [(AclOperation, AclResourceType)],
 }
 
@@ -344,7 +344,7 @@ mod tests {
         broker's health and recent metrics.\n\n\
         - Handled by: the node that processes the request. Clients may send a controller request \
         to any broker, which forwards it to the active controller.\n\
-        - Permissions: for those that a given request needs, see [Permissions](rights.md).\n\n\
+        - Permissions: for those that a given request needs, see [Permissions](permissions.md).\n\n\
         | Key | API | Advertised | Supported | Handled by | Permissions |\n\
         | --- | --- | --- | --- | --- | --- |\n";
 

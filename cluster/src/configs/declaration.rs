@@ -7,8 +7,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::constraint::{ValueConstraint, is_reset_strategy, is_throttled_replica};
 use super::kind::ConfigType;
-use super::legal::{ValueConstraint, is_reset_strategy, is_throttled_replica};
 use super::values::{ConfigValue, HostLimit, elements, trimmed};
 
 /// The maximum length of a value in bytes.

@@ -20,12 +20,12 @@
 
 pub mod broker_keys;
 pub mod client_metrics_keys;
+mod constraint;
 mod declaration;
 mod describe;
 pub mod group_keys;
 mod key;
 mod kind;
-mod legal;
 mod offset_reset;
 mod reasons;
 mod resolve;
@@ -37,6 +37,7 @@ mod table;
 pub mod topic_keys;
 mod values;
 
+pub use constraint::ValueConstraint;
 pub use declaration::{ConfigDeclaration, ConfigEffect, ConfigUpdateMode, ConfigValueError};
 pub use describe::{
     ConfigDescription, ConfigSynonym, describe_broker, describe_client_metrics, describe_group_of,
@@ -44,7 +45,6 @@ pub use describe::{
 };
 pub use key::ConfigKey;
 pub use kind::ConfigType;
-pub use legal::ValueConstraint;
 pub use offset_reset::ShareOffsetReset;
 pub use resolve::{ConfigResolver, SAFE_REPLICATION_FACTOR, min_in_sync};
 pub use rules::{BrokenRule, broken_group_rules, broken_rules};

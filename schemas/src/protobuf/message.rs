@@ -6,9 +6,9 @@
 
 use super::types::{Field, Kind, MessageType, ProtobufSchema, Scalar};
 use super::well_known::Shape;
+use crate::decode_failure::Misfit;
 use crate::input::{Input, unzigzag};
 use crate::json::JsonWriter;
-use crate::misfit::Misfit;
 use crate::{calendar, decimal};
 
 /// The maximum nesting depth of groups.

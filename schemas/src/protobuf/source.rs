@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::tokens::{Token, Tokens};
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 use crate::names::full_name;
 
 /// The maximum nesting depth of messages.

@@ -1,6 +1,6 @@
 //! The tokenizer for `.proto` files. It skips comments.
 
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 /// A word, a string or a punctuation character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::source::{self, EnumType, SourceFile, SourceMessage};
 use super::well_known;
-use crate::misfit::Misfit;
+use crate::decode_failure::Misfit;
 
 /// A schema, with the messages of the schemas that it imports.
 #[derive(Debug)]

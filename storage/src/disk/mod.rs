@@ -10,9 +10,9 @@ pub(crate) mod map;
 mod operations;
 pub(crate) mod paths;
 mod real;
-mod refusal;
+mod unsupported;
 
 pub use fault::{FaultDisk, InjectedFault};
 pub use operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 pub use real::{RealDisk, create_data_directory};
-pub(crate) use refusal::is_unsupported;
+pub(crate) use unsupported::is_unsupported;

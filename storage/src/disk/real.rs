@@ -10,7 +10,7 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
-use super::refusal::is_unsupported;
+use super::unsupported::is_unsupported;
 
 /// Other users have no access, because files contain client records and password hashes. Group
 /// access is left to the umask, so that a backup can read them.

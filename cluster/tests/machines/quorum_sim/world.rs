@@ -1,10 +1,10 @@
 //! The machines, disks, network and time of a run.
 
 mod addresses;
+mod display;
 mod driver;
 mod faults;
 mod network;
-mod shown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};

@@ -1,11 +1,11 @@
 //! Tests of the transaction coordinator as a state machine with a log in memory.
 
+mod describe;
 mod ending;
 mod markers;
 mod node;
 mod partitions;
 mod producers;
 mod records;
-mod shown;
 mod timers;
 mod waiting;

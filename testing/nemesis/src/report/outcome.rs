@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::figures::RecoveryStats;
 use super::rounds::FaultRound;
+use super::statistics::RecoveryStats;
 use crate::fault::kind::Kind;
 use crate::history::check::queue::QueueVerdict;
 use crate::history::check::table::TableVerdict;

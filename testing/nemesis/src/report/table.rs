@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::figures::DurationSummary;
 use super::outcome::RunOutcome;
+use super::statistics::DurationSummary;
 use crate::history::check::anomaly::Anomaly;
 
 /// The column headers.

@@ -8,7 +8,7 @@ use milena_cluster::quorum::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 
-use super::shown::Shown;
+use super::display::Shown;
 use super::{Event, LATE, World, encode, is_leading, snapshot_file};
 use crate::quorum_sim::bugs::DriverBug;
 use crate::quorum_sim::checks::Violation;

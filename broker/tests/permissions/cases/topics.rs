@@ -20,7 +20,7 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::codec::Text;
 
 use super::{CLUSTER, Case, GROUP, Names, Refusal, TOPIC};
-use crate::answer::error;
+use crate::response::error;
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {

@@ -173,7 +173,7 @@ pub fn frame<R: Request>(version: i16, request: &R) -> Bytes {
         api_key: R::KEY.number(),
         api_version: version,
         correlation_id: 1,
-        client_id: Some("rights".into()),
+        client_id: Some("permissions".into()),
     };
     header.write(&mut writer, request_header_version::<R>(version));
     request.write(&mut writer, version);

@@ -1,11 +1,11 @@
 //! Tests authorization on a running node: each API of the table, with no permission and with each
 //! permission alone.
 
-mod answer;
 mod cases;
+mod denials;
 mod document;
 mod node;
-mod refusals;
+mod response;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -28,9 +28,9 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_storage::LogOffsets;
 
-use answer::{errors, is_denial};
 use cases::{Case, Names, OFFSET_TOPIC, Refusal, cases, share_groups};
 use node::{Right, RunningNode};
+use response::{errors, is_denial};
 
 /// A topic, a group and a transactional id that exist.
 const EXISTING: &str = "kept";

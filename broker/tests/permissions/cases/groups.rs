@@ -24,7 +24,7 @@ use milena_protocol::api::offset_fetch::{
 use milena_protocol::api::sync_group::SyncGroupRequest;
 
 use super::{Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Refusal, TOPIC, TRANSACTION};
-use crate::answer::error;
+use crate::response::error;
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {

@@ -1,6 +1,6 @@
 //! Log benchmarks, for comparison with the claims in `docs/storage-format.md`.
 //!
-//! `cargo run --release -p milena-storage --example figures -- DIRECTORY WHAT…` where WHAT is one
+//! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is one
 //! of: `durable` (group commit), `many` (creating, writing and reopening many partitions), `reopen`
 //! (10 GiB after a kill).
 
@@ -15,13 +15,13 @@ use milena_storage::{
     AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk,
 };
 
-const TOPIC: &str = "figures";
+const TOPIC: &str = "measurements";
 const TOPIC_ID: Uuid = Uuid::from_u128(0x5566_7788_1122_3344_5566_7788_1122_3344);
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let Some((directory, figures)) = arguments.split_first() else {
-        eprintln!("figures DIRECTORY durable|many|reopen …");
+        eprintln!("measurements DIRECTORY durable|many|reopen …");
         return;
     };
     for figure in figures {

@@ -46,7 +46,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
         ApiKey::ApiVersions => {
             let request = |_: &Names| ApiVersionsRequest {
-                client_software_name: "rights".into(),
+                client_software_name: "permissions".into(),
                 client_software_version: "1".into(),
                 ..Default::default()
             };

@@ -28,10 +28,10 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::message::Message;
 
-use crate::answer::text;
 use crate::cases::Names;
 use crate::cases::records::{fetch, produce};
 use crate::node::{RunningNode, frame};
+use crate::response::text;
 
 fn create(node: &RunningNode, names: &[&str]) -> Vec<Names> {
     let topic = |name: &&str| CreateTopicsTopic {
