@@ -171,7 +171,7 @@ fn keys_without_effect_are_named_at_run_time() {
         ConfigWarning::without_effect(kind, keys.iter().copied()).map(|warning| warning.to_string())
     };
     let topic = told(ConfigResource::TOPIC, &["retention.ms", "local.retention.ms"]).unwrap();
-    assert!(topic.contains("here: local.retention.ms;"), "{topic}");
+    assert!(topic.contains("in Milena: local.retention.ms;"), "{topic}");
     assert!(told(ConfigResource::GROUP, &["share.auto.offset.reset"]).is_none());
     assert_eq!(told(ConfigResource::BROKER, &["log.retention.ms", "no.such.key"]), None);
 }

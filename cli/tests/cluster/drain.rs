@@ -257,7 +257,7 @@ fn a_topic_gets_as_many_replicas_as_it_is_told() {
     cluster.grow(2, &soon);
     let address = cluster.node(1).address();
     let (done, said) = run("topic alter early --replicas 4", &address);
-    assert!(!done && said.contains("4 replicas, with 3 live brokers"), "{said}");
+    assert!(!done && said.contains("4 replicas with 3 live brokers"), "{said}");
     let (done, said) = run("topic alter early --replicas 3 --partitions 3", &address);
     assert!(done && said.contains("early: each partition now has 3 replicas"), "{said}");
     until("all replicas are in sync", || {
@@ -353,7 +353,7 @@ fn leaders_are_moved_and_given_back() {
     let [before, after] = [replicas[0].0, replicas[1].0];
     let address = cluster.node(before).address();
     let (done, said) = run(&format!("cluster leaders move {TOPIC} -p 0 --to {after}"), &address);
-    assert!(done && said.contains(&format!("broker {after} as its leader now")), "{said}");
+    assert!(done && said.contains(&format!("now has broker {after} as its leader")), "{said}");
     until("it leads", || first(&cluster).leader_id.0 == after);
     assert_eq!(
         first(&cluster).replica_nodes,

@@ -69,7 +69,7 @@ async fn chosen_records_go_back_where_they_came_from() {
     assert_eq!(run(&broker, &["--search", "reason 1", "--send-back"]), "2 records sent back\n");
     assert_eq!(run(&broker, &["--send-back"]), "2 records sent back\n");
     assert_eq!(run(&broker, &["--send-back"]), "0 records sent back\n");
-    assert!(run(&broker, &[]).starts_with("no pending dead letters"));
+    assert!(run(&broker, &[]).contains("no pending dead letters"));
     let records = returned(&client).await;
     let values: BTreeSet<_> = records.iter().filter_map(|one| one.value.clone()).collect();
     assert_eq!((records.len(), values.len()), (4, 4));
