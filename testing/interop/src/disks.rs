@@ -36,9 +36,8 @@ pub fn run(
     session.run(PERFORMANCE, &[&load[..], &["--throughput", "-1"]].concat())?;
     let describe = ["--describe", "--topic-list", "moved"];
     for path in [&paths[1], &paths[0]] {
-        let json = format!(
-            r#"{{"version":1,"partitions":[{{"topic":"moved","partition":0,"replicas":[1],"log_dirs":["{path}"]}}]}}"#
-        );
+        let replica = format!(r#""partition":0,"replicas":[1],"log_dirs":["{path}"]"#);
+        let json = format!(r#"{{"version":1,"partitions":[{{"topic":"moved",{replica}}}]}}"#);
         let file = session.file("disks.json", &json)?;
         let which = ["--reassignment-json-file", &file];
         let execute = ["--execute", "--replica-alter-log-dirs-throttle", "50000000"];

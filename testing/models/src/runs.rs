@@ -15,6 +15,8 @@ use crate::transaction::{self, TransactionModel};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExplorationSize {
     /// Takes seconds; for `cargo test`.
+    Quick,
+    /// Takes a minute; for `cargo xtask test-long`.
     Small,
     /// Takes minutes; for `cargo xtask models`.
     Large,
@@ -63,7 +65,10 @@ pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
     let changing = ElectionScope { epochs: 1, crashes: 1, changes: 1, ..three };
     let right = |scope, opening| ElectionModel { design: ElectionDesign::Right, scope, opening };
-    let mut runs = vec![right(three, Vec::new()), right(changing, Vec::new())];
+    let mut runs = vec![right(changing, Vec::new())];
+    if size != ExplorationSize::Quick {
+        runs.push(right(three, Vec::new()));
+    }
     if size == ExplorationSize::Large {
         runs.push(right(ElectionScope { crashes: 1, ..three }, Vec::new()));
         runs.push(right(ElectionScope { records: 1, ..three }, Vec::new()));
@@ -167,12 +172,16 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
             crashes: 0,
             ..two
         }),
-        right(two),
-        right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
-        right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
         leader_killed(one_damaged_log()),
         leader_killed(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
     ];
+    if size != ExplorationSize::Quick {
+        runs.extend([
+            right(two),
+            right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
+            right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
+        ]);
+    }
     if size == ExplorationSize::Large {
         runs.extend([
             right(replication::ReplicationScope { changes: 5, ..two }),
@@ -301,6 +310,7 @@ pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
         scope: transaction::TransactionScope { producers, transactions, crashes },
     };
     let scopes: &[_] = match size {
+        ExplorationSize::Quick => &[(1, 1, 1)],
         ExplorationSize::Small => &[(1, 1, 1), (1, 2, 0), (2, 1, 0)],
         ExplorationSize::Large => &[(1, 1, 2), (1, 2, 1), (2, 1, 1)],
     };
@@ -328,7 +338,7 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
 /// Returns the models of Ben-Or's consensus with the correct rules.
 #[must_use]
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
-    let rounds = if size == ExplorationSize::Small { 2 } else { 3 };
+    let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
         design: consensus::ConsensusDesign::Right,
         coin,

@@ -2,11 +2,12 @@
 
 use milena_models::check::check;
 use milena_models::runs::{ExplorationSize, elections, wrong_elections};
+use milena_seeds::quick_or_long;
 
 /// No committed record is lost, and each epoch has at most one leader.
 #[test]
 fn the_rules_hold() {
-    for election in elections(ExplorationSize::Small) {
+    for election in elections(quick_or_long(ExplorationSize::Quick, ExplorationSize::Small)) {
         let report = check(election, 1);
         println!("{report}");
         assert!(report.is_as_claimed(), "{report}");

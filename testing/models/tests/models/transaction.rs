@@ -3,11 +3,13 @@
 
 use milena_models::check::check;
 use milena_models::runs::{ExplorationSize, transactions, wrong_transactions};
+use milena_seeds::quick_or_long;
 
 /// No transaction is partially committed or blocks its partitions for ever.
 #[test]
 fn the_rules_hold() {
-    for transactions in transactions(ExplorationSize::Small) {
+    for transactions in transactions(quick_or_long(ExplorationSize::Quick, ExplorationSize::Small))
+    {
         let report = check(transactions, 1);
         println!("{report}");
         assert!(report.is_as_claimed(), "{report}");
