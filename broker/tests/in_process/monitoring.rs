@@ -39,8 +39,10 @@ fn start_with_expiring_certificate(directory: &TempDir) -> EmbeddedNode {
     let path = directory.path().join("expiring.pem");
     std::fs::write(&path, pem.unwrap()).unwrap();
     let settings = [
-        "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
-        "inter.broker.listener.name=PLAINTEXT",
+        // Clients get the first listener that is not the one between brokers.
+        "listeners=PLAINTEXT://127.0.0.1:0,BROKERS://127.0.0.1:0,SSL://127.0.0.1:0",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,BROKERS:PLAINTEXT,SSL:SSL",
+        "inter.broker.listener.name=BROKERS",
         &format!("ssl.keystore.location={}", path.display()),
         &format!("ssl.truststore.location={}", path.display()),
     ];
