@@ -80,39 +80,6 @@ fn every_page_shows_names_and_records_as_text() {
     assert_eq!(rest.call("GET", "/console/topics/other", "").status, 404);
 }
 
-/// Records in later partitions are reachable, and the newest one comes first.
-#[test]
-fn every_record_can_be_reached() {
-    let rest = Rest::start();
-    rest.create("orders", 3);
-    let write = |partition: i32, second: usize, value: &str| {
-        let record = json!({
-            "partition_id": partition,
-            "timestamp": format!("2026-01-01T00:00:{second:02}Z"),
-            "value": { "type": "STRING", "data": value },
-        });
-        let (status, report) =
-            rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
-        assert_eq!(status, 200, "{report}");
-    };
-    (0..59).for_each(|number| write(0, number, &format!("plain {number}")));
-    write(2, 59, "needle in the last partition");
-    let newest = page(&rest, "/console/topics/orders/records");
-    let place = |text: &str| newest.find(text).unwrap_or_else(|| panic!("{text}: {newest}"));
-    assert!(place("needle") < place("plain 58") && place("plain 58") < place("plain 57"));
-
-    let first = page(&rest, "/console/topics/orders/records?from=oldest");
-    assert!(!first.contains("needle"), "{first}");
-    let (before, _) = first.split_once("\">Go on").expect("the page has a link to the next");
-    let (_, link) = before.rsplit_once("href=\"").unwrap();
-    let path = format!("/console/topics/orders/records{}", link.replace("&amp;", "&"));
-    let second = page(&rest, &path);
-    assert!(second.contains("needle") && second.contains("plain 58"), "{path}: {second}");
-    assert!(!second.contains("Go on"), "{second}");
-    let found = page(&rest, "/console/topics/orders/records?from=oldest&value=needle");
-    assert!(found.contains("needle in the last"), "{found}");
-}
-
 /// Operators need this to see which client programs have to be updated.
 #[tokio::test]
 async fn programs_are_named() {
@@ -137,10 +104,10 @@ fn dead_letters_are_sent_back() {
     assert!(page(&rest, "/console/topics/dlq/records").contains(path));
     assert!(page(&rest, path).contains("tea"));
     let sent = send(&rest, "same-origin", path, "origin=&search=");
-    assert!(sent.body.contains("1 records were sent back"), "{}", sent.body);
+    assert!(sent.body.contains("1 record sent back"), "{}", sent.body);
     let (_, records) = rest.get(&rest.at("/topics/orders/partitions/0/records"));
     assert_eq!(records["data"][0]["value"]["data"], "tea");
-    assert!(page(&rest, path).contains("No record waits"));
+    assert!(page(&rest, path).contains("No pending dead letters"));
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn a_node_that_hangs_is_named() {
     let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
     let hung = cluster.node(leader).pause();
     let records = page(cluster.node(1), "/console/topics/orders/records");
-    assert!(records.contains("does not answer"), "{records}");
+    assert!(records.contains("does not respond"), "{records}");
     until("the overview", || !page(cluster.node(1), "/console").contains("is healthy"));
     for path in ["/console", "/console/nodes", &format!("/console/nodes/{leader}")] {
         // For a moment it may only be slow.

@@ -190,9 +190,13 @@ fn records_with_a_schema_are_decoded() {
     ] {
         assert!(all.contains(expected), "{expected}: {all}");
     }
-    for (query, count) in [("json=item%3Dtea", 1), ("value=tea%22", 1), ("json=item%3Dmilk", 0)] {
+    for (query, count) in [
+        ("json=item%3Dtea", "1 record"),
+        ("value=tea%22", "1 record"),
+        ("json=item%3Dmilk", "0 records"),
+    ] {
         let found = page(&rest, &format!("{path}?{query}")).body;
-        assert!(found.contains(&format!("{count} records of 3")), "{query}: {found}");
+        assert!(found.contains(&format!("{count} of 3")), "{query}: {found}");
     }
     let shown = run(&rest, "milena topic consume orders --exit --decode --count 1");
     assert_eq!(shown, "{\"item\":\"tea\"}\n");

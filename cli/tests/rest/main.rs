@@ -6,6 +6,7 @@ mod cluster_groups;
 mod console;
 mod console_cluster;
 mod console_commands;
+mod console_records;
 mod console_topics;
 mod errors;
 mod groups;

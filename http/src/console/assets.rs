@@ -16,6 +16,7 @@ const FILES: &[(&str, &str)] = &[
     ("console.css", include_str!("assets/console.css")),
     ("console.js", include_str!("assets/console.js")),
     ("icon.svg", include_str!("assets/icon.svg")),
+    ("records.css", include_str!("assets/records.css")),
     ("records.js", include_str!("assets/records.js")),
     ("theme.js", include_str!("assets/theme.js")),
     ("uplot.css", include_str!("assets/vendor/uplot.css")),

@@ -13,20 +13,25 @@ use milena_client::dead_letters::{
 };
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
-use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::fields::{ConsoleQuery, NameInPath};
-use super::form::ConsoleForm;
-use super::frame::{PageFrame, PageResult, cell, number, path_of, text_field};
-use super::ui::command;
+use super::fields::NameInPath;
+use super::records::list::{inline_data, record_path};
+use super::topics::header::{TopicTab, topic_page, topic_path};
+use super::ui::format::{count, number};
+use super::ui::{
+    ButtonStyle, Field, Form, FormInput, Page, PageResult, Table, TableQuery, Tone, alert, command,
+    empty_state, link_button, long_text, user_link,
+};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
+use crate::records::preview::{DataPreview, PREVIEW_CHARACTERS};
+use crate::records::record_view::ShownData;
 
 /// The maximum number of records on the page.
-const ROWS: usize = 100;
+const ROWS: usize = 50;
 /// The time limit for reading the records.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// What one request may hold and send back.
@@ -46,17 +51,20 @@ const MAX_TOPIC_BYTES: usize = 249;
 static READERS: Semaphore = Semaphore::const_new(2);
 
 /// Which records to show or to send back.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct DeadLetterQuery {
+#[derive(Clone, Debug, Default)]
+struct DeadLetterQuery {
     /// The original topic; empty for all.
-    #[serde(default)]
     origin: String,
     /// Text in the key, the value or the reason.
-    #[serde(default)]
     search: String,
 }
 
 impl DeadLetterQuery {
+    fn read(input: &FormInput) -> Self {
+        let search = input.raw("search").unwrap_or_default().to_owned();
+        Self { origin: input.text("origin").to_owned(), search }
+    }
+
     fn chooses(&self, letter: &DeadLetter) -> bool {
         let origin = self.origin.trim();
         (origin.is_empty() || letter.origin.topic == origin) && letter.contains(&self.search)
@@ -83,25 +91,21 @@ fn command(name: &str, query: &DeadLetterQuery, options: &str) -> String {
     command::line(&format!("milena topic dead-letters{options}"), name, &chosen)
 }
 
-fn page(name: &str, query: &DeadLetterQuery, content: &Markup) -> axum::response::Response {
-    let frame = PageFrame {
-        section: "/console/topics",
-        title: format!("Dead letters in {name}"),
-        command: command(name, query, ""),
-        is_live: false,
-    };
-    frame.with(&html! {
-        p { a href=(path_of("/console/topics", name)) { "← " (name) } }
-        (content)
-    })
+fn page(name: &str, query: &DeadLetterQuery) -> Page {
+    topic_page(name, TopicTab::DeadLetters).asset("records.css").command(command(name, query, ""))
+}
+
+fn path(name: &str) -> String {
+    format!("{}/dead-letters", topic_path(name))
 }
 
 /// Shows the pending dead-letter records.
 pub async fn show(
     at: HttpRequestContext,
     NameInPath(name): NameInPath,
-    ConsoleQuery(query): ConsoleQuery<DeadLetterQuery>,
+    input: FormInput,
 ) -> PageResult {
+    let query = DeadLetterQuery::read(&input);
     check_read(&at, &name)?;
     let quota = at.within_quota(QuotaKind::Fetch).await;
     let _permit = request_limits::acquire(&READERS, "requests for dead letters").await?;
@@ -115,73 +119,81 @@ pub async fn show(
     };
     let letters = timeout(TIME_LIMIT, read).await.map_err(|_| {
         Failure::not_ready(format!(
-            "The letters were not read within {} s: a node does not answer, or there are very \
-             many. This command waits longer: {}",
+            "the records were not read within {} s: a node does not respond, or there are very \
+             many. This command waits longer: `{}`",
             TIME_LIMIT.as_secs(),
             command(&name, &query, "")
         ))
     })??;
     let bytes: usize = letters.iter().map(DeadLetter::size_bytes).sum();
-    Ok(page(
-        &name,
-        &query,
-        &html! {
-            form.bar method="get" role="search" {
-                (text_field("Came from the topic", "origin", &query.origin, "all"))
-                (text_field("Key, value or reason contains", "search", &query.search, ""))
-                button { "Show" }
-            }
-            @if letters.is_empty() {
-                p { "No record waits here that names its origin in its headers." }
-            } @else {
-                (table(&letters))
-                form method="post" {
-                    input type="hidden" name="origin" value=(query.origin);
-                    input type="hidden" name="search" value=(query.search);
-                    @if letters.len() < ROWS && bytes < LIMITS.bytes {
-                        button { "Send back these " (letters.len()) " records" }
-                    } @else {
-                        button { "Send back all that match" }
-                        p.quiet { "The page shows the first " (letters.len()) "." }
-                    }
-                    p { "The same on the command line: "
-                        (command::shown(&command(&name, &query, " --send-back"))) }
-                }
-                p.quiet { "Each record is sent back once, also if several people do this." }
-            }
-        },
-    ))
-}
-
-fn table(letters: &[DeadLetter]) -> Markup {
-    let text = |bytes: Option<&bytes::Bytes>| match bytes {
-        Some(bytes) => cell(&String::from_utf8_lossy(bytes)),
-        None => html! { span.quiet { "none" } },
-    };
-    html! {
-        table.records {
-            thead { tr {
-                th.number { "Partition" } th.number { "Offset" } th { "Came from" } th { "Key" }
-                th { "Value" } th { "Reason" }
-            } }
-            tbody {
-                @for DeadLetter { record, origin } in letters {
-                    tr {
-                        td.number { (record.partition) }
-                        td.number { (number(record.offset.0)) }
-                        td { a href=(path_of("/console/topics", &origin.topic)) { (origin.topic) }
-                            @if let (Some(partition), Some(offset)) =
-                                (origin.partition, origin.offset)
-                            { "-" (partition) " at " (offset) }
-                        }
-                        td { (text(record.key.as_ref())) }
-                        td { (text(record.value.as_ref())) }
-                        td { (cell(&origin.reason)) }
-                    }
-                }
+    let is_complete = letters.len() < ROWS && bytes < LIMITS.bytes;
+    let mut page = page(&name, &query);
+    if !letters.is_empty() {
+        let title = match is_complete {
+            true => format!("Send back {}", count(letters.len(), "record")),
+            false => "Send back all that match".to_owned(),
+        };
+        let confirmation = Form::new("send-back", &title, &path(&name), &input)
+            .text(
+                "Produces the records that match the filters to their original topics. Each record \
+                 is sent back only once, even if several users do this.",
+            )
+            .hidden("origin", &query.origin)
+            .hidden("search", &query.search)
+            .command(&[&command(&name, &query, " --send-back")]);
+        page = page.action(confirmation.dialog(&title, ButtonStyle::Primary));
+    }
+    let origin = Field::text("origin", "Original topic").placeholder("All");
+    let search = Field::text("search", "Key, value or reason contains");
+    let content = html! {
+        form.card.record-search method="get" role="search" {
+            div.filters {
+                (origin.render("filter", &input))
+                (search.render("filter", &input))
+                button.button { "Search" }
             }
         }
-    }
+        @if !is_complete { p.quiet { "These are the first " (count(letters.len(), "record")) "." } }
+        (table(&name, &letters))
+    };
+    Ok(page.render(&at, &content))
+}
+
+fn table(name: &str, letters: &[DeadLetter]) -> Markup {
+    let preview = |bytes: Option<&bytes::Bytes>, absent: &str| {
+        let data = bytes.map(|bytes| DataPreview::of(&ShownData::of(bytes), PREVIEW_CHARACTERS));
+        inline_data(data.as_ref(), absent)
+    };
+    let hint = "A record appears here if its headers name its origin, until it is sent back.";
+    Table::new("Dead letters", &TableQuery::default(), letters.iter().collect::<Vec<_>>())
+        .number("Partition")
+        .number("Offset")
+        .text("Origin")
+        .text("Key")
+        .wide("Value")
+        .wide("Reason")
+        .actions()
+        .empty(empty_state("No pending dead letters", hint, &html! {}))
+        .render(|letter| {
+            let (record, origin) = (&letter.record, &letter.origin);
+            let link = record_path(name, record.partition.0, record.offset.0);
+            vec![
+                html! { (record.partition.0) },
+                html! { (number(record.offset.0)) },
+                html! {
+                    (user_link(&topic_path(&origin.topic), &origin.topic))
+                    @if let (Some(partition), Some(offset)) = (origin.partition, origin.offset) {
+                        a.sub href=(record_path(&origin.topic, partition.0, offset.0)) {
+                            "Partition " (partition.0) ", offset " (number(offset.0))
+                        }
+                    }
+                },
+                preview(record.key.as_ref(), "no key"),
+                preview(record.value.as_ref(), "tombstone"),
+                long_text(&origin.reason),
+                link_button("Open", &link, ButtonStyle::Small),
+            ]
+        })
 }
 
 /// Sends records back and audits it. Also returns the topics that the caller may not write to.
@@ -233,37 +245,36 @@ async fn send(
 pub async fn send_back(
     at: HttpRequestContext,
     NameInPath(name): NameInPath,
-    ConsoleForm(query): ConsoleForm<DeadLetterQuery>,
+    input: FormInput,
 ) -> PageResult {
+    let query = DeadLetterQuery::read(&input);
     check_read(&at, &name)?;
     at.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(NOTES_TOPIC)))?;
     let id = DeadLetterTopic::transactional_id(&name);
     at.check(ApiKey::InitProducerId, (AclOperation::Write, AclResource::TransactionalId(&id)))?;
     // In its own task, so that the audit log has it even if the client disconnects.
-    let sent = tokio::spawn(send(at, name.clone(), query.clone())).await;
-    let (sent, refused) = sent.map_err(|_| Failure::not_ready("the node is stopping"))??;
-    Ok(page(
-        &name,
-        &query,
-        &html! {
-            p.good role="status" { (number(sent.sent)) " records were sent back." }
-            @if sent.is_incomplete {
-                p.problem role="alert" { "This reached the limit of one request. Send back again "
-                    "for the rest, or run "
-                    (command::shown(&command(&name, &query, " --send-back"))) }
-            }
-            @if sent.without_copy > 0 {
-                p.problem role="alert" { (number(sent.without_copy)) " were not: their share group "
-                    "did not copy key and value. It does with its setting "
+    let sent = tokio::spawn(send(at.clone(), name.clone(), query.clone())).await;
+    let (sent, denied) = sent.map_err(|_| Failure::not_ready("the node is stopping"))??;
+    let content = html! {
+        (alert(Tone::Info, &format!("{} sent back", count(sent.sent, "record")), &html! {}))
+        @if sent.is_incomplete {
+            (alert(Tone::Warning, "This reached the limit of one request", &html! {
+                p { "Send back again for the rest, or run this command:" }
+                div { (command::shown(&command(&name, &query, " --send-back"))) }
+            }))
+        }
+        @if sent.without_copy > 0 {
+            @let title = format!("{} skipped", count(sent.without_copy, "record"));
+            (alert(Tone::Warning, &title, &html! {
+                p { "The share group did not copy the key and value. To make it copy them, set "
                     code { "errors.deadletterqueue.copy.record.enable=true" } "." }
-            }
-            @if !refused.is_empty() {
-                p.problem role="alert" { "You may not write to " (refused.join(", "))
-                    ", so its records still wait." }
-            }
-            p { a href={ (path_of("/console/topics", &name)) "/dead-letters" } {
-                "What still waits"
-            } }
-        },
-    ))
+            }))
+        }
+        @if !denied.is_empty() {
+            @let title = format!("You may not write to {}", denied.join(", "));
+            (alert(Tone::Warning, &title, &html! { p { "Those records are still pending." } }))
+        }
+        div { (link_button("Show pending dead letters", &path(&name), ButtonStyle::Secondary)) }
+    };
+    Ok(page(&name, &query).render(&at, &content))
 }

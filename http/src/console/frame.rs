@@ -30,7 +30,7 @@ impl PageFrame {
     pub fn with(&self, content: &Markup) -> Response {
         let section = Section::ALL.into_iter().find(|section| section.path() == self.section);
         let page = Page::new(section.unwrap_or(Section::Overview), &self.title);
-        let page = page.command(&self.command).asset("records.js");
+        let page = page.command(&self.command);
         if self.is_live { page.live() } else { page }.respond(None, content)
     }
 }
@@ -74,7 +74,7 @@ pub fn chart(name: &str, samples: &[f64]) -> Markup {
 }
 
 /// Renders a form field with its label above it.
-pub fn field(label: &str, input: &Markup) -> Markup {
+fn field(label: &str, input: &Markup) -> Markup {
     html! { label { span { (label) } (input) } }
 }
 

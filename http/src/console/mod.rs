@@ -12,9 +12,8 @@ mod frame;
 mod group;
 mod group_list;
 mod health;
-mod newest;
 mod overview;
-mod record_browser;
+mod records;
 mod series;
 mod topics;
 mod transactions;
@@ -56,8 +55,12 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/console/topics/{topic}/delete", post(erased!(topics::actions::delete)))
         .route(
             "/console/topics/{topic}/records",
-            get(erased!(record_browser::show)).post(erased!(record_browser::produce)),
+            get(erased!(records::browser::show)).post(erased!(records::produce::submit)),
         )
+        .route("/console/topics/{topic}/records/view", get(erased!(records::detail::show)))
+        .route("/console/topics/{topic}/records/new", get(erased!(records::produce::edit)))
+        .route("/console/topics/{topic}/records/export", get(erased!(records::export::download)))
+        .route("/console/topics/{topic}/records/tail", post(erased!(records::tail::poll)))
         .route(
             "/console/topics/{topic}/dead-letters",
             get(erased!(dead_letters::show)).post(erased!(dead_letters::send_back)),

@@ -21,7 +21,7 @@ use crate::context::request_context::HttpRequestContext;
 /// Listings and pages that may be built at the same time. Each may copy the cluster's state.
 static LISTINGS: Semaphore = Semaphore::const_new(32);
 /// The ends of the paths that have their own limits, and may wait for records or quotas.
-const RECORD_PATHS: [&str; 3] = ["/records", "/records:stream", "/dead-letters"];
+const RECORD_PATHS: [&str; 4] = ["/records", "/records:stream", "/records/export", "/dead-letters"];
 
 /// Waits for a permit of a node-wide limit. `what` names the requests that share it.
 ///

@@ -3,7 +3,11 @@
 pub mod batch;
 mod batch_reader;
 pub mod decoding;
+pub mod export;
+pub mod filter;
+pub mod json_tokens;
 pub mod page;
+pub mod preview;
 pub mod stream;
 pub mod watch;
 

@@ -88,11 +88,11 @@ enum AppendRoute {
 }
 
 /// The contents of a record, as bytes.
-struct RecordContent {
-    timestamp: Timestamp,
-    key: Option<Bytes>,
-    value: Option<Bytes>,
-    headers: Vec<(String, Option<Bytes>)>,
+pub struct RecordContent {
+    pub timestamp: Timestamp,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(String, Option<Bytes>)>,
 }
 
 impl RecordContent {
@@ -138,15 +138,29 @@ impl TopicProducer {
         let bytes =
             |payload: Option<RecordPayload>| payload.and_then(|it| it.bytes).map(Bytes::from);
         let content = RecordContent { timestamp, key: bytes(key), value: bytes(value), headers };
-        let index = self.partition_of(record, content.key.as_deref())?;
+        let mut pending = self.append_bytes(record.partition_id, content).await?;
+        (pending.delivery.key, pending.delivery.value) = (key_size, value_size);
+        Ok(pending)
+    }
+
+    /// Appends a record to a partition, by default the one that its key selects.
+    ///
+    /// # Errors
+    /// As [`TopicProducer::append`].
+    pub async fn append_bytes(
+        &mut self,
+        partition: Option<i32>,
+        content: RecordContent,
+    ) -> Result<PendingDelivery, Failure> {
+        let index = self.partition_of(partition, content.key.as_deref())?;
         let delivery = Delivery {
             cluster_id: self.call.broker.cluster_id.to_string(),
             topic_name: self.topic.to_string(),
             partition_id: index,
             offset: 0,
-            timestamp: timestamp::write(timestamp),
-            key: key_size,
-            value: value_size,
+            timestamp: timestamp::write(content.timestamp),
+            key: None,
+            value: None,
         };
         let write = (AclOperation::Write, AclResource::Topic(&self.topic));
         let node = self.call.as_node(ApiKey::Produce, write)?;
@@ -164,8 +178,8 @@ impl TopicProducer {
         Ok(PendingDelivery { way, delivery })
     }
 
-    fn partition_of(&mut self, record: &NewRecord, key: Option<&[u8]>) -> Result<i32, Failure> {
-        let Some(index) = record.partition_id else { return Ok(self.partitioner.choose(key)) };
+    fn partition_of(&mut self, chosen: Option<i32>, key: Option<&[u8]>) -> Result<i32, Failure> {
+        let Some(index) = chosen else { return Ok(self.partitioner.choose(key)) };
         let exists = u32::try_from(index).is_ok_and(|index| index < self.partitioner.count());
         if exists { Ok(index) } else { Err(Failure::no_partition(&self.topic, index)) }
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::json_tokens::tokens;
 use super::new_record::Format;
 use milena_admin::format::controls::escape_controls;
 use milena_admin::format::timestamp;
@@ -111,7 +112,9 @@ impl ShownRecord {
 
     /// Returns the approximate size in the response, in bytes.
     pub fn bytes(&self) -> usize {
-        let data = self.key.iter().chain(&self.value).map(|data| data.data.get().len());
+        let data = self.key.iter().chain(&self.value).map(|data| {
+            data.data.get().len() + data.stored.as_ref().map_or(0, |stored| stored.len())
+        });
         let of_header = |header: &ShownHeader| {
             HEADER_BYTES + header.name.len() + header.value.as_ref().map_or(0, String::len)
         };
@@ -141,6 +144,29 @@ pub struct ShownData {
     /// The schema that the data references, if decoding was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema: Option<ShownSchema>,
+    /// The stored bytes, if `data` is JSON whose whitespace differs from them.
+    #[serde(skip)]
+    stored: Option<Box<[u8]>>,
+}
+
+/// What [`ShownData::text`] returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DisplayKind {
+    Json,
+    Text,
+    Hex,
+}
+
+impl DisplayKind {
+    /// Returns the name in pages and exports.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Text => "text",
+            Self::Hex => "hex",
+        }
+    }
 }
 
 /// The schema of a key or a value.
@@ -182,6 +208,12 @@ impl ShownHeader {
         BASE64.decode(self.value.as_ref()?).ok()
     }
 
+    /// Returns the value in the form of a key or value, for display.
+    #[must_use]
+    pub fn data(&self) -> Option<ShownData> {
+        self.bytes().as_deref().map(ShownData::of)
+    }
+
     /// Returns the value as text, with U+FFFD for invalid UTF-8. Empty if there is no value.
     #[must_use]
     pub fn text(&self) -> String {
@@ -207,16 +239,26 @@ impl ShownData {
         }
     }
 
+    /// Returns how [`ShownData::text`] displays the data.
+    #[must_use]
+    pub fn kind(&self) -> DisplayKind {
+        match self.format {
+            Format::Json => DisplayKind::Json,
+            Format::Binary if std::str::from_utf8(&self.bytes()).is_err() => DisplayKind::Hex,
+            Format::String | Format::Binary => DisplayKind::Text,
+        }
+    }
+
     fn of_text(text: &str) -> Self {
         let data = serde_json::value::to_raw_value(text);
         let data = data.expect("a string can be written as JSON");
-        Self { format: Format::String, data, schema: None }
+        Self { format: Format::String, data, schema: None, stored: None }
     }
 
     /// Wraps a JSON document that was decoded with a schema.
     pub fn of_json(json: String, schema: ShownSchema) -> Self {
         match RawValue::from_string(json) {
-            Ok(data) => Self { format: Format::Json, data, schema: Some(schema) },
+            Ok(data) => Self { format: Format::Json, data, schema: Some(schema), stored: None },
             Err(error) => Self::of_text(&error.to_string()),
         }
     }
@@ -233,9 +275,12 @@ impl ShownData {
         self.format == Format::Binary
     }
 
-    /// Returns the raw bytes.
+    /// Returns the stored bytes, or the JSON if the data was decoded with a schema.
     #[must_use]
     pub fn bytes(&self) -> Cow<'_, [u8]> {
+        if let Some(stored) = &self.stored {
+            return Cow::Borrowed(&stored[..]);
+        }
         match self.format {
             Format::Json => Cow::Borrowed(self.data.get().as_bytes()),
             Format::String => Cow::Owned(self.string().into_bytes()),
@@ -262,18 +307,25 @@ impl ShownData {
         })
     }
 
-    fn of(bytes: &[u8]) -> Self {
+    /// Chooses the encoding for stored bytes.
+    pub fn of(bytes: &[u8]) -> Self {
         // Control characters take six bytes each in JSON.
         let is_control = |byte: &u8| *byte < b' ' && !b"\t\n\r".contains(byte);
         let text = std::str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_control));
         if let Some(json) = text.and_then(document) {
-            return Self { format: Format::Json, data: json, schema: None };
+            let stored = (json.get().len() != bytes.len()).then(|| Box::<[u8]>::from(bytes));
+            return Self { format: Format::Json, data: json, schema: None, stored };
         }
         let (format, data) = match text {
             Some(text) => (Format::String, serde_json::value::to_raw_value(text)),
             None => (Format::Binary, serde_json::value::to_raw_value(&BASE64.encode(bytes))),
         };
-        Self { format, data: data.expect("a string can be written as JSON"), schema: None }
+        Self {
+            format,
+            data: data.expect("a string can be written as JSON"),
+            schema: None,
+            stored: None,
+        }
     }
 }
 
@@ -303,13 +355,8 @@ fn document(text: &str) -> Option<Box<RawValue>> {
     }
     // A line break would terminate a server-sent event.
     if text.contains(['\n', '\r']) {
-        if text.len() > MAX_TREE_BYTES {
-            // In valid JSON, line breaks occur only between tokens.
-            serde_json::from_str::<&RawValue>(text).ok()?;
-            return RawValue::from_string(text.replace(['\n', '\r'], "")).ok();
-        }
-        let value: serde_json::Value = serde_json::from_str(text).ok()?;
-        return serde_json::value::to_raw_value(&value).ok();
+        serde_json::from_str::<&RawValue>(text).ok()?;
+        return RawValue::from_string(tokens(text).collect()).ok();
     }
     serde_json::from_str(text).ok()
 }
@@ -331,6 +378,25 @@ fn nesting(text: &str) -> usize {
 }
 
 #[cfg(test)]
+impl ShownRecord {
+    /// Creates a record with the header `app=web`.
+    pub fn sample(key: &[u8], value: &[u8]) -> Self {
+        Self {
+            topic_name: "topic".to_owned(),
+            partition_id: 0,
+            offset: 0,
+            timestamp: None,
+            headers: vec![ShownHeader {
+                name: "app".to_owned(),
+                value: Some(BASE64.encode("web")),
+            }],
+            key: Some(ShownData::of(key)),
+            value: Some(ShownData::of(value)),
+        }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -344,6 +410,8 @@ mod tests {
     #[test]
     fn bytes_are_shown_as_what_they_look_like() {
         assert_eq!(shown(br#"{"b":1.50,"a":2}"#), (Format::Json, r#"{"b":1.50,"a":2}"#.into()));
+        let precise = "{\"b\":1.50,\"a\":123456789012345678901234567890}";
+        assert_eq!(shown(precise.replace(',', ",\n ").as_bytes()).1, precise);
         assert_eq!(shown(b"[1,\n2]"), (Format::Json, "[1,2]".into()));
         assert_eq!(shown(b"{\"a\":"), (Format::String, r#""{\"a\":""#.into()));
         assert_eq!(shown(b"12"), (Format::String, r#""12""#.into()));

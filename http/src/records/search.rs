@@ -1,89 +1,29 @@
-//! Searches records by content. The broker does the filtering, so that only matches are sent over
-//! the network.
+//! Searches several partitions, forwards or backwards, and merges the matches by timestamp.
+//!
+//! Each partition is read in offset order whatever its timestamps are. A search therefore ends at
+//! one offset per partition, and a search that resumes there neither repeats nor skips a record.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Instant;
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::time::{Duration, Instant};
 
-use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
-use serde::Deserialize;
+use milena_protocol::ids::{NodeId, Timestamp};
 use tokio::time::timeout;
 
+use super::decoding::RecordDecoder;
+use super::filter::RecordFilter;
+use super::preview::RecordPreview;
 use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
 use super::record_view::ShownRecord;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::RECORDS_TIMEOUT;
 
-/// The number of characters kept of a key, a value and the headers.
-const PREVIEW_CHARACTERS: usize = 1_000;
+/// How long a search reads before it returns what it has found.
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+/// A window grows while its records have fewer bytes than this.
+const SMALL_WINDOW_BYTES: usize = 400 << 10;
 
-/// A filter for records. All conditions must hold.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct RecordFilter {
-    /// Text in the key.
-    #[serde(default)]
-    pub key: String,
-    /// Text in the value.
-    #[serde(default)]
-    pub value: String,
-    /// A header, as `NAME` or `NAME=VALUE`.
-    #[serde(default)]
-    pub header: String,
-    /// A field of a JSON value, as `PATH` or `PATH=VALUE`. The names and positions in a path are
-    /// separated by dots: `order.items.0.sku=A7`.
-    #[serde(default)]
-    pub json: String,
-}
-
-impl RecordFilter {
-    /// Returns the conditions with their query parameter names.
-    #[must_use]
-    pub fn fields(&self) -> [(&'static str, &str); 4] {
-        [("key", &self.key), ("value", &self.value), ("header", &self.header), ("json", &self.json)]
-    }
-
-    /// Returns whether the filter has no conditions, so that it matches every record.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
-    /// Returns whether a record matches.
-    #[must_use]
-    pub fn selects(&self, record: &ShownRecord) -> bool {
-        let has = |data: Option<&super::record_view::ShownData>, text: &str| {
-            text.is_empty() || data.is_some_and(|data| data.text().contains(text))
-        };
-        has(record.key.as_ref(), &self.key)
-            && has(record.value.as_ref(), &self.value)
-            && self.selects_headers(record)
-            && self.selects_field(record)
-    }
-
-    fn selects_headers(&self, record: &ShownRecord) -> bool {
-        let (name, value) = name_and_value(&self.header);
-        name.is_empty()
-            || record.headers.iter().any(|header| {
-                header.name == name && value.is_none_or(|value| header.text() == value)
-            })
-    }
-
-    fn selects_field(&self, record: &ShownRecord) -> bool {
-        let (path, value) = name_and_value(&self.json);
-        if path.is_empty() {
-            return true;
-        }
-        let found = record.value.as_ref().and_then(|value| value.field(path));
-        found.is_some_and(|found| value.is_none_or(|value| found == value))
-    }
-}
-
-fn name_and_value(condition: &str) -> (&str, Option<&str>) {
-    condition.split_once('=').map_or((condition, None), |(name, value)| (name, Some(value)))
-}
-
-/// An offset range of a partition to search.
+/// An offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchRange {
     pub partition: i32,
@@ -93,43 +33,83 @@ pub struct SearchRange {
     pub until: i64,
 }
 
-/// Which of the matching records a search keeps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SearchGoal {
-    /// The first matches, up to this number. The search then stops.
-    First(usize),
-    /// The newest matches among all records read, up to this number.
-    Newest(usize),
-}
-
-/// The matches of a search, and how much it read.
-#[derive(Debug, Default)]
-pub struct SearchResult {
-    /// The matching records, truncated.
-    pub records: Vec<ShownRecord>,
-    /// How many records were read.
-    pub read: usize,
-    /// The partition and offset at which the search can resume; `None` if it is complete.
-    pub next: Option<(i32, i64)>,
-    /// Partitions that could not be read.
-    pub failures: Vec<(i32, Failure)>,
-    /// The timestamp of the first record read in each partition.
-    pub began_at: BTreeMap<i32, Timestamp>,
-    /// Leaders that did not respond in time, and are not queried again.
-    silent: BTreeSet<NodeId>,
-}
-
-impl SearchResult {
-    /// Keeps only the `count` newest records, newest first.
-    pub fn keep_newest(&mut self, count: usize) {
-        self.records.sort_by_cached_key(|record| Reverse((record.time(), record.offset)));
-        self.records.truncate(count);
+impl SearchRange {
+    /// Returns the number of offsets.
+    pub fn size(self) -> i64 {
+        self.until.saturating_sub(self.from).max(0)
     }
 }
 
+/// The order in which a search reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    Forward,
+    Backward,
+}
+
+/// The matches of a search, and where it stopped.
+#[derive(Debug, Default)]
+pub struct SearchResult {
+    /// The matches, in the direction of the search.
+    pub records: Vec<RecordPreview>,
+    /// How many records were read.
+    pub read: usize,
+    /// What is left of each range, in the order of the ranges.
+    pub remaining: Vec<SearchRange>,
+    /// Whether the search stopped at its time limit.
+    pub is_timed_out: bool,
+    /// Partitions that could not be read.
+    pub failures: Vec<(i32, Failure)>,
+}
+
+/// The progress of a search in one partition.
+struct PartitionScan {
+    unread: SearchRange,
+    /// Matches that have not been merged yet.
+    matches: VecDeque<RecordPreview>,
+    /// The timestamp of the last record read.
+    reached: Option<Timestamp>,
+    /// How many matches the next read may keep. It starts small to bound the memory.
+    capacity: usize,
+    /// How many offsets the next backward read covers.
+    window: i64,
+}
+
+impl PartitionScan {
+    /// Returns the rank in the merge, highest first. A partition that was not read yet comes first.
+    fn rank(&self, direction: Direction) -> (i128, i32) {
+        let sign: i32 = if direction == Direction::Backward { 1 } else { -1 };
+        let time = self.matches.front().map(|record| record.time).or(self.reached);
+        let time = time.map_or(i128::MAX, |time| i128::from(time.0) * i128::from(sign));
+        (time, self.unread.partition * sign)
+    }
+
+    fn remaining(&self, direction: Direction) -> SearchRange {
+        match (self.matches.front(), direction) {
+            (None, _) => self.unread,
+            (Some(next), Direction::Forward) => SearchRange { from: next.offset, ..self.unread },
+            (Some(next), Direction::Backward) => {
+                SearchRange { until: next.offset + 1, ..self.unread }
+            }
+        }
+    }
+}
+
+struct Search<'a> {
+    context: &'a HttpRequestContext,
+    topic: &'a str,
+    request: ReadRequest,
+    decoder: RecordDecoder,
+    filter: &'a RecordFilter,
+    direction: Direction,
+    deadline: Instant,
+    /// Leaders that did not respond in time, and are not queried again.
+    silent: BTreeSet<NodeId>,
+    read: usize,
+}
+
 impl HttpRequestContext {
-    /// Searches ranges of a topic in order and adds the matches to `result`. Stops when the goal is
-    /// reached or at the deadline.
+    /// Returns the first `limit` matches in ranges of a topic, or those found within a second.
     ///
     /// # Errors
     /// If there is no such topic.
@@ -138,125 +118,157 @@ impl HttpRequestContext {
         topic: &str,
         ranges: &[SearchRange],
         filter: &RecordFilter,
-        (goal, deadline): (SearchGoal, Instant),
-        result: &mut SearchResult,
-    ) -> Result<(), Failure> {
-        let Some(first) = ranges.first() else { return Ok(()) };
-        let request = self.read_request(topic, first.partition).await?;
-        let mut decoder = self.decoder().await;
-        let limit = match goal {
-            SearchGoal::First(count) => count,
-            SearchGoal::Newest(_) => usize::MAX,
+        (direction, limit): (Direction, usize),
+    ) -> Result<SearchResult, Failure> {
+        let mut result = SearchResult::default();
+        let Some(first) = ranges.first() else { return Ok(result) };
+        let filled = ranges.iter().filter(|range| range.size() > 0).count();
+        let capacity = (2 * limit / filled.max(1)).min(limit).max(2);
+        let window = (if filter.is_empty() { capacity } else { MAX_LIMIT }) as i64;
+        let mut scans = Vec::with_capacity(ranges.len());
+        let mut queue = BinaryHeap::new();
+        for (index, &unread) in ranges.iter().enumerate() {
+            let matches = VecDeque::new();
+            let scan = PartitionScan { unread, matches, reached: None, capacity, window };
+            queue.push((scan.rank(direction), index));
+            scans.push(scan);
+        }
+        let mut search = Search {
+            context: self,
+            topic,
+            request: self.read_request(topic, first.partition).await?,
+            decoder: self.decoder().await,
+            filter,
+            direction,
+            deadline: Instant::now() + TIME_LIMIT,
+            silent: BTreeSet::new(),
+            read: 0,
         };
-        for range in ranges {
-            let mut wanted = request.in_partition(range.partition);
-            wanted.offset = range.from;
-            let leader = self.other_leader(topic, PartitionIndex(range.partition));
-            while wanted.offset < range.until {
-                if result.records.len() >= limit || Instant::now() >= deadline {
-                    result.next = Some((range.partition, wanted.offset));
-                    return Ok(());
-                }
-                let left = usize::try_from(range.until - wanted.offset).unwrap_or(MAX_LIMIT);
-                wanted.limit = left.min(MAX_LIMIT);
-                if filter.is_empty() {
-                    wanted.limit = wanted.limit.min(limit - result.records.len());
-                }
-                let page = match self
-                    .read_unless_unresponsive(&wanted, leader, &mut result.silent)
-                    .await
-                {
-                    Ok(page) if page.next_offset > wanted.offset => page,
-                    Ok(_) => break,
-                    Err(failure) => {
-                        result.failures.push((range.partition, failure));
-                        break;
-                    }
-                };
-                let mut records = VecDeque::from(page.records);
-                records.retain(|one| one.offset < range.until);
-                let left = decoder.each(self, records, |record| {
-                    result.read += 1;
-                    result.began_at.entry(range.partition).or_insert_with(|| record.time());
-                    if filter.selects(&record) {
-                        result.records.push(record.into_text(PREVIEW_CHARACTERS));
-                    }
-                    if let SearchGoal::Newest(count) = goal
-                        && result.records.len() >= 2 * count
-                    {
-                        result.keep_newest(count);
-                    }
-                    result.records.len() < limit && Instant::now() < deadline
-                });
-                wanted.offset = left.await.front().map_or(page.next_offset, |next| next.offset);
+        while result.records.len() < limit
+            && let Some((_, index)) = queue.pop()
+        {
+            let scan = &mut scans[index];
+            if let Some(record) = scan.matches.pop_front() {
+                result.records.push(record);
+            } else if scan.unread.size() == 0 {
+                continue;
+            } else if Instant::now() >= search.deadline {
+                result.is_timed_out = true;
+                continue;
+            } else if let Err(failure) = search.advance(scan).await {
+                result.failures.push((scan.unread.partition, failure));
+                continue;
             }
+            queue.push((scan.rank(direction), index));
+        }
+        result.read = search.read;
+        result.remaining = scans.iter().map(|scan| scan.remaining(direction)).collect();
+        Ok(result)
+    }
+}
+
+impl Search<'_> {
+    /// Reads the next records of a partition and keeps their matches.
+    async fn advance(&mut self, scan: &mut PartitionScan) -> Result<(), Failure> {
+        let is_forward = self.direction == Direction::Forward;
+        let (page, covered) = if is_forward {
+            let limit = if self.filter.is_empty() { scan.capacity } else { MAX_LIMIT };
+            let page = self.read(scan.unread, limit).await?;
+            let until = page.next_offset.min(scan.unread.until);
+            (page, SearchRange { until, ..scan.unread })
+        } else {
+            self.read_last_window(scan).await?
+        };
+        let RecordPage { mut records, room: _room, .. } = page;
+        records.retain(|record| record.offset < covered.until);
+        if !is_forward {
+            records.reverse();
+        }
+        let (filter, deadline, read) = (self.filter, self.deadline, &mut self.read);
+        let take = |record: ShownRecord| {
+            *read += 1;
+            scan.reached = Some(record.time());
+            if filter.selects(&record) {
+                scan.matches.push_back(RecordPreview::of(&record));
+            }
+            scan.matches.len() < scan.capacity && Instant::now() < deadline
+        };
+        let rest = self.decoder.each(self.context, records.into(), take).await;
+        let next = rest.front().map(|record| record.offset);
+        if is_forward {
+            scan.unread.from = next.unwrap_or(covered.until);
+        } else {
+            scan.unread.until = next.map_or(covered.from, |offset| offset + 1);
+        }
+        if scan.matches.len() >= scan.capacity {
+            scan.capacity = (2 * scan.capacity).min(MAX_LIMIT);
         }
         Ok(())
     }
 
-    /// Returns the leader of a partition, if it is another node.
-    fn other_leader(&self, topic: &str, index: PartitionIndex) -> Option<NodeId> {
-        let leader = self.broker.metadata.image().topic(topic)?.partition(index)?.leader;
-        (![self.broker.node_id, NodeId::NONE].contains(&leader)).then_some(leader)
+    /// Reads the end of the unread range. A log can only be read forwards, so the window shrinks
+    /// until it fits into one page, and grows across small records and gaps.
+    async fn read_last_window(
+        &mut self,
+        scan: &mut PartitionScan,
+    ) -> Result<(RecordPage, SearchRange), Failure> {
+        loop {
+            let size = scan.window.min(scan.unread.size());
+            let window = SearchRange { from: scan.unread.until - size, ..scan.unread };
+            let page = self.read(window, MAX_LIMIT).await?;
+            if page.next_offset < window.until {
+                scan.window = (page.next_offset - window.from).min(size / 2).max(1);
+                continue;
+            }
+            let records = page.records.iter().filter(|record| record.offset < window.until);
+            let (count, bytes) = (records.clone().count(), records.map(ShownRecord::bytes));
+            if count <= MAX_LIMIT / 2 && bytes.sum::<usize>() < SMALL_WINDOW_BYTES {
+                scan.window = size.saturating_mul(2);
+            }
+            return Ok((page, window));
+        }
     }
 
-    /// Reads a page, giving up if the remote leader does not respond.
-    async fn read_unless_unresponsive(
-        &self,
-        wanted: &ReadRequest,
-        leader: Option<NodeId>,
-        silent: &mut BTreeSet<NodeId>,
-    ) -> Result<RecordPage, Failure> {
-        let Some(leader) = leader else { return self.read(wanted).await };
-        if !silent.contains(&leader)
-            && let Ok(read) = timeout(RECORDS_TIMEOUT, self.read(wanted)).await
+    /// Reads a page that ends after the start of the range. Gives up on a leader that is silent.
+    async fn read(&mut self, range: SearchRange, limit: usize) -> Result<RecordPage, Failure> {
+        let mut wanted = self.request.in_partition(range.partition);
+        wanted.limit = limit;
+        let leader = self.context.leader(self.topic, range.partition).ok();
+        let Some(leader) = leader.filter(|leader| *leader != self.context.broker.node_id) else {
+            return self.context.read_range(wanted, range).await;
+        };
+        if !self.silent.contains(&leader)
+            && let Ok(page) = timeout(RECORDS_TIMEOUT, self.context.read_range(wanted, range)).await
         {
-            return read;
+            return page;
         }
-        silent.insert(leader);
+        self.silent.insert(leader);
         Err(Failure::not_ready(format!("its leader, node {leader}, does not respond")))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use milena_protocol::record::run::Batches;
-    use milena_protocol::record::{BatchBuilder, BatchOptions};
-
-    use super::super::batch_reader::{BatchRecordReader, SizedRecord};
-    use super::*;
-
-    fn record() -> ShownRecord {
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        let value = br#"{"order":{"items":[{"sku":"A7"}],"paid":true}}"#;
-        let headers: [(&str, Option<&[u8]>); 1] = [("app", Some(b"web"))];
-        builder.append(Timestamp(1), Some(b"key-7"), Some(value), &headers);
-        let bytes = builder.build().unwrap();
-        let batch = Batches::new(&bytes).next().unwrap();
-        let mut records = BatchRecordReader::of(&batch).unwrap();
-        let Ok(Some(SizedRecord::Record(record))) = records.next(0, 1_000) else {
-            panic!("the batch has a record")
-        };
-        ShownRecord::of("topic", 0, &batch, &record, 0)
-    }
-
-    #[test]
-    fn all_conditions_have_to_hold() {
-        let filter = |key: &str, value: &str, header: &str, json: &str| {
-            let [key, value, header, json] = [key, value, header, json].map(str::to_owned);
-            RecordFilter { key, value, header, json }
-        };
-        let record = record();
-        for (expected, filter) in [
-            (true, filter("", "", "", "")),
-            (true, filter("key", "A7", "app=web", "order.items.0.sku=A7")),
-            (true, filter("", "", "app", "order.paid=true")),
-            (false, filter("other", "A7", "", "")),
-            (false, filter("", "", "app=cli", "")),
-            (false, filter("", "", "", "order.items.1")),
-            (false, filter("", "", "", "order.paid=false")),
-        ] {
-            assert_eq!(filter.selects(&record), expected, "{filter:?}");
+impl HttpRequestContext {
+    /// Reads the first page of a range that is not empty. The page always advances, and may extend
+    /// past the range.
+    ///
+    /// # Errors
+    /// As [`HttpRequestContext::read`], or if the replica that responds lacks the range.
+    pub async fn read_range(
+        &self,
+        mut wanted: ReadRequest,
+        range: SearchRange,
+    ) -> Result<RecordPage, Failure> {
+        wanted.offset = range.from;
+        wanted.limit = wanted.limit.min(usize::try_from(range.size()).unwrap_or(MAX_LIMIT));
+        let mut page = self.read(&wanted).await?;
+        if page.next_offset <= range.from {
+            if page.high_watermark < range.until {
+                let message = format!("offset {} is not available yet; retry", range.from);
+                return Err(Failure::not_ready(message));
+            }
+            // Compaction has removed the rest.
+            page.next_offset = range.until;
         }
+        Ok(page)
     }
 }

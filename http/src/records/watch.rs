@@ -20,9 +20,9 @@ use tokio::sync::SemaphorePermit;
 use utoipa::IntoParams;
 
 use super::decoding::RecordDecoder;
+use super::filter::RecordFilter;
 use super::read::ReadRequest;
 use super::record_view::ShownRecord;
-use super::search::RecordFilter;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterRequest, PartitionPath};
 use crate::context::request_context::HttpRequestContext;
@@ -37,6 +37,9 @@ const WAIT_MS: i32 = 2_000;
 pub struct StreamQuery {
     /// The first offset; by default the end of the log, so only new records are sent.
     offset: Option<i64>,
+    /// Only records with exactly this key.
+    #[serde(default)]
+    exact_key: String,
     /// Only records with this text in the key.
     #[serde(default)]
     key: String,
@@ -50,6 +53,10 @@ pub struct StreamQuery {
     /// path are separated by dots.
     #[serde(default)]
     json: String,
+    /// Only records whose JSON value meets these conditions, such as `total > 100 and paid = true`.
+    /// The operators are `=`, `!=`, `<`, `<=`, `>`, `>=` and `~` (contains).
+    #[serde(default, rename = "where")]
+    conditions: String,
     /// Whether to decode keys and values that reference an Avro or Protobuf schema into JSON. The
     /// schemas are read from the topic `_schemas`.
     #[serde(default)]
@@ -96,8 +103,10 @@ pub async fn watch(
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failure> {
     let Query(query) = query.map_err(Failure::bad_query)?;
-    let StreamQuery { offset: start, key, value, header, json, characters, decode } = query;
-    let filter = RecordFilter { key, value, header, json };
+    let StreamQuery { offset: start, characters, decode, .. } = query;
+    let StreamQuery { exact_key, key, value, header, json, conditions, .. } = query;
+    let filter = RecordFilter { exact_key, key, value, header, json, conditions };
+    filter.validate()?;
     let PartitionPath { topic_name: topic, partition_id: index, .. } = &at.path;
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse::<i64>().ok());
     let resumed = last.map(|last| last.saturating_add(1));

@@ -52,7 +52,7 @@ fn sending_back_needs_each_permission_and_is_audited_as_the_caller() {
     }
     assert!(node.call("alice", "POST", DEAD_LETTERS, "").body.contains("may not write to orders"));
     node.allow("alice", "WRITE", "TOPIC", "orders");
-    assert!(node.call("alice", "POST", DEAD_LETTERS, "").body.contains("1 records were sent"));
+    assert!(node.call("alice", "POST", DEAD_LETTERS, "").body.contains("1 record sent back"));
     let resource = format!("TOPIC:LITERAL:{NOTES_TOPIC}");
     node.until_event(&json!({"principal": "User:alice", "event": "changed", "resource": resource}));
     let change = "1 record sent back, to orders";

@@ -67,7 +67,7 @@ fn one_request_sends_back_a_limited_amount_and_the_next_continues() {
     assert!(!is_complete());
     until("the rest is sent", is_complete);
     let page = node.call(ADMIN, "GET", DEAD_LETTERS, "").body;
-    assert!(page.contains("No record waits"), "{page}");
+    assert!(page.contains("No pending dead letters"), "{page}");
 }
 
 #[test]

@@ -1,56 +1,101 @@
-// The live tail of the record browser.
+// The record browser: loads a whole record when its row is expanded, and runs the live tail.
 "use strict";
 
-const MAX_ROWS = 500;
-const MAX_HEADERS = 1000;
+(() => {
+  const POLL_MS = 1000;
+  const RESPONSE_TIMEOUT_MS = 10000;
+  const MAX_ROWS = 500;
 
-const bytesOf = (base64) => Uint8Array.from(atob(base64 ?? ""), (letter) => letter.charCodeAt(0));
+  const rows = document.getElementById("records");
+  if (!rows) return;
 
-const shownHeader = ({ name, value }) => `${name}=${new TextDecoder().decode(bytesOf(value))}`;
-
-const shownSchema = ({ subject, version, type, problem }) => {
-  const note = document.createElement("small");
-  note.className = problem ? "schema problem" : "schema";
-  note.textContent = problem ?? `${subject}, version ${version}, ${type}`;
-  return note;
-};
-
-const addRecord = (rows, record) => {
-  const row = rows.insertRow(0);
-  const headers = record.headers.map(shownHeader).join("\n").slice(0, MAX_HEADERS);
-  const offset = record.offset.toLocaleString("en");
-  const cells = [record.partition_id, offset, record.timestamp ?? "–", record.key?.data ?? "none", record.value?.data ?? "none", headers];
-  cells.forEach((text, place) => {
-    const cell = row.insertCell();
-    cell.className = place < 2 ? "number" : "text";
-    cell.textContent = text;
-    const schema = [record.key, record.value][place - 3]?.schema;
-    if (schema) cell.append(shownSchema(schema));
-  });
-  while (rows.rows.length > MAX_ROWS) rows.deleteRow(-1);
-};
-
-const watch = document.querySelector("button[data-stream]");
-if (watch) {
-  let source;
-  const stop = (label) => {
-    source?.close();
-    source = undefined;
-    watch.setAttribute("aria-pressed", "false");
-    watch.textContent = label;
+  const load = async (url, options) => {
+    const response = await fetch(url, { ...options, signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    const failure = page.getElementById("failure")?.textContent ?? `The request failed with status ${response.status}.`;
+    return { page, status: response.status, failure: response.ok ? null : failure };
   };
-  watch.addEventListener("click", () => {
-    if (source) {
-      stop("Watch new records");
+
+  const expand = async (row) => {
+    const link = row.querySelector(".record-body > a");
+    if (!link) return;
+    const { page, failure } = await load(link.href).catch(() => ({ failure: "The node did not respond." }));
+    if (failure) {
+      link.parentElement?.replaceChildren(link, ` ${failure}`);
       return;
     }
-    const rows = document.getElementById("records");
-    source = new EventSource(watch.dataset.stream);
-    source.addEventListener("record", (event) => addRecord(rows, JSON.parse(event.data)));
-    source.addEventListener("error", (event) => {
-      if (event.data) stop(JSON.parse(event.data).message);
-    });
-    watch.setAttribute("aria-pressed", "true");
-    watch.textContent = "Stop";
+    const record = page.getElementById("record");
+    record.removeAttribute("id");
+    link.parentElement?.replaceChildren(record);
+  };
+
+  // The event does not bubble.
+  rows.addEventListener("toggle", ({ target }) => target.matches(".record[open]") && expand(target), true);
+
+  const button = document.getElementById("tail");
+  if (!button) return;
+  const summary = document.getElementById("summary");
+  let session = 0;
+  let received = 0;
+
+  const report = (text) => {
+    if (summary.textContent !== text) summary.textContent = text;
+  };
+
+  const stop = (message) => {
+    session += 1;
+    button.ariaPressed = "false";
+    report(message);
+  };
+
+  const prepend = (page) => {
+    const added = page.getElementById("records");
+    button.dataset.cursor = added.dataset.cursor;
+    const problems = document.getElementById("problems");
+    const current = page.getElementById("problems");
+    if (!problems.isEqualNode(current)) problems.replaceWith(current);
+    if (added.children.length === 0) return;
+    received += added.querySelectorAll(".record").length;
+    for (const row of added.children) row.classList.add("arrived");
+    rows.prepend(...added.children);
+    rows.parentElement.querySelector(".empty")?.remove();
+    while (rows.children.length > MAX_ROWS) {
+      rows.lastElementChild.remove();
+      // The links would skip the rows that were removed.
+      for (const links of document.querySelectorAll(".record-pages")) links.replaceChildren();
+    }
+  };
+
+  const poll = async (own) => {
+    if (own !== session) return;
+    if (rows.querySelector(".record[open]")) {
+      report("Paused while a record is expanded.");
+    } else if (!document.hidden) {
+      const body = new URLSearchParams(button.dataset.filters);
+      body.set("cursor", button.dataset.cursor);
+      const { page, status, failure } = await load(button.dataset.url, { method: "POST", body })
+        .catch(() => ({ failure: "The node did not respond." }));
+      if (own !== session) return;
+      if (status >= 400 && status < 500) {
+        stop(failure);
+      } else if (failure) {
+        report(`${failure} Retrying…`);
+      } else {
+        prepend(page);
+        report(`Live: ${received.toLocaleString("en")} new ${received === 1 ? "record" : "records"}.`);
+      }
+    }
+    setTimeout(poll, POLL_MS, own);
+  };
+
+  button.addEventListener("click", () => {
+    if (button.ariaPressed === "true") {
+      stop("The live tail is stopped.");
+      return;
+    }
+    button.ariaPressed = "true";
+    report("Waiting for new records…");
+    poll(++session);
   });
-}
+  if (new URLSearchParams(location.search).has("live")) button.click();
+})();

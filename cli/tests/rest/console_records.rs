@@ -1,0 +1,275 @@
+//! The console's record pages: paging, search, whole records, the live tail, export and produce.
+
+use milena_harness::process::broker::{create_replicated, until};
+use milena_harness::process::cluster::Cluster;
+use milena_harness::rest_client::{Answer, Rest, call, call_as};
+use milena_protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+const RECORDS: &str = "/console/topics/orders/records";
+/// The headers that a browser sends with a form of this console.
+const FORM: &str =
+    "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
+
+fn start(partitions: i32) -> Rest {
+    let rest = Rest::start();
+    rest.create("orders", partitions);
+    rest
+}
+
+fn page(rest: &Rest, suffix: &str) -> String {
+    let response = rest.call("GET", &format!("{RECORDS}{suffix}"), "");
+    assert_eq!(response.status, 200, "{suffix}: {}", response.body);
+    response.body
+}
+
+fn submit(rest: &Rest, suffix: &str, fields: &str) -> Answer {
+    let request = format!(
+        "POST {RECORDS}{suffix} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{FORM}\
+         Content-Length: {}\r\n\r\n{fields}",
+        rest.address,
+        fields.len()
+    );
+    rest.raw(request.as_bytes())
+}
+
+fn produce(rest: &Rest, record: &Value) {
+    let (status, report) =
+        rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
+    assert_eq!(status, 200, "{report}");
+}
+
+fn text(data: &str) -> Value {
+    json!({"type": "STRING", "data": data})
+}
+
+/// Produces the values `#0#`, `#1#` and so on to three partitions in turn, at `second(number)`.
+fn fill(rest: &Rest, count: usize, second: fn(usize) -> usize) {
+    for number in 0..count {
+        let time = format!("2026-01-01T00:{:02}:{:02}Z", second(number) / 60, second(number) % 60);
+        let value = text(&format!("#{number}#"));
+        produce(rest, &json!({"partition_id": number % 3, "timestamp": time, "value": value}));
+    }
+}
+
+/// Returns the numbers of the values of `fill` that a page lists.
+fn numbers(page: &str) -> Vec<usize> {
+    page.split("<bdi>#").filter_map(|rest| rest.split_once('#')?.0.parse().ok()).collect()
+}
+
+/// Returns the query string of the link with this label.
+fn link(page: &str, label: &str) -> Option<String> {
+    let (before, _) = page.split_once(&format!("\">{label}</a>"))?;
+    Some(before.rsplit_once(RECORDS)?.1.replace("&amp;", "&"))
+}
+
+fn stored(rest: &Rest) -> Value {
+    rest.get(&rest.at("/topics/orders/partitions/0/records")).1["data"].clone()
+}
+
+#[test]
+fn pages_lead_to_older_records_and_back() {
+    let rest = start(3);
+    fill(&rest, 120, |number| number);
+    let first = page(&rest, "");
+    assert_eq!(numbers(&first), Vec::from_iter((70..120).rev()));
+    assert_eq!(link(&first, "Newer"), None);
+    produce(&rest, &json!({"partition_id": 1, "value": text("#120#")}));
+    let second = page(&rest, &link(&first, "Older").unwrap());
+    assert_eq!(numbers(&second), Vec::from_iter((20..70).rev()));
+    let last = page(&rest, &link(&second, "Older").unwrap());
+    assert_eq!((numbers(&last).len(), link(&last, "Older")), (20, None));
+    assert_eq!(numbers(&page(&rest, &link(&last, "Newer").unwrap())), numbers(&second));
+}
+
+#[test]
+fn unordered_timestamps_neither_repeat_nor_skip_records() {
+    let rest = start(3);
+    fill(&rest, 130, |number| number * 37 % 11);
+    for (query, label) in [("", "Older"), ("?from=oldest", "Newer"), ("?value=%23", "Older")] {
+        let (mut next, mut seen) = (Some(query.to_owned()), Vec::new());
+        while let Some(query) = next {
+            let page = page(&rest, &query);
+            seen.extend(numbers(&page));
+            next = link(&page, label);
+        }
+        seen.sort_unstable();
+        assert_eq!(seen, Vec::from_iter(0..130), "{query}");
+    }
+}
+
+#[test]
+fn a_backward_search_passes_records_that_each_fill_a_page() {
+    let rest = start(1);
+    produce(&rest, &json!({"value": text("#7#")}));
+    (0..5).for_each(|_| produce(&rest, &json!({"value": text(&"x".repeat(600_000))})));
+    let mut found = page(&rest, "?value=%237");
+    while numbers(&found).is_empty() {
+        found = page(&rest, &link(&found, "Older").expect("the search is not finished"));
+    }
+    assert_eq!(numbers(&found), [7]);
+}
+
+#[test]
+fn a_typed_offset_or_time_wins_over_the_drop_down_list() {
+    let rest = start(3);
+    fill(&rest, 9, |number| number);
+    assert_eq!(numbers(&page(&rest, "?from=newest&at=2")), [6, 7, 8]);
+    assert_eq!(numbers(&page(&rest, "?from=oldest&at=2026-01-01+00:00:07")), [7, 8]);
+    let invalid = rest.call("GET", &format!("{RECORDS}?at=soon&value=tea"), "");
+    assert!(invalid.status == 400 && invalid.body.contains("value=\"tea\""), "{invalid:?}");
+}
+
+#[test]
+fn the_next_parameter_of_earlier_releases_still_works() {
+    let rest = start(3);
+    fill(&rest, 9, |number| number);
+    assert_eq!(numbers(&page(&rest, "?from=oldest&next=1-2")), [2, 5, 7, 8]);
+}
+
+#[test]
+fn an_exact_key_is_searched_in_its_partition_only() {
+    let rest = start(3);
+    let key = text("ann");
+    produce(&rest, &json!({"key": key, "value": text("#9#")}));
+    for partition in 0..3 {
+        produce(&rest, &json!({"partition_id": partition, "key": text("anna")}));
+        produce(&rest, &json!({"partition_id": partition, "key": key, "value": text("#1#")}));
+    }
+    let found = page(&rest, "?exact_key=ann");
+    assert!(numbers(&found) == [1, 9] && found.contains("2 records of 3"), "{found}");
+    let everywhere = page(&rest, &link(&found, "search all partitions").unwrap());
+    assert!(everywhere.contains("4 records of 7"), "{everywhere}");
+}
+
+#[test]
+fn a_record_has_a_link_that_shows_all_of_it() {
+    let rest = start(1);
+    let value = json!({"type": "JSON", "data": {"a": "x".repeat(9_000), "z": "end\u{202e}"}});
+    produce(&rest, &json!({"key": {"type": "BINARY", "data": "/wA="}, "value": value}));
+    let record = page(&rest, &link(&page(&rest, ""), "Open record").unwrap());
+    let long = "x".repeat(9_000);
+    for expected in [long.as_str(), r"end\u{202e}", "<details open>", ">hex<", "ff00"] {
+        assert!(record.contains(expected), "{expected}: {record}");
+    }
+    assert!(!record.contains('\u{202e}'));
+    assert_eq!(rest.call("GET", &format!("{RECORDS}/view?partition=0&offset=1"), "").status, 404);
+}
+
+#[test]
+fn the_tail_returns_each_new_record_of_any_partition_once() {
+    let rest = start(3);
+    fill(&rest, 2, |number| number);
+    let poll = |previous: &str| {
+        let cursor = previous.split("data-cursor=\"").nth(1).unwrap().split('"').next().unwrap();
+        submit(&rest, "/tail", &format!("cursor={cursor}")).body
+    };
+    let first = page(&rest, "");
+    fill(&rest, 3, |number| number);
+    let second = poll(&first);
+    assert_eq!(numbers(&second), [2, 1, 0]);
+    assert_eq!(numbers(&poll(&second)).len(), 0);
+}
+
+#[test]
+fn an_export_has_all_matches_up_to_its_limit() {
+    let rest = start(3);
+    for total in 0..70 {
+        produce(&rest, &json!({"value": {"type": "JSON", "data": {"total": total}}}));
+    }
+    let export = |query: &str| rest.call("GET", &format!("{RECORDS}/export?{query}"), "").lines();
+    let totals = export("where=total%3E%3D10");
+    let totals = totals.iter().map(|record| record["value"]["data"]["total"].as_i64().unwrap());
+    assert_eq!(totals.sum::<i64>(), (10..70).sum::<i64>());
+    assert_eq!(export("limit=4").len(), 4);
+}
+
+#[test]
+fn csv_cells_are_not_formulas_or_numbers() {
+    let rest = start(1);
+    let time = "2026-01-01T00:00:00Z";
+    produce(&rest, &json!({"key": text("007"), "value": text("=1+\"1\""), "timestamp": time}));
+    let csv = page(&rest, "/export?format=csv");
+    let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]""#;
+    assert_eq!(csv.lines().nth(1), Some(row));
+}
+
+#[test]
+fn the_form_produces_line_feeds_headers_and_tombstones() {
+    let rest = start(1);
+    assert_eq!(submit(&rest, "", "value=a%0D%0Ab&headers=app%3Dweb%0D%0Aflag").status, 303);
+    assert_eq!(submit(&rest, "", "key=k&value=ignored&tombstone=yes").status, 303);
+    let records = stored(&rest);
+    assert_eq!(records[0]["value"]["data"], "a\nb");
+    let headers = json!([{"name": "app", "value": "d2Vi"}, {"name": "flag", "value": null}]);
+    assert_eq!(records[0]["headers"], headers);
+    assert!(records[1]["key"]["data"] == "k" && records[1]["value"].is_null(), "{records}");
+}
+
+#[test]
+fn a_rejected_form_keeps_its_input() {
+    let rest = start(1);
+    let response = submit(&rest, "", "key=ann&value=%7Bbroken&value_format=json");
+    assert_eq!(response.status, 400);
+    for expected in ["This is not JSON", "value=\"ann\"", "{broken</textarea>"] {
+        assert!(response.body.contains(expected), "{expected}: {}", response.body);
+    }
+    assert_eq!(stored(&rest), json!([]));
+}
+
+#[test]
+fn edit_and_resend_starts_from_the_stored_bytes() {
+    let rest = start(1);
+    let header = json!({"name": "trace", "value": "/w=="});
+    produce(&rest, &json!({"value": text("[1.50,\n  2]"), "headers": [header]}));
+    let record = page(&rest, "/view?partition=0&offset=0");
+    let form = page(&rest, &link(&record, "Edit and resend").unwrap());
+    assert!(form.contains("[1.50,\n  2]</textarea>") && form.contains(r"trace=\xff"), "{form}");
+}
+
+#[test]
+fn a_produced_record_is_on_the_next_page_of_every_node() {
+    let http = "http.listeners=http://127.0.0.1:0";
+    let mut cluster = Cluster::alone(&[http]);
+    cluster.grow(2, &[http]);
+    cluster.until_voters(&[1, 2, 3]);
+    assert_eq!(create_replicated(&mut cluster.connect(), "orders", 1, 3, &[]), ErrorCode::NONE);
+    for node in &cluster.nodes {
+        until("the topic is known", || call(node, "GET", RECORDS, "").status == 200);
+    }
+    for (number, node) in cluster.nodes.iter().cycle().take(24).enumerate() {
+        let sent = call_as(FORM, node, "POST", RECORDS, &format!("value=%23{number}%23"));
+        assert_eq!(sent.status, 303, "{}", sent.body);
+        assert_eq!(numbers(&call(node, "GET", RECORDS, "").body).first(), Some(&number));
+    }
+}
+
+#[test]
+fn reading_and_producing_each_need_their_permission() {
+    let rest = Rest::start_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    rest.create("orders", 1);
+    produce(&rest, &json!({"value": text("#1#")}));
+    let add_acl = |operation: &str, permission: &str| {
+        let acl = json!({
+            "resource_type": "TOPIC", "resource_name": "orders", "pattern_type": "LITERAL",
+            "principal": "User:*", "host": "*", "operation": operation, "permission": permission,
+        });
+        assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
+    };
+    add_acl("READ", "ALLOW");
+    until("Produce is disabled", || page(&rest, "").contains("You need the"));
+    assert_eq!(submit(&rest, "", "value=v").status, 403);
+    let one = "/view?partition=0&offset=0";
+    assert_eq!(link(&page(&rest, one), "Edit and resend"), None);
+
+    add_acl("READ", "DENY");
+    until("reading is denied", || rest.call("GET", RECORDS, "").status == 403);
+    let download = format!("{one}&download=value");
+    for suffix in [one, download.as_str(), "/new?partition=0&offset=0", "/export"] {
+        assert_eq!(rest.call("GET", &format!("{RECORDS}{suffix}"), "").status, 403, "{suffix}");
+    }
+    assert_eq!(submit(&rest, "/tail", "cursor=").status, 403);
+}

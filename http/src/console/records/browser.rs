@@ -1,0 +1,194 @@
+//! The record browser: one page of the records that match the search form.
+
+use std::time::Instant;
+
+use maud::{Markup, html};
+
+use super::cursor::{self, Cursor};
+use super::selection::{
+    FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, check_readable, query_of, records_path,
+};
+use super::{export, list, produce, search_form, tail};
+use crate::console::fields::NameInPath;
+use crate::console::topics::header::{TopicTab, topic_page, topic_path};
+use crate::console::ui::format::{count, number};
+use crate::console::ui::{
+    ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, link_button,
+};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::records::search::{Direction, SearchRange, SearchResult};
+
+const PAGE_SIZE: usize = 50;
+/// Up to this many partitions, a link holds the offsets of all of them, so that records produced
+/// meanwhile do not shift the pages. Beyond it, only those that moved.
+const MAX_PINNED_PARTITIONS: usize = 500;
+/// The longest cursor that leaves room for the rest of a request head.
+const MAX_CURSOR_BYTES: usize = 32 << 10;
+
+/// The positions at which the neighbouring pages start; `None` at an end of the topic.
+struct Neighbours {
+    older: Option<Cursor>,
+    newer: Option<Cursor>,
+}
+
+/// Shows a page of records.
+pub async fn show(
+    context: HttpRequestContext,
+    NameInPath(topic): NameInPath,
+    input: FormInput,
+) -> PageResult {
+    let partition_count = check_readable(&context, &topic)?;
+    let page = topic_page(&topic, TopicTab::Records).asset("records.css").asset("records.js");
+    let selection = match Selection::read(&input, partition_count) {
+        Ok(selection) => selection,
+        Err(error) => {
+            let input = input.rejected(error);
+            let form = search_form::render(&topic, &input);
+            return Ok(page.status(input.status()).render(&context, &form));
+        }
+    };
+    let began = Instant::now();
+    let is_newest = selection.start == Start::Newest;
+    let ranges = selection.ranges(&context, &topic).await;
+    let starts = selection.ranges_from_start(&context, &topic, &ranges.logs).await?;
+    let (direction, position) = read_position(&input, is_newest, &ranges.logs)?;
+    let mut searched = Vec::with_capacity(starts.len());
+    for (log, start) in ranges.logs.iter().zip(&starts) {
+        let offset = position.get(&log.partition).copied().unwrap_or(start.from);
+        let offset = offset.max(log.from).min(log.until);
+        searched.push(match direction {
+            Direction::Forward => SearchRange { from: offset, ..*log },
+            Direction::Backward => SearchRange { until: offset, ..*log },
+        });
+    }
+    let mut found =
+        context.search(&topic, &searched, &selection.filter, (direction, PAGE_SIZE)).await?;
+    if is_newest == (direction == Direction::Forward) {
+        found.records.reverse();
+    }
+    let (lower, upper) = match direction {
+        Direction::Forward => (&searched, &found.remaining),
+        Direction::Backward => (&found.remaining, &searched),
+    };
+    let is_pinned = is_newest && starts.len() <= MAX_PINNED_PARTITIONS;
+    let cursor_at = |edges: &[SearchRange], side: Direction| {
+        // Keeps the entries of partitions that are unavailable now.
+        let mut cursor = position.clone();
+        let mut has_more = false;
+        for ((edge, log), start) in edges.iter().zip(&ranges.logs).zip(&starts) {
+            let offset = if direction == Direction::Forward { edge.from } else { edge.until };
+            has_more |= offset != if side == Direction::Forward { log.until } else { log.from };
+            if is_pinned || offset != start.from {
+                cursor.insert(log.partition, offset);
+            } else {
+                cursor.remove(&log.partition);
+            }
+        }
+        has_more.then_some(cursor)
+    };
+    let neighbours = Neighbours {
+        older: cursor_at(lower, Direction::Backward),
+        newer: cursor_at(upper, Direction::Forward),
+    };
+    let path = records_path(&topic);
+    let filters = query_of(&input, &FILTER_PARAMETERS);
+    let link = format!("{path}?{filters}{}", query_of(&input, &START_PARAMETERS));
+    let pager = pager(&link, &neighbours, is_newest);
+    let is_at_end = is_newest && neighbours.newer.is_none();
+    let content = html! {
+        (search_form::render(&topic, &input))
+        div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
+        @if let Some(partition) = selection.partition.filter(|_| selection.is_key_partition) {
+            p.quiet {
+                "Searched only partition " (partition.0) ", where Java clients put this key. "
+                "If the producer partitions differently, or partitions were added, "
+                a href={ (link) "all_partitions=yes" } { "search all partitions" } "."
+            }
+        }
+        @if found.records.iter().any(|record| record.is_dead_letter) {
+            (alert(Tone::Info, "This topic has dead letters", &html! {
+                p { a href={ (topic_path(&topic)) "/dead-letters" } { "Review and send back" } }
+            }))
+        }
+        div.table {
+            div.toolbar {
+                (tail::button(&topic, &filters, is_at_end.then_some(ranges.logs.as_slice())))
+                span #summary .quiet role="status" {
+                    (count(found.records.len(), "record")) " of " (number(found.read))
+                    " that the broker read in " (began.elapsed().as_millis()) " ms."
+                    @if found.is_timed_out { " The search continues on the next page." }
+                }
+                div.record-pages { (pager) }
+            }
+            div.record-head aria-hidden="true" {
+                span { "Time (UTC)" } span.record-partition { "Partition" }
+                span.record-offset { "Offset" } span { "Key" } span { "Value" } span {}
+            }
+            div #records { (list::rows(&topic, &found.records)) }
+            @if found.records.is_empty() { (nothing_found(&selection, &found)) }
+            @else if !pager.0.is_empty() { div.pager { div.record-pages { (pager) } } }
+        }
+    };
+    let from = if is_newest { &ranges.logs } else { &starts };
+    let command =
+        search_form::equivalent_command(&context, &topic, &selection, (from.as_slice(), PAGE_SIZE));
+    let blank = FormInput::default();
+    let produce = produce::form(&context, &topic, &blank);
+    Ok(page
+        .action(export::dialog(&topic, &input))
+        .action(produce.dialog("Produce record", ButtonStyle::Primary))
+        .command(command)
+        .render(&context, &content))
+}
+
+/// Returns the direction of a page, and its offsets where they differ from the selected start.
+fn read_position(
+    input: &FormInput,
+    is_newest: bool,
+    logs: &[SearchRange],
+) -> Result<(Direction, Cursor), Failure> {
+    if let Some(text) = input.raw("older") {
+        return Ok((Direction::Backward, cursor::parse(text)?));
+    }
+    if let Some(text) = input.raw("newer") {
+        return Ok((Direction::Forward, cursor::parse(text)?));
+    }
+    if is_newest {
+        return Ok((Direction::Backward, Cursor::new()));
+    }
+    // Links of earlier releases have `next`, which also skips all lower partitions.
+    let mut position = cursor::parse(input.text("next"))?;
+    let first = position.keys().next().copied().unwrap_or(0);
+    let skipped = logs.iter().filter(|log| log.partition < first);
+    position.extend(skipped.map(|log| (log.partition, log.until)));
+    Ok((Direction::Forward, position))
+}
+
+/// Renders the links to the previous and the next page, in the order of the list.
+fn pager(link: &str, neighbours: &Neighbours, is_newest_first: bool) -> Markup {
+    let mut sides = [("older", "Older", &neighbours.older), ("newer", "Newer", &neighbours.newer)];
+    if is_newest_first {
+        sides.reverse();
+    }
+    let mut links = Vec::new();
+    for (name, label, position) in sides {
+        let Some(position) = position.as_ref().map(cursor::format) else { continue };
+        if position.len() > MAX_CURSOR_BYTES {
+            return html! { span.quiet { "Choose a partition to page further." } };
+        }
+        links.push(link_button(label, &format!("{link}{name}={position}"), ButtonStyle::Small));
+    }
+    html! { @for link in &links { (link) } }
+}
+
+fn nothing_found(selection: &Selection, found: &SearchResult) -> Markup {
+    let (title, hint) = if found.is_timed_out {
+        ("No matches yet", "Continue on the next page, or choose a partition or a start time.")
+    } else if !selection.filter.is_empty() {
+        ("No matching records", "Change or clear the filters.")
+    } else {
+        ("No records here", "Produce a record, or start the live tail to wait for one.")
+    };
+    empty_state(title, hint, &html! {})
+}

@@ -1,0 +1,165 @@
+//! Converts between the fields of the produce form and a record. A record that goes through the
+//! form unchanged keeps its bytes.
+
+use bytes::Bytes;
+
+use crate::console::fields::read_partition;
+use crate::console::ui::{FormError, FormInput};
+use crate::records::record_view::{DisplayKind, ShownData, ShownRecord};
+
+/// The record that a form describes.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Draft {
+    pub partition: Option<i32>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(String, Option<Bytes>)>,
+}
+
+impl Draft {
+    /// Validates the form of a topic with this many partitions.
+    ///
+    /// # Errors
+    /// If a field is invalid.
+    pub fn read(input: &FormInput, partition_count: i32) -> Result<Self, FormError> {
+        let partition = input.parse("partition", |text| read_partition(text, partition_count))?;
+        let key = read_data(input, "key")?;
+        let has_key = !key.is_empty() || input.text("key_format") == "hex";
+        let value = if input.has("tombstone") { None } else { Some(read_data(input, "value")?) };
+        let mut headers = Vec::new();
+        for line in input.raw("headers").unwrap_or_default().lines().filter(|it| !it.is_empty()) {
+            let (name, value) = line.split_once('=').map_or((line, None), |it| (it.0, Some(it.1)));
+            let name = String::from_utf8(unescape(name))
+                .map_err(|_| FormError::invalid("headers", "a header name must be UTF-8"))?;
+            headers.push((name, value.map(|value| Bytes::from(unescape(value)))));
+        }
+        let partition = partition.map(|index| index.0);
+        Ok(Self { partition, key: has_key.then_some(key), value, headers })
+    }
+}
+
+fn read_data(input: &FormInput, field: &str) -> Result<Bytes, FormError> {
+    // Browsers submit every line break as CRLF.
+    let text = input.raw(field).unwrap_or_default().replace("\r\n", "\n");
+    match input.text(&format!("{field}_format")) {
+        "" | "text" => Ok(text.into()),
+        "crlf" => Ok(text.replace('\n', "\r\n").into()),
+        "json" => match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
+            Ok(_) => Ok(text.into()),
+            Err(error) => Err(FormError::invalid(field, format!("this is not JSON: {error}"))),
+        },
+        "hex" => {
+            let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+            let bytes: Option<Vec<u8>> = digits.chunks(2).map(hex_byte).collect();
+            let message = "enter two hexadecimal digits for each byte, such as `00 ff`";
+            bytes.map(Bytes::from).ok_or_else(|| FormError::invalid(field, message))
+        }
+        _ => Err(FormError::invalid(field, "choose one of the listed formats")),
+    }
+}
+
+fn hex_byte(digits: &[u8]) -> Option<u8> {
+    let [high, low] = digits else { return None };
+    u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?).ok()
+}
+
+/// Replaces each `\xNN` with its byte. Other backslashes stay.
+fn unescape(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some(&first) = rest.first() {
+        let escaped = rest.strip_prefix(b"\\x").and_then(|after| hex_byte(after.get(..2)?));
+        bytes.push(escaped.unwrap_or(first));
+        rest = &rest[if escaped.is_some() { 4 } else { 1 }..];
+    }
+    bytes
+}
+
+/// Writes the bytes that a line of text cannot hold, and the characters in `reserved`, as `\xNN`.
+fn escape(bytes: &[u8], reserved: &str) -> String {
+    let spell =
+        |bytes: &[u8]| bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if character.is_control() || character == '\\' || reserved.contains(character) {
+                text += &spell(character.encode_utf8(&mut [0; 4]).as_bytes());
+            } else {
+                text.push(character);
+            }
+        }
+        text += &spell(chunk.invalid());
+    }
+    text
+}
+
+/// Fills the form with a record that has not been decoded.
+pub fn input_of(record: &ShownRecord) -> FormInput {
+    let mut fields = vec![("partition", record.partition_id.to_string())];
+    if let Some(key) = &record.key {
+        let (format, text) = editable(key, false);
+        fields.extend([("key_format", format.to_owned()), ("key", text)]);
+    }
+    match &record.value {
+        Some(value) => {
+            let (format, text) = editable(value, true);
+            fields.extend([("value_format", format.to_owned()), ("value", text)]);
+        }
+        None => fields.push(("tombstone", "yes".to_owned())),
+    }
+    let mut headers = String::new();
+    for header in &record.headers {
+        headers += &escape(header.name.as_bytes(), "=");
+        if let Some(value) = header.bytes() {
+            headers += &format!("={}", escape(&value, ""));
+        }
+        headers.push('\n');
+    }
+    fields.push(("headers", headers));
+    let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value));
+    FormInput::from(fields.collect::<Vec<_>>())
+}
+
+/// Returns the most readable format that preserves the bytes, and the text in that format.
+fn editable(data: &ShownData, is_value: bool) -> (&'static str, String) {
+    let bytes = data.bytes();
+    if let Ok(text) = std::str::from_utf8(&bytes) {
+        let allowed = if is_value { "\n\t" } else { "" };
+        let fits = |text: &str| text.chars().all(|it| !it.is_control() || allowed.contains(it));
+        // An empty key field means no key, unless it is hexadecimal.
+        if fits(text) && (is_value || !text.is_empty()) {
+            let is_json = is_value && data.kind() == DisplayKind::Json;
+            return (if is_json { "json" } else { "text" }, text.to_owned());
+        }
+        let lines = text.replace("\r\n", "\n");
+        if is_value && fits(&lines) && lines.replace('\n', "\r\n") == text {
+            return ("crlf", lines);
+        }
+    }
+    ("hex", bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_survives_the_form() {
+        let samples: [&[u8]; 7] = [
+            b"",
+            b"a\nb",
+            b"a\r\nb",
+            b"a\r\nb\n",
+            b"\xff\x00",
+            b" {\"b\": 1.50,\n\"a\":2}",
+            b"\\x41",
+        ];
+        for bytes in samples {
+            let shown = input_of(&ShownRecord::sample(bytes, bytes));
+            let submitted = shown.pairs().map(|it| (it.0.to_owned(), it.1.replace('\n', "\r\n")));
+            let draft = Draft::read(&FormInput::from(submitted.collect::<Vec<_>>()), 1).unwrap();
+            assert_eq!((draft.key.as_deref(), draft.value.as_deref()), (Some(bytes), Some(bytes)));
+            assert_eq!(unescape(&escape(bytes, "=")), bytes);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Downloading the records that match the search form.
+
+use axum::http::header::{
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+
+use super::search_form;
+use super::selection::{
+    FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, check_readable, records_path,
+};
+use crate::console::fields::{NameInPath, read_count};
+use crate::console::topics::header::{TopicTab, topic_page};
+use crate::console::ui::{FormInput, PageResult};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::encode_path_segment;
+use crate::records::export::{Export, ExportFormat};
+
+/// Renders the button and dialog that export the current search.
+pub fn dialog(topic: &str, input: &FormInput) -> Markup {
+    let is_kept =
+        |name: &str| FILTER_PARAMETERS.contains(&name) || START_PARAMETERS.contains(&name);
+    html! {
+        button.button type="button" commandfor="export-dialog" command="show-modal"
+            aria-haspopup="dialog" { "Export" }
+        dialog #export-dialog aria-label="Export records" {
+            h2 { "Export records" }
+            form.form method="get" action={ (records_path(topic)) "/export" } {
+                p {
+                    "Downloads all records that match this search, one partition after another and "
+                    "oldest first. If you entered an offset or a time, the export starts there."
+                }
+                @for (name, value) in input.pairs() {
+                    @if is_kept(name) { input type="hidden" name=(name) value=(value); }
+                }
+                div.field {
+                    label for="export-limit" { "Stop after this many records" }
+                    input #export-limit type="number" name="limit" min="1" max=(i32::MAX)
+                        placeholder="All";
+                }
+                div.actions {
+                    button.button.primary name="format" value="jsonl" { "Download JSON Lines" }
+                    button.button name="format" value="csv" { "Download CSV" }
+                    button.button type="button" commandfor="export-dialog" command="close" {
+                        "Close"
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Streams the file. It ends at the offsets that the partitions had when the request arrived.
+pub async fn download(
+    context: HttpRequestContext,
+    NameInPath(topic): NameInPath,
+    input: FormInput,
+) -> PageResult {
+    let partition_count = check_readable(&context, &topic)?;
+    let mut selection = match Selection::read(&input, partition_count) {
+        Ok(selection) => selection,
+        Err(error) => {
+            let input = input.rejected(error);
+            let page = topic_page(&topic, TopicTab::Records).asset("records.css");
+            let form = search_form::render(&topic, &input);
+            return Ok(page.status(input.status()).render(&context, &form));
+        }
+    };
+    let (format, extension, media_type) = match input.text("format") {
+        "" | "jsonl" => (ExportFormat::JsonLines, "jsonl", "application/jsonl"),
+        "csv" => (ExportFormat::Csv, "csv", "text/csv; charset=utf-8"),
+        _ => return Err(Failure::bad_request("the format must be `jsonl` or `csv`").into()),
+    };
+    let limit = read_count(input.text("limit"), i32::MAX)?;
+    if selection.start == Start::Newest {
+        selection.start = Start::Oldest;
+    }
+    let ranges = selection.ranges(&context, &topic).await;
+    if let Some(partition) = ranges.unavailable.first() {
+        return Err(Failure::not_ready(format!(
+            "partition {partition} is unavailable; retry, or export the others one by one"
+        ))
+        .into());
+    }
+    let request = context.read_request(&topic, 0).await?;
+    let ranges = selection.ranges_from_start(&context, &topic, &ranges.logs).await?;
+    let export = Export {
+        request,
+        ranges: ranges.into(),
+        filter: selection.filter,
+        format,
+        limit: limit.map_or(u64::MAX, |limit| u64::from(limit.unsigned_abs())),
+    };
+    let body = export.into_body(context).into_response();
+    Ok(attachment(&format!("{topic}.{extension}"), media_type, body))
+}
+
+/// Makes the browser save a response as a file instead of interpreting it.
+pub fn attachment(name: &str, media_type: &str, body: Response) -> Response {
+    let disposition = format!("attachment; filename=\"{}\"", encode_path_segment(name));
+    let headers = [
+        (CONTENT_TYPE, media_type),
+        (CONTENT_DISPOSITION, disposition.as_str()),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    (headers, body).into_response()
+}

@@ -1,0 +1,101 @@
+//! Records as rows that expand, and what a list says about partitions that it could not read.
+
+use maud::{Markup, html};
+use milena_admin::format::timestamp;
+use milena_protocol::ids::Timestamp;
+
+use super::selection::records_path;
+use crate::console::ui::format::{NONE, count, number};
+use crate::console::ui::{Tone, alert, badge, escape, sentence, user_text};
+use crate::context::error::Failure;
+use crate::records::preview::{DataPreview, RecordPreview};
+use crate::records::record_view::{DisplayKind, ShownSchema};
+
+/// The maximum number of partitions that an alert names.
+const MAX_NAMED: usize = 5;
+
+/// Returns the link to one record.
+pub fn record_path(topic: &str, partition: i32, offset: i64) -> String {
+    format!("{}/view?partition={partition}&offset={offset}", records_path(topic))
+}
+
+/// Formats a timestamp in UTC, always with milliseconds so that a column of them lines up.
+pub fn format_time(time: Timestamp) -> String {
+    let text = timestamp::write(time).unwrap_or_default();
+    text.get(..19).map_or_else(
+        || NONE.to_owned(),
+        |seconds| format!("{}.{:03}", seconds.replace('T', " "), time.0.rem_euclid(1000)),
+    )
+}
+
+/// Renders the start of a key or value; `absent` stands for null.
+pub fn inline_data(data: Option<&DataPreview>, absent: &str) -> Markup {
+    let Some(data) = data else { return html! { em.quiet { (absent) } } };
+    html! {
+        @if data.kind == DisplayKind::Hex { (badge(Tone::Neutral, "hex")) " " }
+        @if data.text.is_empty() { em.quiet { "empty" } }
+        span.mono { (user_text(&data.text)) @if data.is_truncated { "…" } }
+    }
+}
+
+/// Renders the schema of a key or value, or why it could not be decoded.
+pub fn schema_note(data: Option<&DataPreview>) -> Markup {
+    html! {
+        @match data.and_then(|data| data.schema.as_ref()) {
+            Some(ShownSchema::Known { subject, version, kind }) => {
+                span.sub { (escape(subject)) ", version " (version) ", " (kind) }
+            }
+            Some(ShownSchema::Problem { problem }) => {
+                span.sub.undecoded { (escape(problem)) }
+            }
+            None => {}
+        }
+    }
+}
+
+/// Renders the rows. The script loads a record's page into its row when the row is expanded.
+pub fn rows(topic: &str, records: &[RecordPreview]) -> Markup {
+    html! {
+        @for record in records {
+            details.record {
+                summary {
+                    span.record-time { (format_time(record.time)) }
+                    span.record-partition { span.record-label { "Partition " } (record.partition) }
+                    span.record-offset { span.record-label { "Offset " } (number(record.offset)) }
+                    span.record-key {
+                        span.clipped { (inline_data(record.key.as_ref(), "no key")) }
+                        (schema_note(record.key.as_ref()))
+                    }
+                    span.record-value {
+                        span.clipped { (inline_data(record.value.as_ref(), "tombstone")) }
+                        (schema_note(record.value.as_ref()))
+                    }
+                    span.record-headers {
+                        @if record.header_count > 0 { (count(record.header_count, "header")) }
+                    }
+                }
+                div.record-body {
+                    a href=(record_path(topic, record.partition, record.offset)) { "Open record" }
+                }
+            }
+        }
+    }
+}
+
+/// Renders an alert if records are missing from a list.
+pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Markup {
+    let total = unavailable.len() + failures.len();
+    if total == 0 {
+        return html! {};
+    }
+    let body = html! {
+        @for partition in unavailable.iter().take(MAX_NAMED) {
+            p { "Partition " (partition) ": it has no leader, or its leader does not respond." }
+        }
+        @for (partition, failure) in failures.iter().take(MAX_NAMED) {
+            @let message = failure.clone().into_body().message;
+            p { (sentence(&format!("partition {partition}: {message}"))) }
+        }
+    };
+    alert(Tone::Warning, &format!("Records of {} are missing", count(total, "partition")), &body)
+}

@@ -1,0 +1,13 @@
+//! The pages that read and produce the records of a topic.
+
+pub mod browser;
+mod cursor;
+pub mod detail;
+mod draft;
+pub mod export;
+mod json_tree;
+pub mod list;
+pub mod produce;
+mod search_form;
+mod selection;
+pub mod tail;

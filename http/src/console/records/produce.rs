@@ -1,0 +1,104 @@
+//! The form that produces a record: a new one, or an edited copy of a stored one.
+
+use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::api::ApiKey;
+
+use super::detail::read_record;
+use super::draft::{self, Draft};
+use super::selection::records_path;
+use crate::console::fields::NameInPath;
+use crate::console::topics::header::{TopicTab, topic_page};
+use crate::console::topics::lookup::find_topic;
+use crate::console::ui::format::size;
+use crate::console::ui::{
+    Field, Form, FormError, FormInput, MAX_FORM_BYTES, Page, PageResult, redirect,
+};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::records::produce::{RecordContent, TopicProducer};
+
+/// Builds the form.
+pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
+    let key_formats = [("text", "Text"), ("hex", "Hexadecimal")];
+    let value_formats = [
+        ("text", "Text"),
+        ("json", "JSON, validated"),
+        ("crlf", "Text with CRLF line breaks"),
+        ("hex", "Hexadecimal"),
+    ];
+    Form::new("produce", "Produce record", &records_path(topic), input)
+        .row(&[
+            Field::text("key", "Key").placeholder("No key"),
+            Field::select("key_format", "Key format", &key_formats),
+        ])
+        .field(Field::text_area("value", "Value"))
+        .row(&[
+            Field::select("value_format", "Value format", &value_formats),
+            Field::text("partition", "Partition").placeholder("Chosen by key"),
+        ])
+        .field(
+            Field::checkbox("tombstone", "Send a tombstone instead of the value")
+                .help("On a compacted topic, this deletes the key."),
+        )
+        .field(
+            Field::text_area("headers", "Headers")
+                .help("One `name=value` per line. Write any byte as `\\xff`."),
+        )
+        .submit("Produce")
+        .done("Record produced.")
+        .requires(context, (AclOperation::Write, AclResource::Topic(topic)))
+}
+
+fn page(topic: &str) -> Page {
+    topic_page(topic, TopicTab::Records).asset("records.css")
+}
+
+/// Shows the form on a page, filled with the record that `partition` and `offset` name, if any.
+pub async fn edit(
+    context: HttpRequestContext,
+    NameInPath(topic): NameInPath,
+    query: FormInput,
+) -> PageResult {
+    find_topic(&context, &topic)?;
+    let mut input = FormInput::default();
+    if query.has("offset") {
+        let stored = read_record(&context, &topic, &query).await?;
+        if stored.record.bytes() > MAX_FORM_BYTES {
+            return Err(Failure::bad_request(format!(
+                "a form holds at most {}; download the value and use `milena topic produce`",
+                size(MAX_FORM_BYTES as u64)
+            ))
+            .into());
+        }
+        input = draft::input_of(&stored.record);
+    }
+    Ok(form(&context, &topic, &input).respond(&context, page(&topic)))
+}
+
+/// Produces a record, then shows the newest records.
+pub async fn submit(
+    context: HttpRequestContext,
+    NameInPath(topic): NameInPath,
+    input: FormInput,
+) -> PageResult {
+    Ok(match produce(&context, &topic, &input).await {
+        Ok(()) => redirect(&records_path(&topic)),
+        Err(error) => {
+            form(&context, &topic, &input.rejected(error)).respond(&context, page(&topic))
+        }
+    })
+}
+
+async fn produce(
+    context: &HttpRequestContext,
+    topic: &str,
+    input: &FormInput,
+) -> Result<(), FormError> {
+    context.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(topic)))?;
+    let partition_count = find_topic(context, topic)?.partition_count();
+    let Draft { partition, key, value, headers } = Draft::read(input, partition_count)?;
+    let content = RecordContent { timestamp: context.broker.clock.now(), key, value, headers };
+    let mut producer = TopicProducer::new(context, topic).await?;
+    producer.append_bytes(partition, content).await?.acknowledged().await?;
+    Ok(())
+}

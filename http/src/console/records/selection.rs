@@ -1,0 +1,200 @@
+//! Which records of a topic the user selected: partitions, a start and a filter.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use milena_broker::access::{AclOperation, AclResource};
+use milena_broker::monitoring::OffsetRanges;
+use milena_client::producer::partition_of_key;
+use milena_protocol::api::ApiKey;
+use milena_protocol::ids::{PartitionIndex, Timestamp};
+
+use crate::console::fields::{read_offset, read_partition, read_time};
+use crate::console::topics::header::topic_path;
+use crate::console::topics::lookup::find_topic;
+use crate::console::ui::{FormError, FormInput};
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+use crate::context::resource::encode_path_segment;
+use crate::context::response_cache::RECORDS_TIMEOUT;
+use crate::records::filter::RecordFilter;
+use crate::records::search::SearchRange;
+
+/// How many partitions are queried for the offset of a time in parallel.
+const PARALLEL_LOOKUPS: usize = 16;
+/// The longest offset or time.
+const MAX_START_BYTES: usize = 64;
+/// The query parameters that select partitions and filter records.
+pub const FILTER_PARAMETERS: [&str; 8] =
+    ["partition", "exact_key", "all_partitions", "key", "value", "header", "json", "where"];
+/// The query parameters that select the start.
+pub const START_PARAMETERS: [&str; 2] = ["from", "at"];
+
+/// Where reading starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    Newest,
+    Oldest,
+    Offset(i64),
+    Time(Timestamp),
+}
+
+impl Start {
+    /// A typed offset or time wins over the drop-down list.
+    fn read(input: &FormInput) -> Result<Self, FormError> {
+        let text = input.text("at");
+        if text.len() > MAX_START_BYTES {
+            let message = format!("an offset or a time has at most {MAX_START_BYTES} bytes");
+            return Err(FormError::invalid("at", message));
+        }
+        match (input.text("from"), text) {
+            ("" | "newest", "") => Ok(Self::Newest),
+            ("oldest", "") => Ok(Self::Oldest),
+            _ => read_offset(text).map(Self::Offset).or(read_time(text).map(Self::Time)).map_err(
+                |_| FormError::invalid("at", "enter an offset, or a time such as 2026-05-04 13:30"),
+            ),
+        }
+    }
+}
+
+/// A validated search form.
+#[derive(Debug)]
+pub struct Selection {
+    /// The only partition to read; `None` for all.
+    pub partition: Option<PartitionIndex>,
+    /// Whether the hash of the key chose the partition.
+    pub is_key_partition: bool,
+    partition_count: i32,
+    pub start: Start,
+    pub filter: RecordFilter,
+}
+
+/// The offsets of the selected partitions.
+#[derive(Debug, Default)]
+pub struct LogRanges {
+    /// All available offsets, ordered by partition.
+    pub logs: Vec<SearchRange>,
+    /// The partitions whose offsets are unknown.
+    pub unavailable: Vec<i32>,
+}
+
+/// Returns the number of partitions of a topic.
+///
+/// # Errors
+/// If the topic does not exist, or the caller may not read it.
+pub fn check_readable(context: &HttpRequestContext, topic: &str) -> Result<i32, Failure> {
+    context.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(topic)))?;
+    Ok(find_topic(context, topic)?.partition_count())
+}
+
+/// Returns the path of a topic's record browser. The paths of the other record pages start with it.
+pub fn records_path(topic: &str) -> String {
+    format!("{}/records", topic_path(topic))
+}
+
+/// Returns those of the named parameters that are set, each followed by `&`.
+pub fn query_of(input: &FormInput, names: &[&str]) -> String {
+    let mut query = String::new();
+    for name in names {
+        if let Some(text) = input.raw(name).filter(|text| !text.is_empty()) {
+            query.push_str(&format!("{name}={}&", encode_path_segment(text)));
+        }
+    }
+    query
+}
+
+impl Selection {
+    /// Validates the search form of a topic with this many partitions.
+    ///
+    /// # Errors
+    /// If a field is invalid.
+    pub fn read(input: &FormInput, partition_count: i32) -> Result<Self, FormError> {
+        let chosen = input.parse("partition", |text| read_partition(text, partition_count))?;
+        let raw = |name: &str| input.raw(name).unwrap_or_default().to_owned();
+        let filter = RecordFilter {
+            exact_key: raw("exact_key"),
+            key: raw("key"),
+            value: raw("value"),
+            header: raw("header"),
+            json: raw("json"),
+            conditions: raw("where"),
+        };
+        filter.validate().map_err(|failure| FormError::at("where", failure))?;
+        let is_key_partition = chosen.is_none()
+            && partition_count > 1
+            && !filter.exact_key.is_empty()
+            && input.text("all_partitions").is_empty();
+        let partition = if is_key_partition {
+            Some(partition_of_key(filter.exact_key.as_bytes(), partition_count as usize))
+        } else {
+            chosen
+        };
+        let start = Start::read(input)?;
+        Ok(Self { partition, is_key_partition, partition_count, start, filter })
+    }
+
+    /// Looks up the offsets at the leaders, because a follower learns late that a record was
+    /// acknowledged. A local replica stands in for a leader that does not respond.
+    pub async fn ranges(&self, context: &HttpRequestContext, topic: &str) -> LogRanges {
+        let indexes = self.partition.map_or(0..self.partition_count, |only| only.0..only.0 + 1);
+        let name = |index: i32| (topic.to_owned(), PartitionIndex(index));
+        let all: Vec<_> = indexes.clone().map(name).collect();
+        let mut known = OffsetRanges::at_leaders(&context.broker, all, RECORDS_TIMEOUT).await;
+        let missing: Vec<_> =
+            indexes.clone().map(name).filter(|key| !known.contains_key(key)).collect();
+        known.extend(OffsetRanges::of(&context.broker, missing, Duration::ZERO).await);
+        let mut ranges = LogRanges::default();
+        for partition in indexes {
+            match known.get(&name(partition)) {
+                Some(log) => {
+                    ranges.logs.push(SearchRange {
+                        partition,
+                        from: log.first.0,
+                        until: log.end.0,
+                    });
+                }
+                None => ranges.unavailable.push(partition),
+            }
+        }
+        ranges
+    }
+
+    /// Returns the part of each log from the start on, which is empty for [`Start::Newest`].
+    ///
+    /// # Errors
+    /// If the offset of a time cannot be looked up.
+    pub async fn ranges_from_start(
+        &self,
+        context: &HttpRequestContext,
+        topic: &str,
+        logs: &[SearchRange],
+    ) -> Result<Vec<SearchRange>, Failure> {
+        let mut ranges = Vec::with_capacity(logs.len());
+        for part in logs.chunks(PARALLEL_LOOKUPS) {
+            let mut lookups = Vec::with_capacity(part.len());
+            for log in part {
+                lookups.push(self.range_from_start(context, topic, *log));
+            }
+            ranges.extend(try_join_all(lookups).await?);
+        }
+        Ok(ranges)
+    }
+
+    async fn range_from_start(
+        &self,
+        context: &HttpRequestContext,
+        topic: &str,
+        log: SearchRange,
+    ) -> Result<SearchRange, Failure> {
+        let from = match self.start {
+            Start::Oldest => log.from,
+            Start::Offset(offset) => offset,
+            Start::Time(time) if log.size() > 0 => {
+                let found = context.offset_at(topic, log.partition, time).await?;
+                if found < 0 { log.until } else { found }
+            }
+            Start::Newest | Start::Time(_) => log.until,
+        };
+        Ok(SearchRange { from: from.max(log.from).min(log.until), ..log })
+    }
+}

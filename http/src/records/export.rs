@@ -1,0 +1,164 @@
+//! Exports records as JSON Lines or CSV. One page of records is in memory at a time.
+
+use std::collections::VecDeque;
+use std::io;
+
+use axum::body::Body;
+use serde_json::json;
+use tokio::sync::SemaphorePermit;
+
+use super::filter::RecordFilter;
+use super::read::ReadRequest;
+use super::record_view::{ShownData, ShownRecord};
+use super::search::SearchRange;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+
+/// Without the byte-order mark, Excel does not read the file as UTF-8.
+const CSV_HEAD: &str =
+    "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,headers\r\n";
+const MONTHS: [&str; 12] =
+    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+
+/// The format of an exported file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportFormat {
+    JsonLines,
+    Csv,
+}
+
+/// Which records to export, and how.
+#[derive(Debug)]
+pub struct Export {
+    pub request: ReadRequest,
+    pub ranges: VecDeque<SearchRange>,
+    pub filter: RecordFilter,
+    pub format: ExportFormat,
+    /// The maximum number of records.
+    pub limit: u64,
+}
+
+/// A part of the file, with the memory reserved for a large record in it.
+struct Chunk {
+    bytes: Vec<u8>,
+    _room: Option<SemaphorePermit<'static>>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Export {
+    /// Streams the file. A read error aborts the response, so that an incomplete download fails.
+    pub fn into_body(self, context: HttpRequestContext) -> Body {
+        let head = if self.format == ExportFormat::Csv { CSV_HEAD } else { "" };
+        let state = (self, context, head);
+        Body::from_stream(futures_util::stream::unfold(
+            state,
+            |(mut export, context, head)| async move {
+                let chunk = match export.next_chunk(&context, head).await {
+                    Ok(chunk) => Ok(bytes::Bytes::from_owner(chunk?)),
+                    Err(failure) => {
+                        export.limit = 0;
+                        let message = failure.into_body().message;
+                        tracing::warn!(error = message, "an export of records failed");
+                        Err(io::Error::other(message))
+                    }
+                };
+                Some((chunk, (export, context, "")))
+            },
+        ))
+    }
+
+    async fn next_chunk(
+        &mut self,
+        context: &HttpRequestContext,
+        head: &str,
+    ) -> Result<Option<Chunk>, Failure> {
+        let mut bytes = head.as_bytes().to_vec();
+        while self.ranges.front().is_some_and(|range| range.size() == 0) {
+            self.ranges.pop_front();
+        }
+        let Some(range) = self.ranges.front_mut().filter(|_| self.limit > 0) else {
+            return Ok((!bytes.is_empty()).then_some(Chunk { bytes, _room: None }));
+        };
+        let page = context.read_range(self.request.in_partition(range.partition), *range).await?;
+        range.from = page.next_offset;
+        let mut records = VecDeque::from(page.records);
+        records.retain(|record| record.offset < range.until);
+        let (filter, format, limit) = (&self.filter, self.format, &mut self.limit);
+        let take = |record: ShownRecord| {
+            if filter.selects(&record) {
+                format.write(&record, &mut bytes);
+                *limit -= 1;
+            }
+            *limit > 0
+        };
+        let mut decoder = context.decoder().await;
+        decoder.each(context, records, take).await;
+        Ok(Some(Chunk { bytes, _room: page.room }))
+    }
+}
+
+impl ExportFormat {
+    fn write(self, record: &ShownRecord, output: &mut Vec<u8>) {
+        match self {
+            Self::JsonLines => {
+                serde_json::to_writer(&mut *output, record).expect("plain data can be written");
+                output.push(b'\n');
+            }
+            Self::Csv => output.extend_from_slice(csv_row(record).as_bytes()),
+        }
+    }
+}
+
+fn csv_row(record: &ShownRecord) -> String {
+    let cells = |data: Option<&ShownData>| match data {
+        Some(data) => format!("{},{}", csv_cell(&data.text()), data.kind().name()),
+        None => ",null".to_owned(),
+    };
+    let headers = record.headers.iter().map(|header| match header.data() {
+        Some(data) => {
+            json!({"name": header.name, "value": data.text(), "format": data.kind().name()})
+        }
+        None => json!({"name": header.name, "value": null}),
+    });
+    let headers: Vec<String> = headers.map(|header| header.to_string()).collect();
+    format!(
+        "{},{},{},{},{},{}\r\n",
+        record.partition_id,
+        record.offset,
+        record.timestamp.as_deref().unwrap_or_default(),
+        cells(record.key.as_ref()),
+        cells(record.value.as_ref()),
+        csv_cell(&format!("[{}]", headers.join(","))),
+    )
+}
+
+/// Quotes a cell. An apostrophe precedes text that a spreadsheet could take for a formula, number,
+/// date or boolean.
+fn csv_cell(text: &str) -> String {
+    let is_month = |start: &str| MONTHS.into_iter().any(|month| month.eq_ignore_ascii_case(start));
+    let is_date = text.get(..3).is_some_and(is_month) && text.contains(char::is_numeric);
+    let is_boolean = ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
+    let is_plain = text.chars().next().is_none_or(|it| it.is_alphabetic() || "{[".contains(it));
+    let guard = if is_plain && !is_date && !is_boolean { "" } else { "'" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_stay_text_in_a_spreadsheet() {
+        for text in ["=1+1", "+1", "-1", "@A1", "\t=1", " =1", "007", "1e5", "SEPT2", "TRUE", "'a"]
+        {
+            assert_eq!(csv_cell(text), format!("\"'{text}\""));
+        }
+        assert_eq!(csv_cell("customer-7"), "\"customer-7\"");
+        assert_eq!(csv_cell("{\"a\":1}"), "\"{\"\"a\"\":1}\"");
+    }
+}

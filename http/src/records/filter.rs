@@ -1,0 +1,205 @@
+//! Selects records by their key, value, headers and JSON fields.
+
+use std::cmp::Ordering;
+
+use super::record_view::{ShownData, ShownRecord};
+use crate::context::error::Failure;
+
+/// The maximum number of conditions in [`RecordFilter::conditions`]. Each parses the value.
+const MAX_CONDITIONS: usize = 16;
+/// Longer operators come first, because they start with shorter ones.
+const OPERATORS: [&str; 7] = ["!=", ">=", "<=", "=", ">", "<", "~"];
+
+/// A filter for records. All conditions must hold; an empty one always does.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordFilter {
+    /// The whole key, as stored or as displayed.
+    pub exact_key: String,
+    /// Text in the key.
+    pub key: String,
+    /// Text in the value.
+    pub value: String,
+    /// A header, as `NAME` or `NAME=VALUE`.
+    pub header: String,
+    /// A field of a JSON value, as `PATH` or `PATH=VALUE`. The names and positions in a path are
+    /// separated by dots: `order.items.0.sku=A7`.
+    pub json: String,
+    /// Comparisons of fields of a JSON value, such as `total > 100 and state != paid`.
+    pub conditions: String,
+}
+
+impl RecordFilter {
+    /// Returns the conditions that are set, with their query parameter names.
+    pub fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("exact_key", self.exact_key.as_str()),
+            ("key", self.key.as_str()),
+            ("value", self.value.as_str()),
+            ("header", self.header.as_str()),
+            ("json", self.json.as_str()),
+            ("where", self.conditions.as_str()),
+        ];
+        all.into_iter().filter(|(_, text)| !text.is_empty())
+    }
+
+    /// Returns whether the filter has no conditions, so that it matches every record.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Validates the comparisons.
+    ///
+    /// # Errors
+    /// 400 if there are too many, or one names no field.
+    pub fn validate(&self) -> Result<(), Failure> {
+        if self.comparisons().count() > MAX_CONDITIONS {
+            return Err(Failure::bad_request(format!("use at most {MAX_CONDITIONS} conditions")));
+        }
+        if self.comparisons().any(|comparison| comparison.path.is_empty()) {
+            return Err(Failure::bad_request("start each condition with a field: `total > 100`"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a record matches.
+    #[must_use]
+    pub fn selects(&self, record: &ShownRecord) -> bool {
+        let has = |data: Option<&ShownData>, text: &str| {
+            text.is_empty() || data.is_some_and(|data| data.text().contains(text))
+        };
+        let is_key = |key: &ShownData| {
+            *key.bytes() == *self.exact_key.as_bytes() || key.text() == self.exact_key.as_str()
+        };
+        let value = record.value.as_ref();
+        (self.exact_key.is_empty() || record.key.as_ref().is_some_and(is_key))
+            && has(record.key.as_ref(), &self.key)
+            && has(value, &self.value)
+            && self.selects_headers(record)
+            && self.selects_field(record)
+            && self.comparisons().all(|comparison| {
+                let found = value.and_then(|value| value.field(comparison.path));
+                found.is_some_and(|found| comparison.holds(&found))
+            })
+    }
+
+    fn comparisons(&self) -> impl Iterator<Item = Comparison<'_>> {
+        self.conditions.split(" and ").filter(|text| !text.trim().is_empty()).map(Comparison::parse)
+    }
+
+    fn selects_headers(&self, record: &ShownRecord) -> bool {
+        let (name, value) = name_and_value(&self.header);
+        name.is_empty()
+            || record.headers.iter().any(|header| {
+                header.name == name && value.is_none_or(|value| header.text() == value)
+            })
+    }
+
+    fn selects_field(&self, record: &ShownRecord) -> bool {
+        let (path, value) = name_and_value(&self.json);
+        if path.is_empty() {
+            return true;
+        }
+        let found = record.value.as_ref().and_then(|value| value.field(path));
+        found.is_some_and(|found| value.is_none_or(|value| found == value))
+    }
+}
+
+fn name_and_value(condition: &str) -> (&str, Option<&str>) {
+    condition.split_once('=').map_or((condition, None), |(name, value)| (name, Some(value)))
+}
+
+/// A condition on one field. Without an operator, the field only has to exist.
+struct Comparison<'a> {
+    path: &'a str,
+    operator: &'static str,
+    operand: &'a str,
+}
+
+impl<'a> Comparison<'a> {
+    fn parse(text: &'a str) -> Self {
+        let found = OPERATORS.into_iter().filter_map(|symbol| Some((text.find(symbol)?, symbol)));
+        let Some((start, operator)) = found.min_by_key(|(start, _)| *start) else {
+            return Self { path: text.trim(), operator: "", operand: "" };
+        };
+        let operand = &text[start + operator.len()..];
+        // Programmers type `==`.
+        let operand = operand.strip_prefix('=').filter(|_| operator == "=").unwrap_or(operand);
+        let operand = operand.trim();
+        let unquoted = operand.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        Self { path: text[..start].trim(), operator, operand: unquoted.unwrap_or(operand) }
+    }
+
+    fn holds(&self, field: &str) -> bool {
+        let order = compare(field, self.operand);
+        match self.operator {
+            "=" => order == Some(Ordering::Equal),
+            "!=" => order != Some(Ordering::Equal),
+            ">" => order.is_some_and(Ordering::is_gt),
+            ">=" => order.is_some_and(Ordering::is_ge),
+            "<" => order.is_some_and(Ordering::is_lt),
+            "<=" => order.is_some_and(Ordering::is_le),
+            "~" => field.contains(self.operand),
+            _ => true,
+        }
+    }
+}
+
+/// Compares as numbers if the operand is one, and otherwise as text.
+fn compare(field: &str, operand: &str) -> Option<Ordering> {
+    // Ids above 2^53 would be equal as floating-point numbers.
+    if let (Ok(field), Ok(operand)) = (field.parse::<i128>(), operand.parse::<i128>()) {
+        return Some(field.cmp(&operand));
+    }
+    let number = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
+    match number(operand) {
+        Some(operand) => number(field)?.partial_cmp(&operand),
+        None => Some(field.cmp(operand)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record() -> ShownRecord {
+        let value = br#"{"order":{"items":[{"sku":"A7"}],"paid":true},"id":9007199254740993}"#;
+        ShownRecord::sample(b"key-7", value)
+    }
+
+    #[test]
+    fn all_conditions_have_to_hold() {
+        let filter = |key: &str, value: &str, header: &str, json: &str| {
+            let [key, value, header, json] = [key, value, header, json].map(str::to_owned);
+            RecordFilter { key, value, header, json, ..RecordFilter::default() }
+        };
+        let record = record();
+        for (expected, filter) in [
+            (true, filter("", "", "", "")),
+            (true, filter("key", "A7", "app=web", "order.items.0.sku=A7")),
+            (true, filter("", "", "app", "order.paid=true")),
+            (false, filter("other", "A7", "", "")),
+            (false, filter("", "", "app=cli", "")),
+            (false, filter("", "", "", "order.items.1")),
+            (false, filter("", "", "", "order.paid=false")),
+        ] {
+            assert_eq!(filter.selects(&record), expected, "{filter:?}");
+        }
+    }
+
+    #[test]
+    fn fields_are_compared_as_numbers_or_text() {
+        for (expected, conditions) in [
+            (true, "id > 9007199254740992 and order.paid == true"),
+            (false, "id = 9007199254740992"),
+            (true, "id >= 99.5"),
+            (true, "order.items.0.sku ~ 7 and order.items.0.sku != \"B1\""),
+            (false, "order.items.0.sku > 5"),
+            (false, "missing != 1"),
+            (true, "order"),
+        ] {
+            let filter = RecordFilter { conditions: conditions.into(), ..RecordFilter::default() };
+            assert_eq!(filter.selects(&record()), expected, "{conditions}");
+        }
+    }
+}
