@@ -53,22 +53,21 @@ pub async fn query_each_broker<T>(
     nodes: impl Iterator<Item = NodeId>,
     query: impl AsyncFn(NodeId) -> Result<T, ClientError>,
 ) -> Result<BrokerResponses<T>, ClientError> {
-    gather(nodes.map(|node_id| (node_id, query(node_id))).collect(), RESPONSE_TIMEOUT).await
+    gather(nodes.map(|node_id| (node_id, RESPONSE_TIMEOUT, query(node_id))).collect()).await
 }
 
-/// Waits up to `limit` for the responses of brokers, in parallel.
+/// Waits for the responses of brokers in parallel, each up to its timeout.
 ///
 /// # Errors
 /// When a broker rejects its request.
 pub async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
-    queries: Vec<(NodeId, F)>,
-    limit: Duration,
+    queries: Vec<(NodeId, Duration, F)>,
 ) -> Result<BrokerResponses<T>, ClientError> {
-    let (nodes, queries): (Vec<NodeId>, Vec<_>) =
-        queries.into_iter().map(|(node_id, query)| (node_id, timeout(limit, query))).unzip();
+    let (nodes, queries): (Vec<_>, Vec<_>) =
+        queries.into_iter().map(|(id, limit, query)| ((id, limit), timeout(limit, query))).unzip();
     let results = join_all(queries).await;
     let mut parts = BrokerResponses { responses: Vec::new(), failures: Vec::new() };
-    for (node_id, result) in nodes.into_iter().zip(results) {
+    for ((node_id, limit), result) in nodes.into_iter().zip(results) {
         match result {
             Ok(Ok(part)) => parts.responses.push((node_id, part)),
             Ok(Err(

@@ -1,6 +1,6 @@
 //! The list of groups, of which each coordinator holds a part.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_client::admin::{Admin, ListedGroup};
@@ -27,17 +27,17 @@ pub async fn list_all(admin: &Admin) -> Result<GroupListing, ClientError> {
     Ok(merge(query_all_brokers(admin, query).await?))
 }
 
-/// Lists the groups of those coordinators that respond within `limit`.
+/// Lists the groups of those coordinators that respond within their timeout.
 ///
 /// # Errors
 /// When a response cannot be decoded.
 pub async fn list_at(
     admin: &Admin,
-    coordinators: BTreeSet<NodeId>,
-    limit: Duration,
+    coordinators: Vec<(NodeId, Duration)>,
 ) -> Result<GroupListing, ClientError> {
-    let queries = coordinators.into_iter().map(|id| (id, admin.available_groups_of(id))).collect();
-    Ok(merge(gather(queries, limit).await?))
+    let query = |(id, limit)| (id, limit, admin.available_groups_of(id));
+    let queries = coordinators.into_iter().map(query).collect();
+    Ok(merge(gather(queries).await?))
 }
 
 fn merge(parts: BrokerResponses<(Vec<ListedGroup>, Result<(), Refused>)>) -> GroupListing {

@@ -162,7 +162,8 @@ fn check_says_who_may_do_what_and_why() {
         node.out("acl check alice write --topic orders"),
         "RESOURCE  NAME    PRINCIPAL   OPERATION  ALLOWED  RULE\n\
          TOPIC     orders  User:alice  WRITE      no       \
-         DENY User:* WRITE on TOPIC:PREFIXED:ord from *\n"
+         DENY User:* WRITE on TOPIC:PREFIXED:ord from *\n\
+         \nTo allow WRITE on TOPIC orders:\n  remove DENY User:* WRITE on TOPIC:PREFIXED:ord\n"
     );
     let all = node.out("acl check --topic orders");
     assert!(all.contains("User:ANONYMOUS") && all.contains("super user"), "{all}");

@@ -11,6 +11,10 @@ use milena_protocol::api::ApiKey;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
+/// The least time that this node gets to list its own groups. It may have to load them first, and a
+/// page must not report the node that serves it as unresponsive.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Maps each assigned partition to its member.
 #[must_use]
 pub fn readers(group: &DescribedGroup) -> BTreeMap<&TopicPartition, &GroupMember> {
@@ -77,7 +81,10 @@ impl HttpRequestContext {
     /// # Errors
     /// If a response cannot be decoded.
     pub async fn list_all_groups(&self, limit: Duration) -> Result<GroupListing, Failure> {
-        let mut listing = groups::list_at(&self.admin(), self.coordinators(), limit).await?;
+        let (own, own_limit) = (self.broker.node_id, limit.max(LOCAL_TIMEOUT));
+        let with_limit = |node| (node, if node == own { own_limit } else { limit });
+        let coordinators = self.coordinators().into_iter().map(with_limit).collect();
+        let mut listing = groups::list_at(&self.admin(), coordinators).await?;
         listing.groups.retain(|group| reads_topics(&group.kind, &group.protocol_type));
         Ok(listing)
     }
