@@ -216,7 +216,8 @@ fn a_single_node_waits_for_space_for_its_metadata_log() {
     command.stderr(log.reopen().unwrap());
     let process = Process::launch(command, &disk.path().join("data"), &[]);
     let connection = &mut process.connect();
-    assert_eq!(create(connection, "orders", 1, &[]), ErrorCode::NONE);
+    // A full disk triggers retention, and the record's timestamp is old.
+    assert_eq!(create(connection, "orders", 1, &[("retention.ms", "-1")]), ErrorCode::NONE);
     assert_eq!(produce_one(connection, "orders"), ErrorCode::NONE);
     // As if the other program had taken the space of the reserve too.
     let reserve = disk.seen_from_outside().join("data/reserve");

@@ -9,6 +9,7 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::error::ClientError;
 use milena_client::group::{CommittedOffset, GroupMetadata, Offsets};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::process::broker::POLL_PAUSE;
 use milena_harness::process::Process;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use milena_protocol::error_code::ErrorCode;
@@ -155,7 +156,13 @@ async fn offsets_are_committed_with_the_records() {
             let offsets = world.admin.group_offsets("g").await.unwrap();
             offsets.into_values().map(|offset| offset.0).collect::<Vec<_>>()
         };
-        assert_eq!(committed().await, [5]);
+        // The coordinator responds to a commit before it has written the markers.
+        let visible = async {
+            while committed().await != [5] {
+                tokio::time::sleep(POLL_PAUSE).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), visible).await.expect("offset 5 is committed");
         producer.begin_transaction().unwrap();
         producer.send_offsets(&offsets(9), &no_member("g")).await.unwrap();
         producer.abort_transaction().await.unwrap();
