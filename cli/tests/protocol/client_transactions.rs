@@ -9,8 +9,8 @@ use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::error::ClientError;
 use milena_client::group::{CommittedOffset, GroupMetadata, Offsets};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_harness::process::broker::POLL_PAUSE;
 use milena_harness::process::Process;
+use milena_harness::process::broker::POLL_PAUSE;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
@@ -162,7 +162,9 @@ async fn offsets_are_committed_with_the_records() {
                 tokio::time::sleep(POLL_PAUSE).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), visible).await.expect("offset 5 is committed");
+        tokio::time::timeout(Duration::from_secs(20), visible)
+            .await
+            .expect("offset 5 is committed");
         producer.begin_transaction().unwrap();
         producer.send_offsets(&offsets(9), &no_member("g")).await.unwrap();
         producer.abort_transaction().await.unwrap();

@@ -21,14 +21,14 @@ pub struct OffsetCommitter<'a> {
 impl OffsetCommitter<'_> {
     /// Whether it may commit without being a member: while the group is empty, as Kafka's tools do,
     /// and always in a transaction, as older producers do.
-    pub(in crate::group) fn is_exempt(&self, is_group_empty: bool) -> bool {
+    pub(crate) fn is_exempt(&self, is_group_empty: bool) -> bool {
         let is_anonymous =
             self.epoch == -1 && self.member_id.is_empty() && self.instance_id.is_none();
         (self.epoch < 0 && is_group_empty) || (self.in_transaction && is_anonymous)
     }
 
     /// Whether its request is of a version that cannot carry a member epoch.
-    pub(in crate::group) fn predates_member_epochs(&self) -> bool {
+    pub(crate) fn predates_member_epochs(&self) -> bool {
         self.version < KNOWS_MEMBER_EPOCHS && !self.in_transaction
     }
 }

@@ -19,7 +19,7 @@ pub enum MemberState {
 
 impl MemberState {
     /// Decodes the state in the records of a protocol that numbers its states from `first`.
-    pub(in crate::group) const fn of_code(code: i8, first: i8) -> Self {
+    pub(crate) const fn of_code(code: i8, first: i8) -> Self {
         match code.wrapping_sub(first) {
             0 => Self::Stable,
             1 => Self::Unrevoked,
@@ -29,7 +29,7 @@ impl MemberState {
     }
 
     /// The inverse of [`of_code`](Self::of_code).
-    pub(in crate::group) const fn code(self, first: i8) -> i8 {
+    pub(crate) const fn code(self, first: i8) -> i8 {
         match self {
             Self::Stable => first,
             Self::Unrevoked => first + 1,
