@@ -22,7 +22,6 @@ pub(super) struct OtlpMetrics {
 #[derive(Debug)]
 struct OtlpFamily {
     name: String,
-    help: String,
     kind: MetricType,
     points: Vec<Value>,
 }
@@ -36,11 +35,11 @@ impl OtlpMetrics {
         }
     }
 
-    pub(super) fn start_family(&mut self, name: &str, help: &str, kind: MetricType) {
+    pub(super) fn start_family(&mut self, name: &str, kind: MetricType) {
         // The names are those of Prometheus' text format.
         let suffix = if matches!(kind, MetricType::Counter) { "_total" } else { "" };
-        let (name, help) = (format!("{name}{suffix}"), help.to_owned());
-        self.families.push(OtlpFamily { name, help, kind, points: Vec::new() });
+        let name = format!("{name}{suffix}");
+        self.families.push(OtlpFamily { name, kind, points: Vec::new() });
     }
 
     /// Adds a value of a gauge or a counter, unless it is unknown: JSON cannot represent NaN.
@@ -77,7 +76,7 @@ impl OtlpMetrics {
     /// Returns the metrics that have data points.
     pub(super) fn finish(self) -> Vec<Value> {
         let families = self.families.into_iter().filter(|family| !family.points.is_empty());
-        let metrics = families.map(|OtlpFamily { name, help, kind, points }| {
+        let metrics = families.map(|OtlpFamily { name, kind, points }| {
             let (key, mut data) = match kind {
                 MetricType::Counter => {
                     ("sum", json!({ "aggregationTemporality": CUMULATIVE, "isMonotonic": true }))
@@ -88,7 +87,7 @@ impl OtlpMetrics {
                 _ => ("gauge", json!({})),
             };
             data["dataPoints"] = points.into();
-            let mut metric = json!({ "name": name, "description": help });
+            let mut metric = json!({ "name": name });
             metric[key] = data;
             metric
         });
@@ -103,13 +102,13 @@ mod tests {
     #[test]
     fn families_become_sums_gauges_and_histograms() {
         let mut metrics = OtlpMetrics::new(2.0, Timestamp(3_000));
-        metrics.start_family("a", "", MetricType::Counter);
+        metrics.start_family("a", MetricType::Counter);
         metrics.add_number(&[("t", "x\"y".into())], 3.0);
-        metrics.start_family("unknown", "", MetricType::Gauge);
+        metrics.start_family("unknown", MetricType::Gauge);
         metrics.add_number(&[], f64::NAN);
-        metrics.start_family("b", "", MetricType::Gauge);
+        metrics.start_family("b", MetricType::Gauge);
         metrics.add_number(&[], 1.5);
-        metrics.start_family("c", "", MetricType::Histogram);
+        metrics.start_family("c", MetricType::Histogram);
         metrics.add_histogram(&[], 2.5, &[(0.1, 3), (1.0, 4), (f64::INFINITY, 2)]);
         let metrics = metrics.finish();
         assert_eq!(metrics.iter().map(|it| &it["name"]).collect::<Vec<_>>(), ["a_total", "b", "c"]);

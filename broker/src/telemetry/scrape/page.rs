@@ -92,7 +92,7 @@ impl MetricsPage<'_> {
                 encoder: page.encode_descriptor(name, help, None, kind)?,
             },
             Self::Otlp(metrics) => {
-                metrics.start_family(name, help, kind);
+                metrics.start_family(name, kind);
                 Family::Otlp(metrics)
             }
         })
