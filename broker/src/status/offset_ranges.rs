@@ -10,8 +10,7 @@ use milena_client::consumer::Isolation;
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use milena_protocol::api::metadata::MetadataTopic;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::timeout;
 
 use super::group_lag::local_range;
@@ -45,19 +44,6 @@ impl OffsetRanges {
         }
         ranges.extend(Self::at_leaders(broker, remote, limit).await);
         ranges
-    }
-
-    /// As [`OffsetRanges::of`], for partitions of one topic.
-    pub async fn of_topic(
-        broker: &Broker,
-        topic: &MetadataTopic,
-        partitions: impl Iterator<Item = PartitionIndex>,
-        limit: Duration,
-    ) -> BTreeMap<PartitionIndex, (Offset, Offset)> {
-        let name = topic.name.as_deref().unwrap_or_default();
-        let partitions = partitions.map(|index| (name.to_owned(), index)).collect();
-        let ranges = Self::of(broker, partitions, limit).await.into_iter();
-        ranges.map(|((_, index), range)| (index, (range.first, range.end))).collect()
     }
 
     /// Returns the offsets from the leaders that respond within `limit`.

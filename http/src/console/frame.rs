@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::response::Response;
 use maud::{Markup, html};
 
-pub use super::ui::format::{number, size};
+pub use super::ui::format::number;
 use super::ui::{Page, Section};
 pub use super::ui::{PageResult, long_text as cell, path_of};
 use crate::context::response_cache;
