@@ -410,8 +410,8 @@ fn node_endpoint(endpoint: AdvertisedEndpoint) -> ProduceNodeEndpoint {
     ProduceNodeEndpoint { node_id, host, port, rack }
 }
 
-/// Whether a batch may take long for a reason that [`ProducedBatches::is_costly`] does not cover: it
-/// expands far, or it is compressed again.
+/// Whether a batch may take long for a reason that [`ProducedBatches::is_costly`] does not cover:
+/// it expands far, or it is compressed again.
 fn is_costly(partition: &Partition, batch: &Batch<'_>) -> bool {
     let codec = batch.attributes().codec().unwrap_or_default();
     codec != Compression::None
