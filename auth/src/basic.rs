@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_right_password_fits() {
+    fn only_the_correct_password_matches() {
         let alice = login("alice:pen:cil ü");
         assert_eq!(alice.user(), "alice");
         assert!(alice.has_password(Some("pen:cil ü")));

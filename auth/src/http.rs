@@ -92,13 +92,13 @@ impl HttpsUrl {
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpAnswer {
+pub struct HttpResponse {
     /// The status, such as 200.
     pub status: u16,
     pub body: Vec<u8>,
 }
 
-impl HttpAnswer {
+impl HttpResponse {
     /// Parses a response from the bytes received so far. Returns `None` if more are needed.
     /// `is_complete` means that the server has closed the connection.
     ///
@@ -216,19 +216,19 @@ mod tests {
 
     /// A response is accepted once it is complete, and not before.
     #[test]
-    fn answers_are_read_as_servers_send_them() {
-        let answers = [
+    fn responses_are_read_as_servers_send_them() {
+        let responses = [
             "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
             "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3;x=y\r\nllo\r\n0\r\n\
              \r\n",
         ];
-        let read = HttpAnswer::read;
-        let hello = |status| Some(HttpAnswer { status, body: b"hello".to_vec() });
-        for answer in answers.map(str::as_bytes) {
-            assert_eq!(read(answer, false), Ok(hello(200)));
-            for end in 0..answer.len() - 4 {
-                let part = &answer[..end];
+        let read = HttpResponse::read;
+        let hello = |status| Some(HttpResponse { status, body: b"hello".to_vec() });
+        for response in responses.map(str::as_bytes) {
+            assert_eq!(read(response, false), Ok(hello(200)));
+            for end in 0..response.len() - 4 {
+                let part = &response[..end];
                 assert_eq!(read(part, false), Ok(None), "{}", String::from_utf8_lossy(part));
                 assert!(read(part, true).is_err());
             }

@@ -258,7 +258,7 @@ mod tests {
 
     /// A typo causes an error instead of missing users, and the error reveals no password.
     #[test]
-    fn broken_texts_are_refused() {
+    fn broken_texts_are_rejected() {
         let scram = "org.apache.kafka.common.security.scram.ScramLoginModule";
         let module = format!("{scram} required");
         for text in [

@@ -272,7 +272,7 @@ mod tests {
 
     /// A node must not silently start with defaults because an editor saved its file as UTF-16.
     #[test]
-    fn every_encoding_is_read_or_refused() {
+    fn every_encoding_is_read_or_rejected() {
         let text = "num.partitions=3\r\nbroker.rack=é😀\r\n";
         let expected = pairs(text);
         let units = |to_bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
@@ -303,7 +303,7 @@ mod tests {
 
     /// Arbitrary input never causes a panic.
     #[test]
-    fn any_bytes_are_read_or_refused() {
+    fn any_bytes_are_read_or_rejected() {
         let mut state = 7u32;
         for length in 0..2_000 {
             let alphabet = b"\\u0a=: \t\r\n#!\xff\xc3\xa9";

@@ -10,7 +10,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 type GroupBenchError = Box<dyn std::error::Error>;
 
 /// How long the group may take before it counts as failed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the first member is polled. The others are polled without waiting.
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -42,12 +42,12 @@ fn main() -> Result<(), GroupBenchError> {
     }
     // The members connect and fetch metadata first, so that only the group is measured.
     for member in &members {
-        member.fetch_metadata(Some(&line.topic), PATIENCE)?;
+        member.fetch_metadata(Some(&line.topic), TIMEOUT)?;
     }
     let assigned = time_to_assignment(&members, &line, 0)?;
     members.push(member(&line)?);
     let last = members.len() - 1;
-    members[last].fetch_metadata(Some(&line.topic), PATIENCE)?;
+    members[last].fetch_metadata(Some(&line.topic), TIMEOUT)?;
     let one_more = time_to_assignment(&members, &line, last)?;
     println!(
         "{} members and {} partitions assigned in {} ms, one more member in {} ms",
@@ -97,8 +97,8 @@ fn time_to_assignment(
         if is_fair && shares.iter().sum::<usize>() == line.partitions {
             return Ok(began.elapsed());
         }
-        if began.elapsed() > PATIENCE {
-            return Err(format!("not assigned after {PATIENCE:?}: {shares:?}").into());
+        if began.elapsed() > TIMEOUT {
+            return Err(format!("not assigned after {TIMEOUT:?}: {shares:?}").into());
         }
     }
 }

@@ -249,7 +249,7 @@ mod tests {
         }
     }
 
-    fn told(elections: &[UncleanElection], node: i32) -> String {
+    fn reported(elections: &[UncleanElection], node: i32) -> String {
         let mut said = tempfile::tempfile().unwrap();
         let writer = BoxMakeWriter::new(said.try_clone().unwrap());
         let subscriber = subscriber(LogFormat::Text, "warn", false, writer).unwrap();
@@ -266,8 +266,11 @@ mod tests {
         let published = MetadataCache::new(Arc::new(MetadataImage::default()));
         replay(&published, &born());
         let elections = replay(&published, &[change(3, &[3], 1)]);
-        assert_eq!((told(&elections, 1), told(&elections, 2)), (String::new(), String::new()));
-        let said = told(&elections, 3);
+        assert_eq!(
+            (reported(&elections, 1), reported(&elections, 2)),
+            (String::new(), String::new())
+        );
+        let said = reported(&elections, 3);
         assert_eq!(said.lines().count(), 1, "{said}");
         for part in ["WARN", "partitions=1 which=t-0", "leader=3", "are lost"] {
             assert!(said.contains(part), "{part}: {said}");

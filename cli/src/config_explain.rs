@@ -304,7 +304,7 @@ impl<'a> KeyExplanation<'a> {
             source: source.to_string(),
             kind: declaration.kind.name(),
             default: declaration.default_value().map(Into::into),
-            legal_values: declaration.legal_values(),
+            legal_values: declaration.valid_values(),
             meaning: declaration.doc,
             changeable_at_run_time: declaration.is_dynamic(),
             scope: declaration.changeable(),

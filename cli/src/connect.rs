@@ -112,8 +112,8 @@ impl Connect {
         };
         let mut options = ClientOptions::new(&bootstrap);
         options.patience = self.limit().unwrap_or(METADATA_TIMEOUT);
-        options.connection.request_timeout = self.answer_timeout();
-        options.connection.connect_timeout = CONNECT_TIMEOUT.min(self.answer_timeout());
+        options.connection.request_timeout = self.response_timeout();
+        options.connection.connect_timeout = CONNECT_TIMEOUT.min(self.response_timeout());
         let diagnosis = Admin::new(Client::unconnected_over(options.clone(), transport.clone()));
         let connecting = Client::connect_over(options, transport);
         let connected = await_first_response(&diagnosis, &bootstrap, connecting).await?;
@@ -143,7 +143,7 @@ impl Connect {
     }
 
     /// Returns the timeout for a response.
-    pub fn answer_timeout(&self) -> Duration {
+    pub fn response_timeout(&self) -> Duration {
         self.limit().unwrap_or(REQUEST_TIMEOUT)
     }
 

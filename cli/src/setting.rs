@@ -25,7 +25,7 @@ pub fn topic_setting(text: &str) -> Result<(String, String), String> {
 }
 
 /// Formats the value of a setting, masking secrets.
-pub fn shown_value(entry: &ConfigEntry) -> String {
+pub fn display_value(entry: &ConfigEntry) -> String {
     match (&entry.value, entry.is_sensitive) {
         (_, true) => "[hidden]".to_owned(),
         (Some(value), _) => value.clone(),

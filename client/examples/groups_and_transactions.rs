@@ -20,7 +20,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
 
 /// The timeout for each check.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
 
@@ -97,12 +97,12 @@ async fn until(
     readers: &mut [&mut GroupReader],
     holds: impl Fn(&[&mut GroupReader]) -> bool,
 ) -> ExampleResult {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds(readers) {
         if Instant::now() > deadline {
-            let told = readers.iter().map(|reader| (reader.share().len(), reader.values.len()));
-            let told: Vec<(usize, usize)> = told.collect();
-            return Err(format!("failed: {name}: partitions and records {told:?}").into());
+            let reported = readers.iter().map(|reader| (reader.share().len(), reader.values.len()));
+            let reported: Vec<(usize, usize)> = reported.collect();
+            return Err(format!("failed: {name}: partitions and records {reported:?}").into());
         }
         for reader in readers.iter_mut() {
             reader.turn().await?;
@@ -185,7 +185,7 @@ impl ExampleCluster {
         one: &mut GroupReader,
         two: &mut GroupReader,
     ) -> ExampleResult {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let group = loop {
             let group = self.admin.describe_group(&options.group).await?;
             if group.state == "Stable" || Instant::now() > deadline {
@@ -200,11 +200,12 @@ impl ExampleCluster {
             let id = reader.consumer.metadata().member_id;
             let member = group.members.iter().find(|member| member.member_id == id);
             let member = member.ok_or_else(|| format!("failed: {name}: no member {id}"))?;
-            let told = member.assigned.iter().map(|(topic, index)| (topic.as_str().into(), *index));
+            let reported =
+                member.assigned.iter().map(|(topic, index)| (topic.as_str().into(), *index));
             same(
                 &format!("{name}: the member's partitions are reported"),
                 reader.share(),
-                &told.collect(),
+                &reported.collect(),
             )?;
         }
         Ok(())
@@ -302,7 +303,7 @@ impl ExampleCluster {
             let options = GroupOptions { protocol, auto_commit: None, ..GroupOptions::new(&copy) };
             let mut reader = self.reader(&options, Subscription::topics([source.as_str()]));
             let producer = self.producer(&copy).await?;
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             let (mut copied, mut aborts) = (0, 0);
             while copied < 40 && Instant::now() < deadline {
                 reader.turn().await?;

@@ -255,16 +255,16 @@ impl Client {
             allow_auto_topic_creation: create,
             ..Default::default()
         };
-        let answer = self.ask_any(&request).await?;
-        Refused::check(answer.error_code, None).map_err(|refused| refused.of("metadata"))?;
-        Ok(self.learn(&answer, matches!(topics, Topics::All)))
+        let response = self.ask_any(&request).await?;
+        Refused::check(response.error_code, None).map_err(|rejected| rejected.of("metadata"))?;
+        Ok(self.learn(&response, matches!(topics, Topics::All)))
     }
 
     /// Merges a response into the stored metadata, or replaces the metadata with it.
-    pub(crate) fn learn(&self, answer: &MetadataResponse, replaces: bool) -> Arc<Metadata> {
+    pub(crate) fn learn(&self, response: &MetadataResponse, replaces: bool) -> Arc<Metadata> {
         let mut known = self.0.metadata.lock().unwrap_or_else(PoisonError::into_inner);
         let learned =
-            if replaces { Metadata::default().learn(answer) } else { known.learn(answer) };
+            if replaces { Metadata::default().learn(response) } else { known.learn(response) };
         *known = Arc::new(learned);
         Arc::clone(&known)
     }
@@ -287,14 +287,14 @@ impl Client {
         if let Some(topic) = self.metadata().topic(name) {
             return Ok(Arc::clone(topic));
         }
-        let mut patience = self.patience(format!("topic {name} did not appear"));
+        let mut timeout = self.patience(format!("topic {name} did not appear"));
         loop {
             match self.look_for_topic(name, create).await {
                 Ok(Some(topic)) => return Ok(topic),
-                Ok(None) => patience.wait(None).await?,
+                Ok(None) => timeout.wait(None).await?,
                 // An error from the broker is final; a failure to reach a broker is retried.
                 Err(error) if error.code().is_some() => return Err(error),
-                Err(error) => patience.wait(Some(error)).await?,
+                Err(error) => timeout.wait(Some(error)).await?,
             }
         }
     }
@@ -337,15 +337,15 @@ impl Client {
         let known = known.partitions.iter().find(|one| one.index == partition);
         let replicas: Vec<String> =
             known.into_iter().flat_map(|one| &one.replicas).map(NodeId::to_string).collect();
-        let mut patience = self.patience(format!(
+        let mut timeout = self.patience(format!(
             "partition {partition} of topic {topic}, with replicas on {}, has no leader",
             replicas.join(", ")
         ));
         loop {
             match self.look_for_leader(topic, partition).await {
                 Ok(Some(leader)) => return Ok(leader),
-                Ok(None) => patience.wait(None).await?,
-                Err(error) => patience.wait(Some(error)).await?,
+                Ok(None) => timeout.wait(None).await?,
+                Err(error) => timeout.wait(Some(error)).await?,
             }
             // If no broker responds, the stored metadata stays as it is.
             if let Err(error) = self.refresh(Topics::Named(&[topic]), false).await
@@ -545,12 +545,12 @@ impl Client {
             key_type,
             coordinator_keys: vec![key.into()],
         };
-        let mut patience = self.patience(format!("{what} was not found"));
+        let mut timeout = self.patience(format!("{what} was not found"));
         loop {
-            let answer = self.ask_any(&request).await?;
-            let (node_id, code) = match answer.coordinators.first() {
+            let response = self.ask_any(&request).await?;
+            let (node_id, code) = match response.coordinators.first() {
                 Some(one) => (one.node_id, one.error_code),
-                None => (answer.node_id, answer.error_code),
+                None => (response.node_id, response.error_code),
             };
             match Refused::check(code, None) {
                 Ok(()) => {
@@ -559,7 +559,7 @@ impl Client {
                     }
                     return Ok((node_id, self.broker(node_id).await?));
                 }
-                Err(refused) => patience.wait(Some(refused.of(&what))).await?,
+                Err(error) => timeout.wait(Some(error.of(&what))).await?,
             }
         }
     }

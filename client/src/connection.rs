@@ -184,33 +184,34 @@ impl Connection {
     /// `None` if the session does not expire.
     async fn log_in(&self, security: &Security) -> Result<Option<Duration>, ClientError> {
         let Some(login) = security.login() else { return Ok(None) };
-        let refused = |code, message: Option<&str>| {
+        let rejected = |code, message: Option<&str>| {
             let checked = Refused::check(code, message);
-            checked.map_err(|refused| refused.of(format!("authenticating to {}", self.address())))
+            checked.map_err(|rejected| rejected.of(format!("authenticating to {}", self.address())))
         };
         let failed = |why: String| {
-            refused(ErrorCode::SASL_AUTHENTICATION_FAILED, Some(&why))
+            rejected(ErrorCode::SASL_AUTHENTICATION_FAILED, Some(&why))
                 .err()
                 .unwrap_or(ClientError::Closed)
         };
         let mechanism = login.mechanism();
-        let answer = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
-        let served: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
+        let response = self.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }).await?;
+        let served: Vec<&str> = response.mechanisms.iter().map(|name| &**name).collect();
         let served = format!(
             "{mechanism} is not enabled on the broker; enabled mechanisms: {}",
             served.join(", ")
         );
-        refused(answer.error_code, Some(&served))?;
+        rejected(response.error_code, Some(&served))?;
         let (mut exchange, first) = login.begin().await.map_err(failed)?;
         let mut message = Some(first);
         let mut lifetime_ms = 0;
         while let Some(auth_bytes) = message {
             let request = SaslAuthenticateRequest { auth_bytes: auth_bytes.into() };
-            let answer = self.ask(&request).await?;
-            refused(answer.error_code, answer.error_message.as_deref())?;
-            lifetime_ms = answer.session_lifetime_ms;
-            message =
-                exchange.answer(&answer.auth_bytes).map_err(|error| failed(error.to_string()))?;
+            let response = self.ask(&request).await?;
+            rejected(response.error_code, response.error_message.as_deref())?;
+            lifetime_ms = response.session_lifetime_ms;
+            message = exchange
+                .respond(&response.auth_bytes)
+                .map_err(|error| failed(error.to_string()))?;
         }
         let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|lifetime| *lifetime > 0);
         Ok(lifetime_ms.map(Duration::from_millis))
@@ -319,7 +320,7 @@ impl Connection {
         &self,
         request: &R,
         version: i16,
-        answered: bool,
+        responded: bool,
     ) -> Result<Answer<R>, ClientError> {
         let encode = |correlation_id| {
             let mut writer = Writer::new();
@@ -342,7 +343,7 @@ impl Connection {
                 let frame = Bytes::from(encode(0)?.concat()).slice(4..);
                 interceptor.submit(self.verified_broker.get().copied(), frame)
             }
-            _ => self.wire.submit(answered, encode)?,
+            _ => self.wire.submit(responded, encode)?,
         };
         Ok(Answer {
             wire: Arc::clone(&self.wire),
@@ -350,7 +351,7 @@ impl Connection {
             limit: self.options.request_timeout,
             outcome,
             version,
-            answered,
+            responded,
             request: PhantomData,
         })
     }
@@ -366,8 +367,8 @@ impl Connection {
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
                 ..Default::default()
             };
-            let answer = self.submit(&request, version)?.bytes(self.options.connect_timeout);
-            let response = self.read_versions(answer.await?, version)?;
+            let reply = self.submit(&request, version)?.bytes(self.options.connect_timeout);
+            let response = self.read_versions(reply.await?, version)?;
             if response.error_code == ErrorCode::UNSUPPORTED_VERSION && version > 0 {
                 let listed = response.api_keys.iter().find(|api| {
                     api.api_key == ApiKey::ApiVersions.number() && api.max_version < version
@@ -376,7 +377,7 @@ impl Connection {
                 continue;
             }
             Refused::check(response.error_code, None)
-                .map_err(|refused| refused.of(format!("connecting to {}", self.address())))?;
+                .map_err(|rejected| rejected.of(format!("connecting to {}", self.address())))?;
             self.learn(&response);
             return Ok(());
         }
@@ -390,9 +391,9 @@ impl Connection {
         // The error code follows the four-byte correlation id. With UNSUPPORTED_VERSION, the rest
         // of the response is encoded in version 0.
         let code = bytes.get(4..6).map(|mut code| ErrorCode(code.get_i16()));
-        let refused = code == Some(ErrorCode::UNSUPPORTED_VERSION);
-        let version = if refused { 0 } else { version };
-        read_answer::<ApiVersionsRequest>(bytes, version)
+        let rejected = code == Some(ErrorCode::UNSUPPORTED_VERSION);
+        let version = if rejected { 0 } else { version };
+        read_response::<ApiVersionsRequest>(bytes, version)
             .map_err(|why| garbled(&self.wire, ApiKey::ApiVersions, why))
     }
 
@@ -425,7 +426,7 @@ pub struct Answer<R> {
     limit: Duration,
     outcome: ResponseReceiver,
     version: i16,
-    answered: bool,
+    responded: bool,
     request: PhantomData<R>,
 }
 
@@ -444,17 +445,17 @@ impl<R: Request> Answer<R> {
     /// # Errors
     /// As [`Answer::wait`].
     pub async fn wait_at_most(self, limit: Duration) -> Result<R::Response, ClientError> {
-        let (wire, version, answered) = (Arc::clone(&self.wire), self.version, self.answered);
+        let (wire, version, responded) = (Arc::clone(&self.wire), self.version, self.responded);
         let throttle = Arc::clone(&self.throttle);
         let bytes = self.bytes(limit).await?;
-        if !answered {
+        if !responded {
             return Ok(R::Response::default());
         }
-        let mut answer = read_answer::<R>(bytes, version);
-        if let Ok(Some(wait_ms)) = answer.as_mut().map(Message::throttle_time_ms) {
+        let mut response = read_response::<R>(bytes, version);
+        if let Ok(Some(wait_ms)) = response.as_mut().map(Message::throttle_time_ms) {
             throttle.note(*wait_ms);
         }
-        answer.map_err(|why| garbled(&wire, R::KEY, why))
+        response.map_err(|why| garbled(&wire, R::KEY, why))
     }
 
     async fn bytes(self, limit: Duration) -> Result<Bytes, ClientError> {
@@ -485,7 +486,7 @@ fn highest_common_version(ours: Versions, theirs: Versions) -> Option<i16> {
     (highest >= ours.min.max(theirs.min)).then_some(highest)
 }
 
-fn read_answer<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, String> {
+fn read_response<R: Request>(bytes: Bytes, version: i16) -> Result<R::Response, String> {
     let mut reader = Reader::of_answer(bytes);
     ResponseHeader::read(&mut reader, response_header_version::<R>(version))
         .map_err(|error| error.to_string())?;
@@ -511,26 +512,26 @@ mod tests {
             ..ListGroupsGroup::default()
         };
         let groups = (0..10_000).map(group).collect();
-        let answer = ListGroupsResponse { groups, ..ListGroupsResponse::default() };
+        let response = ListGroupsResponse { groups, ..ListGroupsResponse::default() };
         let mut writer = Writer::new();
         ResponseHeader { correlation_id: 1 }.write(&mut writer, 1);
-        answer.write(&mut writer, 3);
+        response.write(&mut writer, 3);
         let bytes = writer.into_bytes().unwrap();
-        assert_eq!(read_answer::<ListGroupsRequest>(bytes, 3), Ok(answer));
+        assert_eq!(read_response::<ListGroupsRequest>(bytes, 3), Ok(response));
     }
 
     /// The error identifies an HTTP server instead of reporting a response of a billion bytes.
     #[tokio::test]
-    async fn a_port_of_http_is_told() {
+    async fn an_http_port_is_recognised() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let answers = async {
+        let responses = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
             stream
         };
         let opened = Connection::open(&address, ConnectionOptions::default());
-        let (opened, _stream) = tokio::join!(opened, answers);
+        let (opened, _stream) = tokio::join!(opened, responses);
         let why = opened.unwrap_err().to_string();
         assert!(why.contains("HTTP port") && why.contains("9092"), "{why}");
     }

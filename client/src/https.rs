@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_auth::http::{HttpAnswer, HttpError, HttpsUrl};
+use milena_auth::http::{HttpError, HttpResponse, HttpsUrl};
 use milena_auth::jaas::JaasConfig;
 use milena_auth::tls::{CertificateStore, ClientTls, client_config};
 use tokio_rustls::rustls::ClientConfig;
@@ -49,11 +49,11 @@ pub async fn ask(
     url: &HttpsUrl,
     request: &[u8],
     tls: &Arc<ClientConfig>,
-) -> Result<HttpAnswer, HttpsError> {
+) -> Result<HttpResponse, HttpsError> {
     let request = parse_request(url, request).ok_or(HttpsError::Http(HttpError::Url))?;
     let client = HttpClient::new(Some(Arc::clone(tls)), TIMEOUT, MAX_RESPONSE_BYTES);
     match client.send(&request).await {
-        Ok(response) => Ok(HttpAnswer { status: response.status, body: response.body }),
+        Ok(response) => Ok(HttpResponse { status: response.status, body: response.body }),
         Err(RequestError::TimedOut(_)) => Err(HttpsError::TimedOut),
         Err(RequestError::TooLarge(_)) => Err(HttpsError::TooLarge),
         Err(error) => Err(HttpsError::Io(io::Error::other(error))),
@@ -133,11 +133,11 @@ mod tests {
 
     /// Starts a server that sends the same response on every connection and leaves it open, then
     /// sends it a request.
-    async fn answer_of(
-        answer: Vec<u8>,
+    async fn response_of(
+        response: Vec<u8>,
         host: &str,
         is_trusted: bool,
-    ) -> Result<HttpAnswer, HttpsError> {
+    ) -> Result<HttpResponse, HttpsError> {
         let now = SystemTime::now();
         let (ours, other) = (Authority::create(now).unwrap(), Authority::create(now).unwrap());
         let store = ours.certify_node(&["localhost".to_owned()], now, TIMEOUT * 100).unwrap();
@@ -157,7 +157,7 @@ mod tests {
             let bytes = stream.read(&mut request).await.unwrap();
             assert!(request[..bytes].starts_with(b"GET /keys HTTP/1.1\r\n"));
             // The client closes the connection when it has seen enough.
-            let _ = stream.write_all(&answer).await;
+            let _ = stream.write_all(&response).await;
             let _ = stream.flush().await;
             let _ = stream.read(&mut request).await;
         });
@@ -169,29 +169,29 @@ mod tests {
         );
         let tls = provider_tls(Some(&JaasConfig::read(&jaas).unwrap())).unwrap();
         let url = HttpsUrl::read(&format!("https://{host}:{port}/keys")).unwrap();
-        let answer = ask(&url, &url.get(), &tls).await;
+        let response = ask(&url, &url.get(), &tls).await;
         server.await.unwrap();
-        answer
+        response
     }
 
     /// Key sets and tokens are fetched from trusted servers only.
     #[tokio::test]
-    async fn trusted_servers_are_asked() {
+    async fn trusted_servers_are_queried() {
         let hello = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec();
-        let answer = answer_of(hello.clone(), "localhost", true).await.unwrap();
-        assert_eq!(answer.successful().unwrap(), b"hello");
-        let untrusted = answer_of(hello.clone(), "localhost", false).await;
+        let response = response_of(hello.clone(), "localhost", true).await.unwrap();
+        assert_eq!(response.successful().unwrap(), b"hello");
+        let untrusted = response_of(hello.clone(), "localhost", false).await;
         assert!(matches!(untrusted, Err(HttpsError::Io(_))), "{untrusted:?}");
-        let other_name = answer_of(hello, "127.0.0.1", true).await;
+        let other_name = response_of(hello, "127.0.0.1", true).await;
         assert!(matches!(other_name, Err(HttpsError::Io(_))), "{other_name:?}");
     }
 
     /// A broken identity provider must not be able to exhaust a node's memory.
     #[tokio::test]
-    async fn large_answers_are_cut() {
-        let mut answer = b"HTTP/1.1 200 OK\r\n\r\n".to_vec();
-        answer.resize(MAX_RESPONSE_BYTES * 2, b' ');
-        let answer = answer_of(answer, "localhost", true).await;
-        assert!(matches!(answer, Err(HttpsError::TooLarge)), "{answer:?}");
+    async fn large_responses_are_truncated() {
+        let mut response = b"HTTP/1.1 200 OK\r\n\r\n".to_vec();
+        response.resize(MAX_RESPONSE_BYTES * 2, b' ');
+        let response = response_of(response, "localhost", true).await;
+        assert!(matches!(response, Err(HttpsError::TooLarge)), "{response:?}");
     }
 }

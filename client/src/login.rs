@@ -134,16 +134,16 @@ impl LoginExchange {
     ///
     /// # Errors
     /// When the broker violates the mechanism, or cannot prove that it knows the password.
-    pub(crate) fn answer(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
+    pub(crate) fn respond(&mut self, response: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match std::mem::replace(self, Self::Over) {
             // The broker responds to the acknowledgement with an error that gives the reason.
-            Self::Token if !answer.is_empty() => Ok(Some(oauthbearer::ACKNOWLEDGEMENT.to_vec())),
+            Self::Token if !response.is_empty() => Ok(Some(oauthbearer::ACKNOWLEDGEMENT.to_vec())),
             Self::Challenge(mut scram) => {
-                let proof = scram.prove(answer)?;
+                let proof = scram.prove(response)?;
                 *self = Self::ServerProof(scram);
                 Ok(Some(proof))
             }
-            Self::ServerProof(scram) => scram.finish(answer).map(|()| None),
+            Self::ServerProof(scram) => scram.finish(response).map(|()| None),
             Self::Plain | Self::Token | Self::Over => Ok(None),
         }
     }

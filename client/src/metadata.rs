@@ -83,11 +83,11 @@ impl Metadata {
     /// Returns a copy updated with a response. Its brokers replace all known brokers, and its
     /// topics replace those of the same name.
     #[must_use]
-    pub fn learn(&self, answer: &MetadataResponse) -> Self {
+    pub fn learn(&self, response: &MetadataResponse) -> Self {
         let mut learned = self.clone();
-        learned.cluster_id = answer.cluster_id.as_ref().map(ToString::to_string);
-        learned.controller = known(answer.controller_id);
-        learned.brokers = answer
+        learned.cluster_id = response.cluster_id.as_ref().map(ToString::to_string);
+        learned.controller = known(response.controller_id);
+        learned.brokers = response
             .brokers
             .iter()
             .map(|broker| {
@@ -96,45 +96,46 @@ impl Metadata {
                 (broker.node_id, Broker { node_id: broker.node_id, address, rack })
             })
             .collect();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             learned.learn_topic(topic);
         }
         learned
     }
 
-    fn learn_topic(&mut self, answer: &MetadataTopic) {
-        let Some(name) = &answer.name else {
+    fn learn_topic(&mut self, response: &MetadataTopic) {
+        let Some(name) = &response.name else {
             return;
         };
         let name: Arc<str> = name.as_str().into();
-        let mut partitions: Vec<Partition> = answer.partitions.iter().map(partition).collect();
+        let mut partitions: Vec<Partition> = response.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.index);
         let dense = (0..).zip(&partitions).all(|(index, partition)| partition.index.0 == index);
-        if !answer.error_code.is_none() || !dense {
-            let code = if answer.error_code.is_none() {
+        if !response.error_code.is_none() || !dense {
+            let code = if response.error_code.is_none() {
                 ErrorCode::LEADER_NOT_AVAILABLE
             } else {
-                answer.error_code
+                response.error_code
             };
             self.topics.remove(&name);
             self.troubles.insert(name, code);
             return;
         }
         self.troubles.remove(&name);
-        let is_internal = answer.is_internal;
-        let topic = Topic { name: Arc::clone(&name), id: answer.topic_id, is_internal, partitions };
+        let is_internal = response.is_internal;
+        let topic =
+            Topic { name: Arc::clone(&name), id: response.topic_id, is_internal, partitions };
         self.topics.insert(name, Arc::new(topic));
     }
 }
 
-fn partition(answer: &MetadataPartition) -> Partition {
+fn partition(response: &MetadataPartition) -> Partition {
     Partition {
-        index: answer.partition_index,
-        leader: known(answer.leader_id),
-        leader_epoch: answer.leader_epoch,
-        replicas: answer.replica_nodes.clone(),
-        isr: answer.isr_nodes.clone(),
-        offline: answer.offline_replicas.clone(),
+        index: response.partition_index,
+        leader: known(response.leader_id),
+        leader_epoch: response.leader_epoch,
+        replicas: response.replica_nodes.clone(),
+        isr: response.isr_nodes.clone(),
+        offline: response.offline_replicas.clone(),
     }
 }
 
@@ -154,7 +155,7 @@ mod tests {
 
     use super::*;
 
-    fn answer(topic: &str, code: ErrorCode, partitions: &[(i32, i32)]) -> MetadataResponse {
+    fn respond(topic: &str, code: ErrorCode, partitions: &[(i32, i32)]) -> MetadataResponse {
         let partition = |(index, leader): &(i32, i32)| MetadataPartition {
             partition_index: PartitionIndex(*index),
             leader_id: NodeId(*leader),
@@ -179,24 +180,24 @@ mod tests {
 
     /// Records must not go to a former leader or a deleted topic.
     #[test]
-    fn newer_answers_replace_older_ones() {
+    fn newer_responses_replace_older_ones() {
         let none = ErrorCode::NONE;
-        let first = Metadata::default().learn(&answer("a", none, &[(1, 7), (0, -1)]));
+        let first = Metadata::default().learn(&respond("a", none, &[(1, 7), (0, -1)]));
         assert_eq!(first.leader("a", PartitionIndex(1)).map(|leader| leader.0), Some(NodeId(7)));
         assert_eq!(first.leader("a", PartitionIndex(0)), None, "it has no leader now");
         assert_eq!(first.leader("a", PartitionIndex(2)), None, "there is no such partition");
         assert_eq!(first.brokers[&NodeId(7)].address, "[::1]:9092");
-        let other = first.learn(&answer("b", none, &[(0, 7)]));
+        let other = first.learn(&respond("b", none, &[(0, 7)]));
         assert!(other.topic("a").is_some() && other.topic("b").is_some());
-        let gone = other.learn(&answer("a", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, &[]));
+        let gone = other.learn(&respond("a", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, &[]));
         assert!(gone.topic("a").is_none() && gone.topic("b").is_some());
         assert_eq!(gone.troubles["a"], ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
 
     /// With gaps, a partition would be looked up under another partition's index.
     #[test]
-    fn an_answer_with_gaps_is_not_used() {
-        let learned = Metadata::default().learn(&answer("a", ErrorCode::NONE, &[(0, 7), (2, 7)]));
+    fn a_response_with_gaps_is_not_used() {
+        let learned = Metadata::default().learn(&respond("a", ErrorCode::NONE, &[(0, 7), (2, 7)]));
         assert!(learned.topic("a").is_none());
     }
 }

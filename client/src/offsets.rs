@@ -86,9 +86,9 @@ pub(crate) async fn ask_offset(
     let leader = client.leader(topic, partition).await?;
     let request = request(std::iter::once((topic, partition, leader.epoch, spec)), isolation);
     let response = leader.connection.ask(&request).await?;
-    let answer = response.topics.first().and_then(|topic| topic.partitions.first());
-    let answer = answer.ok_or_else(|| missing().of(format!("offsets of {topic} {partition}")))?;
-    read(topic, answer)
+    let reply = response.topics.first().and_then(|topic| topic.partitions.first());
+    let reply = reply.ok_or_else(|| missing().of(format!("offsets of {topic} {partition}")))?;
+    read(topic, reply)
 }
 
 pub(crate) fn missing() -> Refused {
@@ -117,13 +117,13 @@ pub(crate) fn request<'a>(
 
 pub(crate) fn read(
     topic: &str,
-    answer: &ListOffsetsPartitionResponse,
+    response: &ListOffsetsPartitionResponse,
 ) -> Result<FoundOffset, ClientError> {
-    let what = || format!("offsets of {topic} {}", answer.partition_index);
-    Refused::check(answer.error_code, None).map_err(|refused| refused.of(what()))?;
+    let what = || format!("offsets of {topic} {}", response.partition_index);
+    Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
     Ok(FoundOffset {
-        offset: answer.offset,
-        timestamp: answer.timestamp,
-        leader_epoch: answer.leader_epoch,
+        offset: response.offset,
+        timestamp: response.timestamp,
+        leader_epoch: response.leader_epoch,
     })
 }

@@ -264,8 +264,11 @@ mod tests {
             ("sasl.mechanism", "SCRAM-SHA-512"),
             ("sasl.jaas.config", JAAS),
         ];
-        let shown = format!("{:?}", read(&scram).unwrap());
-        assert!(shown.contains("SCRAM-SHA-512") && !shown.contains("hidden"), "{shown}");
+        let displayed = format!("{:?}", read(&scram).unwrap());
+        assert!(
+            displayed.contains("SCRAM-SHA-512") && !displayed.contains("hidden"),
+            "{displayed}"
+        );
         for (change, says) in [
             (("security.protocol", "TLS"), "security.protocol=TLS"),
             (("sasl.mechanism", "GSSAPI"), "SCRAM-SHA-256"),

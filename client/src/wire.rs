@@ -71,7 +71,7 @@ impl FramedTransport {
     pub fn new(address: String, read: ReadHalf, write: WriteHalf, max_answer_bytes: usize) -> Self {
         let shared = Arc::new(TransportShared { address, state: Mutex::default() });
         let (frames, queue) = mpsc::unbounded_channel();
-        let reader = tokio::spawn(read_answers(Arc::clone(&shared), read, max_answer_bytes));
+        let reader = tokio::spawn(read_responses(Arc::clone(&shared), read, max_answer_bytes));
         let writer = tokio::spawn(write_frames(Arc::clone(&shared), write, queue));
         Self { shared, frames, tasks: vec![reader.abort_handle(), writer.abort_handle()] }
     }
@@ -99,7 +99,7 @@ impl FramedTransport {
     /// When the connection is lost, or the frame cannot be encoded.
     pub fn submit(
         &self,
-        answered: bool,
+        responded: bool,
         encode: impl FnOnce(i32) -> Result<Vec<Bytes>, ClientError>,
     ) -> Result<ResponseReceiver, ClientError> {
         let (sender, outcome) = oneshot::channel();
@@ -110,7 +110,7 @@ impl FramedTransport {
         let id = state.next_correlation_id;
         let chunks = encode(id)?;
         state.next_correlation_id = id.checked_add(1).unwrap_or(0);
-        let written = if answered {
+        let written = if responded {
             state.waiting.push_back((id, sender));
             None
         } else {
@@ -163,20 +163,20 @@ impl TransportShared {
     }
 }
 
-async fn read_answers(shared: Arc<TransportShared>, mut read: ReadHalf, max_bytes: usize) {
+async fn read_responses(shared: Arc<TransportShared>, mut read: ReadHalf, max_bytes: usize) {
     let mut buffer = BytesMut::new();
-    let mut answers = 0u64;
+    let mut responses = 0u64;
     loop {
-        match read_answer(&shared, &mut read, &mut buffer, max_bytes).await {
+        match read_response(&shared, &mut read, &mut buffer, max_bytes).await {
             Ok(frame) => {
-                answers += 1;
+                responses += 1;
                 if let Err(why) = deliver(&shared, frame) {
                     return shared.disconnect(why);
                 }
             }
             // A broker that requires authentication responds to ApiVersions and closes the
             // connection at the next request.
-            Err(ClientError::Disconnected { why, .. }) if answers == 1 && why == CLOSED => {
+            Err(ClientError::Disconnected { why, .. }) if responses == 1 && why == CLOSED => {
                 return shared.disconnect(shared.disconnected(
                     "the broker closed it after the first response; if it requires authentication, \
                      set security.protocol and sasl.*",
@@ -188,7 +188,7 @@ async fn read_answers(shared: Arc<TransportShared>, mut read: ReadHalf, max_byte
 }
 
 /// Reads one whole response, without its length prefix.
-async fn read_answer(
+async fn read_response(
     shared: &TransportShared,
     read: &mut ReadHalf,
     buffer: &mut BytesMut,

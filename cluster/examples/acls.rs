@@ -72,7 +72,7 @@ fn measure(count: usize) {
     let bytes = resident_bytes().saturating_sub(before) / count;
 
     // A scattered order, so that the CPU's caches help little.
-    let asked: Vec<(String, String)> = (0..count.min(100_000))
+    let requested: Vec<(String, String)> = (0..count.min(100_000))
         .map(|number| number * 7919 % count)
         .map(|number| (user(number / ENTRIES_PER_USER), topic(number)))
         .collect();
@@ -80,7 +80,7 @@ fn measure(count: usize) {
     let address = [10, 0, 0, 1].into();
     let started = Instant::now();
     let mut allowed = 0;
-    for (name, topic) in asked.iter().cycle().take(DECISIONS) {
+    for (name, topic) in requested.iter().cycle().take(DECISIONS) {
         let request = AclRequest {
             subject: AclSubject { kind: "User", name, address },
             operation: AclOperation::Read,
@@ -92,7 +92,7 @@ fn measure(count: usize) {
     let decided = each(started.elapsed(), DECISIONS);
 
     let started = Instant::now();
-    for (name, _) in asked.iter().cycle().take(DECISIONS / 10) {
+    for (name, _) in requested.iter().cycle().take(DECISIONS / 10) {
         let subject = AclSubject { kind: "User", name, address };
         black_box(rules.allows_write_to_some_topic(&acls, &subject));
     }

@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_refused_where_the_version_has_none() {
+    fn null_is_rejected_where_the_version_has_none() {
         let message = Example { name: None, ..example() };
         assert_eq!(message.to_bytes(0), Err(EncodeError::NullField("name")));
         assert!(message.to_bytes(1).is_ok());

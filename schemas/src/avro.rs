@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::input::Input;
 use crate::json::JsonWriter;
 use crate::names::full_name;
@@ -75,7 +75,7 @@ impl AvroSchema {
     ///
     /// # Errors
     /// If a text is not a schema, or uses an undefined type.
-    pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, Misfit> {
+    pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, DecodeFailure> {
         let mut parser = SchemaParser::default();
         let mut root = None;
         for text in texts {
@@ -90,7 +90,7 @@ impl AvroSchema {
     ///
     /// # Errors
     /// If the bytes do not match the schema, or the JSON becomes too large.
-    pub fn write(&self, bytes: &[u8], out: &mut JsonWriter) -> Result<(), Misfit> {
+    pub fn write(&self, bytes: &[u8], out: &mut JsonWriter) -> Result<(), DecodeFailure> {
         let mut input = Input(bytes);
         if self.types.get(self.root) == Some(&Type::Bytes) {
             // Confluent's Java serializer writes a byte array without its length.
@@ -109,7 +109,7 @@ impl AvroSchema {
         index: TypeIndex,
         input: &mut Input<'_>,
         out: &mut JsonWriter,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), DecodeFailure> {
         let Some(found) = self.types.get(index) else { return Err("a type is missing".into()) };
         match found {
             Type::Null => out.raw("null"),
@@ -187,7 +187,7 @@ impl AvroSchema {
             Type::Record(fields) => out.nested(["{", "}"], |out| {
                 for (name, kind) in fields {
                     out.name(name)?;
-                    self.write_type(*kind, input, out).map_err(|misfit| misfit.within(name))?;
+                    self.write_type(*kind, input, out).map_err(|error| error.within(name))?;
                 }
                 Ok(())
             }),
@@ -196,7 +196,7 @@ impl AvroSchema {
 }
 
 /// Reads length-prefixed bytes.
-fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
+fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], DecodeFailure> {
     let length = input.zigzag()?;
     input.take(u64::try_from(length).map_err(|_| "a length is negative")?)
 }
@@ -206,8 +206,8 @@ fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
 fn blocks<'a>(
     input: &mut Input<'a>,
     out: &mut JsonWriter,
-    mut write: impl FnMut(&mut Input<'a>, &mut JsonWriter) -> Result<(), Misfit>,
-) -> Result<(), Misfit> {
+    mut write: impl FnMut(&mut Input<'a>, &mut JsonWriter) -> Result<(), DecodeFailure>,
+) -> Result<(), DecodeFailure> {
     loop {
         let count = input.zigzag()?;
         if count == 0 {
@@ -239,7 +239,7 @@ impl SchemaParser {
     }
 
     /// Parses a schema. Its nesting depth is that of the JSON, which `serde_json` limits.
-    fn schema(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, Misfit> {
+    fn schema(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
         match schema {
             Value::String(name) => self.named(name, namespace),
             Value::Array(branches) => {
@@ -252,7 +252,7 @@ impl SchemaParser {
         }
     }
 
-    fn named(&mut self, name: &str, namespace: &str) -> Result<TypeIndex, Misfit> {
+    fn named(&mut self, name: &str, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
         if let Some(primitive) = primitive(name) {
             return Ok(self.add(primitive));
         }
@@ -261,7 +261,7 @@ impl SchemaParser {
         found.ok_or_else(|| format!("the schema has no type {name:?}").into())
     }
 
-    fn object(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, Misfit> {
+    fn object(&mut self, schema: &Value, namespace: &str) -> Result<TypeIndex, DecodeFailure> {
         let text = |name: &str| schema.get(name).and_then(Value::as_str);
         let Some(kind) = text("type") else {
             // A type may be wrapped in another object.
@@ -269,7 +269,9 @@ impl SchemaParser {
             return self.schema(within, namespace);
         };
         let part = |name: &'static str| {
-            schema.get(name).ok_or_else(|| Misfit::from(format!("the schema lacks {name:?}")))
+            schema
+                .get(name)
+                .ok_or_else(|| DecodeFailure::from(format!("the schema lacks {name:?}")))
         };
         match kind {
             "array" | "map" => {
@@ -318,7 +320,9 @@ impl SchemaParser {
                     // field.
                     Ok((name.into(), self.schema(kind, namespace)?))
                 };
-                Type::Record(items("fields")?.iter().map(field).collect::<Result<_, Misfit>>()?)
+                Type::Record(
+                    items("fields")?.iter().map(field).collect::<Result<_, DecodeFailure>>()?,
+                )
             }
         };
         if let Some(place) = self.types.get_mut(index) {
@@ -373,7 +377,7 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
 mod tests {
     use super::*;
 
-    fn shown(schemas: &[&str], bytes: &[u8]) -> Result<String, String> {
+    fn display(schemas: &[&str], bytes: &[u8]) -> Result<String, String> {
         let schema = AvroSchema::parse(schemas.iter().copied()).map_err(|why| why.to_string())?;
         let mut out = JsonWriter::new(1_000);
         schema.write(bytes, &mut out).map_err(|why| why.to_string())?;
@@ -383,7 +387,7 @@ mod tests {
     fn field(kind: &str, bytes: &[u8]) -> String {
         let record =
             format!(r#"{{"type":"record","name":"r","fields":[{{"name":"f","type":{kind}}}]}}"#);
-        shown(&[&record], bytes).unwrap_or_else(|why| why)
+        display(&[&record], bytes).unwrap_or_else(|why| why)
     }
 
     #[test]
@@ -429,9 +433,9 @@ mod tests {
         ] {
             assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
         }
-        assert_eq!(shown(&["\"string\""], &[2, b'x']).unwrap(), r#""x""#);
-        assert_eq!(shown(&["\"bytes\""], &[0xff]).unwrap(), r#""/w==""#);
-        assert_eq!(shown(&["\"bytes\""], &[2, 0xff]).unwrap(), r#""/w==""#);
+        assert_eq!(display(&["\"string\""], &[2, b'x']).unwrap(), r#""x""#);
+        assert_eq!(display(&["\"bytes\""], &[0xff]).unwrap(), r#""/w==""#);
+        assert_eq!(display(&["\"bytes\""], &[2, 0xff]).unwrap(), r#""/w==""#);
     }
 
     /// A schema can use the types of another schema.
@@ -444,24 +448,24 @@ mod tests {
             {"name":"kind","type":"a.b.Kind"},
             {"name":"next","type":["null","Main"]}]}"#;
         let expected = r#"{"one":{"kind":"X"},"kind":"X","next":null}"#;
-        assert_eq!(shown(&[other, main], &[0, 0, 0]).as_deref(), Ok(expected));
-        assert_eq!(shown(&[main], &[0]), Err("the schema has no type \"a.b.Other\"".to_owned()));
+        assert_eq!(display(&[other, main], &[0, 0, 0]).as_deref(), Ok(expected));
+        assert_eq!(display(&[main], &[0]), Err("the schema has no type \"a.b.Other\"".to_owned()));
     }
 
     /// A few bytes must not exhaust the broker's memory, CPU or stack.
     #[test]
     fn a_record_cannot_grow() {
         let endless = r#"{"type":"record","name":"r","fields":[{"name":"r","type":"r"}]}"#;
-        let told = shown(&[endless], &[]).unwrap_err();
-        assert_eq!(told, "it is nested more than 64 levels deep, in \"r\"");
+        let reported = display(&[endless], &[]).unwrap_err();
+        assert_eq!(reported, "it is nested more than 64 levels deep, in \"r\"");
         let many = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
         let long = [&[0xfe][..], &many[1..]].concat();
         for items in [r#""null""#, r#"{"type":"record","name":"e","fields":[]}"#] {
             let array = format!(r#"{{"type":"array","items":{items}}}"#);
-            assert_eq!(shown(&[&array], &long), Err("its JSON has more than 1000 bytes".into()));
+            assert_eq!(display(&[&array], &long), Err("its JSON has more than 1000 bytes".into()));
         }
-        assert_eq!(shown(&["\"string\""], &long), Err("it is truncated".into()));
-        assert_eq!(shown(&["\"string\""], &many), Err("a length is negative".into()));
-        assert_eq!(shown(&["\"int\""], &[2, 2]), Err("there are 1 trailing bytes".into()));
+        assert_eq!(display(&["\"string\""], &long), Err("it is truncated".into()));
+        assert_eq!(display(&["\"string\""], &many), Err("a length is negative".into()));
+        assert_eq!(display(&["\"int\""], &[2, 2]), Err("there are 1 trailing bytes".into()));
     }
 }

@@ -1,6 +1,6 @@
 //! Formats decimals from the bytes of an unscaled integer and a scale.
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 /// The maximum size of a number, in bytes. Longer ones would be slow to format.
 const MAX_BYTES: usize = 1_024;
@@ -11,7 +11,7 @@ const PART: u64 = 1_000_000_000;
 
 /// Formats the big-endian two's complement integer in `bytes`, divided by ten to the power of
 /// `scale`.
-pub fn text(bytes: &[u8], scale: i64) -> Result<String, Misfit> {
+pub fn text(bytes: &[u8], scale: i64) -> Result<String, DecodeFailure> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("a decimal has more than {MAX_BYTES} bytes").into());
     }

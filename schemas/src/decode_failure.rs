@@ -5,9 +5,9 @@ use std::borrow::Cow;
 /// A decode error, worded as a clause: "it ends within the field total".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Misfit(Cow<'static, str>);
+pub struct DecodeFailure(Cow<'static, str>);
 
-impl Misfit {
+impl DecodeFailure {
     /// Adds the name of the field in which the error occurred.
     pub fn within(self, field: &str) -> Self {
         // Add only the innermost field, or each level would copy the message again.
@@ -18,13 +18,13 @@ impl Misfit {
     }
 }
 
-impl From<&'static str> for Misfit {
+impl From<&'static str> for DecodeFailure {
     fn from(reason: &'static str) -> Self {
         Self(reason.into())
     }
 }
 
-impl From<String> for Misfit {
+impl From<String> for DecodeFailure {
     fn from(reason: String) -> Self {
         Self(reason.into())
     }

@@ -1,6 +1,6 @@
 //! A cursor over the bytes of a key or a value.
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 const CUT_OFF: &str = "it is truncated";
 
@@ -14,7 +14,7 @@ impl<'a> Input<'a> {
     }
 
     /// Takes `length` bytes. The length may come from untrusted input.
-    pub fn take(&mut self, length: u64) -> Result<&'a [u8], Misfit> {
+    pub fn take(&mut self, length: u64) -> Result<&'a [u8], DecodeFailure> {
         let length = usize::try_from(length).ok();
         let (taken, rest) = length.and_then(|at| self.0.split_at_checked(at)).ok_or(CUT_OFF)?;
         self.0 = rest;
@@ -22,14 +22,14 @@ impl<'a> Input<'a> {
     }
 
     /// Takes `N` bytes as an array.
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Misfit> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeFailure> {
         let (taken, rest) = self.0.split_first_chunk::<N>().ok_or(CUT_OFF)?;
         self.0 = rest;
         Ok(*taken)
     }
 
     /// Reads an unsigned varint.
-    pub fn varint(&mut self) -> Result<u64, Misfit> {
+    pub fn varint(&mut self) -> Result<u64, DecodeFailure> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
             let [byte] = self.array()?;
@@ -42,7 +42,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a zigzag-encoded signed varint.
-    pub fn zigzag(&mut self) -> Result<i64, Misfit> {
+    pub fn zigzag(&mut self) -> Result<i64, DecodeFailure> {
         self.varint().map(unzigzag)
     }
 }

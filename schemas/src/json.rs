@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Serialize;
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 /// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 64;
@@ -30,7 +30,7 @@ impl JsonWriter {
     }
 
     /// Fails if this many more bytes would exceed the limit.
-    pub fn check_room(&self, bytes: usize) -> Result<(), Misfit> {
+    pub fn check_room(&self, bytes: usize) -> Result<(), DecodeFailure> {
         if self.text.len() + bytes > self.limit {
             return Err(format!("its JSON has more than {} bytes", self.limit).into());
         }
@@ -38,47 +38,47 @@ impl JsonWriter {
     }
 
     /// Adds JSON as it is.
-    pub fn raw(&mut self, text: &str) -> Result<(), Misfit> {
+    pub fn raw(&mut self, text: &str) -> Result<(), DecodeFailure> {
         self.check_room(text.len())?;
         self.text.extend_from_slice(text.as_bytes());
         Ok(())
     }
 
     /// Adds a string or a number.
-    pub fn value(&mut self, value: impl Serialize) -> Result<(), Misfit> {
+    pub fn value(&mut self, value: impl Serialize) -> Result<(), DecodeFailure> {
         // Strings and numbers always serialise.
         let _ = serde_json::to_writer(&mut self.text, &value);
         self.check_room(0)
     }
 
     /// Adds a string.
-    pub fn string(&mut self, text: &str) -> Result<(), Misfit> {
+    pub fn string(&mut self, text: &str) -> Result<(), DecodeFailure> {
         self.check_room(text.len())?;
         self.value(text)
     }
 
     /// Adds a string from bytes that must be UTF-8.
-    pub fn text(&mut self, bytes: &[u8]) -> Result<(), Misfit> {
+    pub fn text(&mut self, bytes: &[u8]) -> Result<(), DecodeFailure> {
         self.string(std::str::from_utf8(bytes).map_err(|_| "a string is not UTF-8")?)
     }
 
     /// Adds bytes, as base64.
-    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Misfit> {
+    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), DecodeFailure> {
         self.check_room(bytes.len())?;
         self.value(BASE64.encode(bytes))
     }
 
     /// Adds a floating-point number. Infinity and NaN become strings, since JSON lacks them.
-    pub fn float(&mut self, number: f64, shown: impl Serialize) -> Result<(), Misfit> {
-        if number.is_finite() { self.value(shown) } else { self.string(&number.to_string()) }
+    pub fn float(&mut self, number: f64, displayed: impl Serialize) -> Result<(), DecodeFailure> {
+        if number.is_finite() { self.value(displayed) } else { self.string(&number.to_string()) }
     }
 
     /// Adds an object or an array, whose items `write` adds.
     pub fn nested(
         &mut self,
         [open, close]: [&str; 2],
-        write: impl FnOnce(&mut Self) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        write: impl FnOnce(&mut Self) -> Result<(), DecodeFailure>,
+    ) -> Result<(), DecodeFailure> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             return Err(format!("it is nested more than {MAX_DEPTH} levels deep").into());
@@ -90,7 +90,7 @@ impl JsonWriter {
     }
 
     /// Adds the comma before an item, unless it is the first one.
-    pub fn comma(&mut self) -> Result<(), Misfit> {
+    pub fn comma(&mut self) -> Result<(), DecodeFailure> {
         match self.text.last() {
             Some(b'{' | b'[') | None => Ok(()),
             Some(_) => self.raw(","),
@@ -98,7 +98,7 @@ impl JsonWriter {
     }
 
     /// Adds the name of a field, and the comma before it.
-    pub fn name(&mut self, name: &str) -> Result<(), Misfit> {
+    pub fn name(&mut self, name: &str) -> Result<(), DecodeFailure> {
         self.comma()?;
         self.string(name)?;
         self.raw(":")

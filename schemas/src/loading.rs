@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::index::{SchemaIndex, SchemaRecord};
 use crate::schema::{Schema, SchemaType};
 
@@ -39,7 +39,12 @@ impl SchemaParts {
     }
 
     /// Adds the value of the record at `offset`.
-    pub fn add(&mut self, offset: i64, value: &[u8], index: &SchemaIndex) -> Result<(), Misfit> {
+    pub fn add(
+        &mut self,
+        offset: i64,
+        value: &[u8],
+        index: &SchemaIndex,
+    ) -> Result<(), DecodeFailure> {
         self.missing.remove(&offset);
         self.bytes += value.len();
         if self.bytes > MAX_BYTES {
@@ -73,7 +78,7 @@ impl SchemaParts {
     }
 
     /// Builds the schema, once all records are loaded.
-    pub fn finish(&self) -> Result<Schema, Misfit> {
+    pub fn finish(&self) -> Result<Schema, DecodeFailure> {
         let mut order = Vec::new();
         self.visit(("", self.root), &mut BTreeSet::new(), &mut order);
         let root = self.sources.get(&self.root).ok_or("its record is missing")?;

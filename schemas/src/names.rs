@@ -1,6 +1,6 @@
 //! The full names of types.
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 /// The maximum length of a full name, in bytes. Every type repeats its package or namespace in its
 /// name.
@@ -10,7 +10,7 @@ const MAX_NAME_BYTES: usize = 512;
 ///
 /// # Errors
 /// If it is too long.
-pub fn full_name(scope: &str, name: &str) -> Result<String, Misfit> {
+pub fn full_name(scope: &str, name: &str) -> Result<String, DecodeFailure> {
     if scope.len() + name.len() >= MAX_NAME_BYTES {
         return Err(format!("the name of a type has more than {MAX_NAME_BYTES} bytes").into());
     }

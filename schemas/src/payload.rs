@@ -8,7 +8,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::input::Input;
 
 /// The header that names the schema of the key.
@@ -82,7 +82,7 @@ impl<'a> Payload<'a> {
     }
 
     /// Returns the path of a Protobuf message in its schema, and the message bytes.
-    pub(crate) fn message(&self) -> Result<(Vec<i64>, &'a [u8]), Misfit> {
+    pub(crate) fn message(&self) -> Result<(Vec<i64>, &'a [u8]), DecodeFailure> {
         let mut input = Input(self.header.unwrap_or(self.data));
         let count = input.zigzag()?;
         if !(0..=MAX_INDEXES).contains(&count) {

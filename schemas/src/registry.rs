@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::index::{SchemaIndex, SchemaVersion};
 use crate::loading::SchemaParts;
 use crate::payload::{Payload, SchemaId};
@@ -66,7 +66,7 @@ pub enum Decoded {
     /// It was decoded with this schema version.
     Json(SchemaVersion, String),
     /// It does not match the schema that it references. The reason is a full sentence.
-    Misfit(String),
+    DecodeFailure(String),
 }
 
 /// The schemas of a cluster.
@@ -77,7 +77,7 @@ pub struct SchemaRegistry(Mutex<State>);
 struct State {
     index: SchemaIndex,
     /// The loaded schemas, by the offsets of their records.
-    ready: HashMap<i64, Arc<Result<Schema, Misfit>>>,
+    ready: HashMap<i64, Arc<Result<Schema, DecodeFailure>>>,
     /// The size of their texts.
     ready_bytes: usize,
 }
@@ -107,13 +107,13 @@ impl SchemaRegistry {
         };
         let SchemaVersion { subject, version: number, .. } = &version;
         match schema.as_ref() {
-            Err(misfit) => Decoded::Misfit(format!(
-                "Its schema, version {number} of {subject}, cannot be read: {misfit}."
+            Err(error) => Decoded::DecodeFailure(format!(
+                "Its schema, version {number} of {subject}, cannot be read: {error}."
             )),
             Ok(schema) => match schema.json(&payload, limit) {
                 Ok(json) => Decoded::Json(version, json),
-                Err(misfit) => Decoded::Misfit(format!(
-                    "It does not match version {number} of {subject}: {misfit}."
+                Err(error) => Decoded::DecodeFailure(format!(
+                    "It does not match version {number} of {subject}: {error}."
                 )),
             },
         }
@@ -161,8 +161,8 @@ impl SchemaRegistry {
                 Some(value) => parts.add(offset, &value, &self.state().index),
                 None => Err("its record is no longer in _schemas".into()),
             };
-            if let Err(misfit) = added {
-                schema = Some(Err(misfit));
+            if let Err(error) = added {
+                schema = Some(Err(error));
                 break;
             }
         }

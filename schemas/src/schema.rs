@@ -4,7 +4,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::avro::AvroSchema;
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
@@ -59,7 +59,7 @@ impl Schema {
         kind: SchemaType,
         references: &[(&str, &str)],
         text: &str,
-    ) -> Result<Self, Misfit> {
+    ) -> Result<Self, DecodeFailure> {
         Ok(match kind {
             SchemaType::Avro => {
                 let texts = references.iter().map(|(_, text)| *text).chain([text]);
@@ -72,7 +72,11 @@ impl Schema {
     }
 
     /// Writes a key or a value as JSON of at most `limit` bytes, without line breaks.
-    pub(crate) fn json(&self, payload: &Payload<'_>, limit: usize) -> Result<String, Misfit> {
+    pub(crate) fn json(
+        &self,
+        payload: &Payload<'_>,
+        limit: usize,
+    ) -> Result<String, DecodeFailure> {
         let mut out = JsonWriter::new(limit);
         match self {
             Self::Avro(schema) => schema.write(payload.data(), &mut out)?,

@@ -52,7 +52,7 @@ async fn decode(registry: &SchemaRegistry, log: &mut Log, encoded: Encoded<'_>) 
     for is_ready in [false, true] {
         match registry.decode(encoded, 10_000) {
             Decoded::Plain => return "plain".to_owned(),
-            Decoded::Misfit(reason) => return reason,
+            Decoded::DecodeFailure(reason) => return reason,
             Decoded::Json(version, json) => {
                 let name = version.kind.name();
                 return format!("{} {} {name} {json}", version.subject, version.version);
@@ -81,14 +81,14 @@ fn json(value: &Value) -> Vec<u8> {
 #[tokio::test]
 async fn records_of_real_clients_are_decoded() {
     let (mut log, registry) = (log(), SchemaRegistry::default());
-    let mut shown = Vec::new();
+    let mut displayed = Vec::new();
     for line in lines().iter().filter(|line| line.topic != TOPIC) {
         let header = line.headers.get(VALUE_HEADER).map(|value| BASE64.decode(value).unwrap());
         let (key, value) = (bytes(&line.key), bytes(&line.value));
         let key = Encoded { topic: &line.topic, is_key: true, header: None, bytes: &key };
         let value = Encoded { is_key: false, header: header.as_deref(), bytes: &value, ..key };
-        shown.push(decode(&registry, &mut log, key).await);
-        shown.push(decode(&registry, &mut log, value).await);
+        displayed.push(decode(&registry, &mut log, key).await);
+        displayed.push(decode(&registry, &mut log, value).await);
     }
     let customer = |id: i32, email: &str| {
         [
@@ -126,7 +126,7 @@ async fn records_of_real_clients_are_decoded() {
         ]
         .map(str::to_owned),
     );
-    assert_eq!(shown, expected);
+    assert_eq!(displayed, expected);
 }
 
 /// Deleted and newly registered schemas are found, and a self-referencing schema does not loop
@@ -154,9 +154,9 @@ async fn the_registry_follows_its_topic() {
     let decoded = decode(&registry, &mut log, value(&[0, 0, 0, 0, 1, 2])).await;
     assert_eq!(decoded, "t-value 1 Avro 1");
     assert_eq!(decode(&registry, &mut log, value(&[0, 0, 0, 0, 2, 2])).await, "loop 1 Avro 1");
-    let told = decode(&registry, &mut log, value(&[0, 0, 0, 0, 3, 2])).await;
+    let reported = decode(&registry, &mut log, value(&[0, 0, 0, 0, 3, 2])).await;
     let reason = "it refers to version 1 of \"gone\", which does not exist";
-    assert_eq!(told, format!("Its schema, version 1 of lost, cannot be read: {reason}."));
+    assert_eq!(reported, format!("Its schema, version 1 of lost, cannot be read: {reason}."));
     log.0.extend([
         schema("late", 4, "", "string"),
         (
@@ -223,8 +223,8 @@ async fn damaged_schemas_and_records_do_no_harm() {
             }
             let encoded =
                 Encoded { topic: &line.topic, is_key: false, header: None, bytes: &value };
-            let shown = decode(&registry, &mut log, encoded).await;
-            decoded += usize::from(shown.contains(" 1 "));
+            let displayed = decode(&registry, &mut log, encoded).await;
+            decoded += usize::from(displayed.contains(" 1 "));
         }
     }
     assert!(decoded > 400, "hardly any of them was decoded: {decoded}");

@@ -1,8 +1,8 @@
 //! Log benchmarks, for comparison with the claims in `docs/storage-format.md`.
 //!
-//! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is one
-//! of: `durable` (group commit), `many` (creating, writing and reopening many partitions), `reopen`
-//! (10 GiB after a kill).
+//! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is
+//! one of: `durable` (group commit), `many` (creating, writing and reopening many partitions),
+//! `reopen` (10 GiB after a kill).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,22 +20,22 @@ const TOPIC_ID: Uuid = Uuid::from_u128(0x5566_7788_1122_3344_5566_7788_1122_3344
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let Some((directory, figures)) = arguments.split_first() else {
+    let Some((directory, metrics)) = arguments.split_first() else {
         eprintln!("measurements DIRECTORY durable|many|reopen …");
         return;
     };
-    for figure in figures {
-        let root = Path::new(directory).join(figure);
-        if figure == "open" {
+    for metric in metrics {
+        let root = Path::new(directory).join(metric);
+        if metric == "open" {
             open_again(&Path::new(directory).join("fill"), 1000);
             continue;
         }
         let _ = std::fs::remove_dir_all(&root);
-        if figure == "fill" {
+        if metric == "fill" {
             fill(&root, 1000);
             continue;
         }
-        match figure.as_str() {
+        match metric.as_str() {
             "durable" => durable(&root),
             "many" => many(&root),
             "reopen" => reopen(&root),

@@ -29,22 +29,22 @@ pub struct TimeIndexEntry {
 #[must_use]
 pub fn offset_index(bytes: &[u8]) -> Vec<OffsetIndexEntry> {
     let entries = OffsetIndex::entries(bytes);
-    let shown = entries.map(|entry| OffsetIndexEntry {
+    let displayed = entries.map(|entry| OffsetIndexEntry {
         relative_offset: entry.relative_offset,
         position: entry.position,
     });
-    shown.collect()
+    displayed.collect()
 }
 
 /// Decodes a time index file.
 #[must_use]
 pub fn time_index(bytes: &[u8]) -> Vec<TimeIndexEntry> {
     let entries = TimeIndex::entries(bytes);
-    let shown = entries.map(|entry| TimeIndexEntry {
+    let displayed = entries.map(|entry| TimeIndexEntry {
         timestamp: entry.timestamp,
         relative_offset: entry.relative_offset,
     });
-    shown.collect()
+    displayed.collect()
 }
 
 /// Decodes a transaction index file, up to the first invalid entry.
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_shown_as_they_stand() {
+    fn entries_are_displayed_as_they_stand() {
         let entry = OffsetIndexEntry { relative_offset: 5, position: 70 };
         assert_eq!(offset_index(&[0, 0, 0, 5, 0, 0, 0, 70, 9]), [entry]);
         let entry = TimeIndexEntry { timestamp: Timestamp(258), relative_offset: 3 };

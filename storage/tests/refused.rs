@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_storage::{CompactionBudget, LogConfig, LogDirectory, ReadLimit, RealDisk};
-use refusal::{optional_calls, refused};
+use refusal::{optional_calls, rejected};
 use support::keyed::*;
 use support::*;
 
@@ -79,9 +79,9 @@ fn use_everything(root: &Path) {
 /// appends must not take the directory offline.
 #[test]
 fn an_unsupported_syscall_is_not_damage() {
-    for (name, refusals) in optional_calls() {
+    for (name, rejections) in optional_calls() {
         println!("without {name}");
         let root = tempfile::tempdir().unwrap();
-        refused(&refusals, || use_everything(root.path()));
+        rejected(&rejections, || use_everything(root.path()));
     }
 }

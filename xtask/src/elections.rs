@@ -55,25 +55,25 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
         .stdout(Stdio::piped())
         .spawn()
         .map_err(|error| format!("cannot run cargo: {error}"))?;
-    let mut figures = Vec::new();
+    let mut metrics = Vec::new();
     let output = child.stdout.take().map(BufReader::new);
     for line in output.into_iter().flat_map(BufReader::lines).map_while(Result::ok) {
-        if let Some(figure) = parse_election_stats(&line) {
+        if let Some(metric) = parse_election_stats(&line) {
             eprintln!(
                 "{} voters, {}, messages up to {} ms, {}: done",
-                figure.voters, figure.cause, figure.delay_ms, figure.waits
+                metric.voters, metric.cause, metric.delay_ms, metric.waits
             );
-            figures.push(figure);
+            metrics.push(metric);
         }
     }
     let status = child.wait().map_err(|error| format!("cannot wait for cargo: {error}"))?;
     if is_json {
-        let shown = serde_json::to_string_pretty(&figures);
-        println!("{}", shown.map_err(|error| error.to_string())?);
+        let displayed = serde_json::to_string_pretty(&metrics);
+        println!("{}", displayed.map_err(|error| error.to_string())?);
     } else {
-        print!("{}", format_election_table(&figures));
+        print!("{}", format_election_table(&metrics));
     }
-    if status.success() && !figures.is_empty() {
+    if status.success() && !metrics.is_empty() {
         return Ok(());
     }
     Err("the elections failed; see the output of cargo above".to_owned())
@@ -101,13 +101,13 @@ fn parse_election_stats(line: &str) -> Option<ElectionStats> {
 
 /// Formats the table in `docs/decisions/0007`, with a row per scenario and a column per backoff
 /// strategy.
-fn format_election_table(figures: &[ElectionStats]) -> String {
+fn format_election_table(metrics: &[ElectionStats]) -> String {
     let mut waits: Vec<&str> = Vec::new();
     let mut scenes: Vec<(&str, u64, u64)> = Vec::new();
-    for figure in figures {
-        let scene = (figure.cause.as_str(), figure.delay_ms, figure.voters);
-        if !waits.contains(&figure.waits.as_str()) {
-            waits.push(&figure.waits);
+    for metric in metrics {
+        let scene = (metric.cause.as_str(), metric.delay_ms, metric.voters);
+        if !waits.contains(&metric.waits.as_str()) {
+            waits.push(&metric.waits);
         }
         if !scenes.contains(&scene) {
             scenes.push(scene);
@@ -118,13 +118,13 @@ fn format_election_table(figures: &[ElectionStats]) -> String {
     for (cause, delay_ms, voters) in scenes {
         text.push_str(&format!("| {cause} | {delay_ms} ms | {voters} |"));
         for waits in &waits {
-            let found = figures.iter().find(|it| {
+            let found = metrics.iter().find(|it| {
                 it.waits == *waits
                     && (it.cause.as_str(), it.delay_ms, it.voters) == (cause, delay_ms, voters)
             });
-            let cell = found.map_or_else(String::new, |figure| {
-                let share = figure.again as f64 * 100.0 / figure.elections.max(1) as f64;
-                format!("{share:.2} %, {} ms", figure.mean_ms)
+            let cell = found.map_or_else(String::new, |metric| {
+                let share = metric.again as f64 * 100.0 / metric.elections.max(1) as f64;
+                format!("{share:.2} %, {} ms", metric.mean_ms)
             });
             text.push_str(&format!(" {cell} |"));
         }
@@ -140,9 +140,9 @@ mod tests {
     #[test]
     fn lines_of_the_simulation_are_parsed() {
         let line = "election | common coin | 3 | 5 | begin together | 100 | 2 | 103 | 1071";
-        let figure = parse_election_stats(line).unwrap();
-        assert_eq!((figure.voters, figure.again, figure.mean_ms), (3, 2, 1071));
-        let table = format_election_table(&[figure]);
+        let metric = parse_election_stats(line).unwrap();
+        assert_eq!((metric.voters, metric.again, metric.mean_ms), (3, 2, 1071));
+        let table = format_election_table(&[metric]);
         assert!(table.ends_with("| begin together | 5 ms | 3 | 2.00 %, 1071 ms |\n"), "{table}");
         assert_eq!(parse_election_stats("test result: ok. 1 passed"), None);
     }

@@ -67,14 +67,14 @@ const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--suite NAME] [--js
 /// # Errors
 /// When an argument is unknown, a simulation does not run, or a bug is not found.
 pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let (mut asked, mut wanted, mut is_json) = (None, None, false);
+    let (mut requested, mut wanted, mut is_json) = (None, None, false);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         match argument.as_str() {
             "--json" => is_json = true,
             "--seeds" => {
                 let number = rest.next().and_then(|number| number.parse().ok());
-                asked = Some(number.ok_or("--seeds needs a number")?);
+                requested = Some(number.ok_or("--seeds needs a number")?);
             }
             "--suite" => wanted = Some(rest.next().ok_or("--suite needs a name")?),
             other => return Err(format!("unknown argument {other}; {USAGE}")),
@@ -82,7 +82,7 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
     let mut findings = Vec::new();
     for suite in SUITES.iter().filter(|it| wanted.is_none_or(|name| name == it.target)) {
-        let seeds = asked.unwrap_or(suite.seeds);
+        let seeds = requested.unwrap_or(suite.seeds);
         eprintln!("{}: {seeds} schedules for each bug", suite.target);
         findings.extend(run(root, suite, seeds)?);
     }
@@ -91,8 +91,8 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
         return Err(format!("there is no such suite; choose one of {}", names.join(", ")));
     }
     if is_json {
-        let shown = serde_json::to_string_pretty(&findings);
-        println!("{}", shown.map_err(|error| error.to_string())?);
+        let displayed = serde_json::to_string_pretty(&findings);
+        println!("{}", displayed.map_err(|error| error.to_string())?);
     } else {
         print!("{}", format_bug_table(&findings));
     }

@@ -186,28 +186,28 @@ pub fn command(root: &Path, arguments: &[String]) -> Result<(), String> {
     // The last suites take longest, so start them first.
     suites.reverse();
     build(root, &suites, &arguments)?;
-    let figures = parallel::parallel_map(&suites, parallel::available_cores(), |suite| {
+    let metrics = parallel::parallel_map(&suites, parallel::available_cores(), |suite| {
         let seeds = arguments.seeds.unwrap_or(suite.seeds);
         eprintln!("{}: {seeds} seeds", suite.name);
         run(root, suite, seeds, &arguments)
     });
     let mut broken = Vec::new();
     // If a suite does not run, still print the results of the others.
-    let figures = figures.into_iter().rev().filter_map(|figure| match figure {
-        Ok(figure) => Some(figure),
+    let metrics = metrics.into_iter().rev().filter_map(|metric| match metric {
+        Ok(metric) => Some(metric),
         Err(error) => {
             broken.push(error);
             None
         }
     });
-    let figures: Vec<SimulationStats> = figures.collect();
+    let metrics: Vec<SimulationStats> = metrics.collect();
     if arguments.is_json {
-        let shown = serde_json::to_string_pretty(&figures);
-        println!("{}", shown.map_err(|error| error.to_string())?);
+        let displayed = serde_json::to_string_pretty(&metrics);
+        println!("{}", displayed.map_err(|error| error.to_string())?);
     } else {
-        print!("{}", format_simulation_table(&figures));
+        print!("{}", format_simulation_table(&metrics));
     }
-    broken.extend(figures.into_iter().flat_map(|figure| figure.found));
+    broken.extend(metrics.into_iter().flat_map(|metric| metric.found));
     if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) }
 }
 
@@ -268,13 +268,13 @@ fn run(
     let begun = Instant::now();
     let output = command.output().map_err(|error| format!("cannot run cargo: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let figure = parse_simulation_stats(suite, &text, begun.elapsed().as_secs_f64());
+    let metric = parse_simulation_stats(suite, &text, begun.elapsed().as_secs_f64());
     let errors = || format!("{text}\n{}", String::from_utf8_lossy(&output.stderr));
-    let figure = figure.ok_or_else(|| format!("{} says nothing:\n{}", suite.name, errors()))?;
-    if !output.status.success() && figure.violations == 0 {
+    let metric = metric.ok_or_else(|| format!("{} says nothing:\n{}", suite.name, errors()))?;
+    if !output.status.success() && metric.violations == 0 {
         return Err(format!("{} failed without a violation:\n{}", suite.name, errors()));
     }
-    Ok(figure)
+    Ok(metric)
 }
 
 /// Parses the output of a simulation: `PREFIX: N seeds, S steps, M ms, V violations, …`, after a
@@ -305,7 +305,7 @@ fn parse_simulation_stats(
     })
 }
 
-fn format_simulation_table(figures: &[SimulationStats]) -> String {
+fn format_simulation_table(metrics: &[SimulationStats]) -> String {
     let mut text = "| Simulation | Seeds | Steps | Virtual hours | Violations | Seconds |\n\
                     | --- | --- | --- | --- | --- | --- |\n"
         .to_owned();
@@ -318,20 +318,20 @@ fn format_simulation_table(figures: &[SimulationStats]) -> String {
         seconds: 0.0,
         found: Vec::new(),
     };
-    let mut row = |figure: &SimulationStats| {
+    let mut row = |metric: &SimulationStats| {
         let SimulationStats { suite, seeds, steps, virtual_hours, violations, seconds, .. } =
-            figure;
+            metric;
         text.push_str(&format!(
             "| {suite} | {seeds} | {steps} | {virtual_hours:.1} | {violations} | {seconds:.0} |\n"
         ));
     };
-    for figure in figures {
-        row(figure);
-        all.seeds += figure.seeds;
-        all.steps += figure.steps;
-        all.virtual_hours += figure.virtual_hours;
-        all.violations += figure.violations;
-        all.seconds += figure.seconds;
+    for metric in metrics {
+        row(metric);
+        all.seeds += metric.seeds;
+        all.steps += metric.steps;
+        all.virtual_hours += metric.virtual_hours;
+        all.violations += metric.violations;
+        all.seconds += metric.seconds;
     }
     row(&all);
     text
@@ -345,11 +345,11 @@ mod tests {
     fn the_output_of_a_simulation_is_parsed() {
         let text = "running 1 test\nQUORUM_SEED=7: two: lead\n\
                     QUORUM: 10 seeds, 20 steps, 7200000 ms, 1 violations, {\"leader\": 3}\n";
-        let figure = parse_simulation_stats(&SUITES[0], text, 1.0).unwrap();
-        assert_eq!((figure.seeds, figure.steps, figure.violations), (10, 20, 1));
-        assert!((figure.virtual_hours - 2.0).abs() < 1e-9);
-        assert_eq!(figure.found, ["cargo xtask sim --suite quorum --seed 7: two: lead"]);
-        assert!(format_simulation_table(&[figure]).ends_with("| all | 10 | 20 | 2.0 | 1 | 1 |\n"));
+        let metric = parse_simulation_stats(&SUITES[0], text, 1.0).unwrap();
+        assert_eq!((metric.seeds, metric.steps, metric.violations), (10, 20, 1));
+        assert!((metric.virtual_hours - 2.0).abs() < 1e-9);
+        assert_eq!(metric.found, ["cargo xtask sim --suite quorum --seed 7: two: lead"]);
+        assert!(format_simulation_table(&[metric]).ends_with("| all | 10 | 20 | 2.0 | 1 | 1 |\n"));
         assert_eq!(parse_simulation_stats(&SUITES[0], "test result: ok", 1.0), None);
     }
 

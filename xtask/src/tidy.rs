@@ -91,10 +91,10 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
         for (kind, cycles) in
             [("files", modules.file_cycles()), ("folders", modules.top_level_cycles())]
         {
-            let told = |cycle: Vec<String>| {
+            let reported = |cycle: Vec<String>| {
                 format!("{folder}: {kind} import each other: {}", cycle.join(", "))
             };
-            faults.extend(cycles.into_iter().map(told));
+            faults.extend(cycles.into_iter().map(reported));
         }
     }
     Ok(faults)

@@ -52,7 +52,7 @@ impl From<ControllerOutage> for MigrationError {
 /// Receives the progress of a reassignment, for a terminal or the console.
 pub trait MigrationObserver {
     /// Receives a progress line.
-    fn tell(&mut self, line: &str);
+    fn notify(&mut self, line: &str);
 
     /// Receives a warning that the operator must not miss.
     fn warn(&mut self, line: &str);
@@ -128,7 +128,7 @@ impl ReplicaMigration {
             },
             Ok(()) => {
                 throttle.restore(admin).await.map_err(|error| left_behind(error.into()))?;
-                throttle.brought_back().iter().for_each(|line| observer.tell(line));
+                throttle.brought_back().iter().for_each(|line| observer.notify(line));
                 Ok(begun)
             }
         }
@@ -170,11 +170,11 @@ impl ReplicaMigration {
             }
             course.begin(admin, &seen, plan, throttle, observer).await?;
             let line = format!("{}: {} to move", self.goal, counted(left.len(), "partition"));
-            if course.told != line {
-                observer.tell(&line);
-                course.told = line;
+            if course.reported != line {
+                observer.notify(&line);
+                course.reported = line;
             }
-            observer.report(admin, &course.told, &under_way).await;
+            observer.report(admin, &course.reported, &under_way).await;
         }
     }
 
@@ -255,7 +255,7 @@ struct MigrationState {
     /// The fenced brokers that the reassignment waits for.
     fenced: BTreeSet<NodeId>,
     /// The last reported line.
-    told: String,
+    reported: String,
 }
 
 impl MigrationState {

@@ -32,10 +32,10 @@ fn others_accept_the_certificates_of_nodes() {
             assert_eq!(openssl(path, &format!("{verify} node.pem")), "node.pem: OK\n");
         }
     }
-    let refused = openssl(path, "verify -CAfile ca.pem -verify_hostname other.example node.pem");
-    assert!(refused.contains("hostname mismatch"), "{refused}");
-    let shown = openssl(path, "x509 -in ca.pem -noout -fingerprint -sha256");
-    assert!(shown.contains(&authority.fingerprint().to_string()), "{shown}");
+    let rejected = openssl(path, "verify -CAfile ca.pem -verify_hostname other.example node.pem");
+    assert!(rejected.contains("hostname mismatch"), "{rejected}");
+    let displayed = openssl(path, "x509 -in ca.pem -noout -fingerprint -sha256");
+    assert!(displayed.contains(&authority.fingerprint().to_string()), "{displayed}");
     let identity = Identity::read(node.as_bytes(), node.as_bytes()).unwrap();
     let principal = format!("User:{}", subject(&identity.chain[0]).unwrap());
     assert_eq!(principal, NODE_PRINCIPAL);
@@ -53,10 +53,10 @@ fn an_authority_is_read_again() {
     std::fs::write(path.join("ca.pem"), authority.certificate_pem()).unwrap();
     std::fs::write(path.join("node.pem"), read.certify_node(&[], now, DAY).unwrap()).unwrap();
     assert_eq!(openssl(path, "verify -CAfile ca.pem node.pem"), "node.pem: OK\n");
-    let refused = Authority::read(&authority.certificate_pem(), &other.key_pem());
-    assert_eq!(refused.unwrap_err(), AuthorityError::OtherKey);
-    let refused = Authority::read(&authority.certificate_pem(), "").unwrap_err();
-    assert_eq!(refused, AuthorityError::NoKey);
+    let rejected = Authority::read(&authority.certificate_pem(), &other.key_pem());
+    assert_eq!(rejected.unwrap_err(), AuthorityError::OtherKey);
+    let rejected = Authority::read(&authority.certificate_pem(), "").unwrap_err();
+    assert_eq!(rejected, AuthorityError::NoKey);
     assert!(!format!("{authority:?}").contains("PRIVATE"));
 }
 

@@ -1,7 +1,7 @@
 //! OAUTHBEARER (RFC 7628): the client sends a token that an identity provider has issued.
 //! [`TokenRules`](crate::token::TokenRules) check it.
 //!
-//! The response to a valid token is empty. The response to a rejected one is [`REFUSAL`], without
+//! The response to a valid token is empty. The response to a rejected one is [`REJECTION`], without
 //! an error code. The client acknowledges it with [`ACKNOWLEDGEMENT`], and only then does
 //! authentication fail, with [`SaslError::InvalidToken`].
 
@@ -12,8 +12,8 @@ use super::names::unescape;
 const SEPARATOR: char = '\u{1}';
 
 /// The server's response to a rejected token.
-pub const REFUSAL: &str = INVALID_TOKEN;
-/// The client's response to [`REFUSAL`].
+pub const REJECTION: &str = INVALID_TOKEN;
+/// The client's response to [`REJECTION`].
 pub const ACKNOWLEDGEMENT: &[u8] = &[1];
 
 /// The client's message.
@@ -135,7 +135,7 @@ mod tests {
 
     /// A message must not mean one thing to Milena and another to a proxy in front of it.
     #[test]
-    fn malformed_messages_are_refused() {
+    fn malformed_messages_are_rejected() {
         let broken: [&[u8]; 12] = [
             b"",
             b"n,,",

@@ -72,7 +72,7 @@ mod tests {
 
     /// A client can neither use a wrong password nor act as another user.
     #[test]
-    fn only_the_right_password_logs_in() {
+    fn only_the_correct_password_authenticates() {
         let message = login("alice", "pencil");
         let login = PlainLogin::read(&message).unwrap();
         assert_eq!(login.user, "alice");
@@ -91,9 +91,9 @@ mod tests {
 
     /// Logging the message must not reveal the password.
     #[test]
-    fn the_password_is_not_shown() {
+    fn the_password_is_not_displayed() {
         let message = login("alice", "pencil");
-        let shown = format!("{:?}", PlainLogin::read(&message).unwrap());
-        assert!(shown.contains("alice") && !shown.contains("pencil"), "{shown}");
+        let displayed = format!("{:?}", PlainLogin::read(&message).unwrap());
+        assert!(displayed.contains("alice") && !displayed.contains("pencil"), "{displayed}");
     }
 }

@@ -241,11 +241,11 @@ impl ScramServer {
     ) -> (Self, Vec<u8>) {
         let nonce = format!("{}{nonce}", first.nonce);
         let salt = BASE64.encode(&credential.salt);
-        let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
-        let exchanged = format!("{},{answer}", first.bare);
+        let response = format!("r={nonce},s={salt},i={}", credential.iterations);
+        let exchanged = format!("{},{response}", first.bare);
         let (header, client_nonce) = (first.header.clone(), first.nonce.clone());
         let server = Self { mechanism, credential, header, client_nonce, nonce, exchanged };
-        (server, answer.into_bytes())
+        (server, response.into_bytes())
     }
 
     /// Verifies the client's proof and returns the server's own.
@@ -428,12 +428,12 @@ mod tests {
         assert_eq!(challenge, expected);
         let proof = b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-        let answer = exchange.finish(proof).unwrap();
-        assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+        let response = exchange.finish(proof).unwrap();
+        assert_eq!(response, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     }
 
     #[test]
-    fn only_the_right_password_logs_in() {
+    fn only_the_correct_password_authenticates() {
         for mechanism in ScramMechanism::ALL {
             let same = |text| text;
             assert_eq!(exchange(mechanism, Some("pässword"), "pässword", same), Ok(()));
@@ -469,7 +469,7 @@ mod tests {
 
     /// A client must not be able to act as another user.
     #[test]
-    fn bad_first_messages_are_refused() {
+    fn bad_first_messages_are_rejected() {
         assert_eq!(ClientFirst::read(b"n,a=bob,n=alice,r=x"), Err(SaslError::OtherIdentity));
         assert!(ClientFirst::read(b"n,a=alice,n=alice,r=x").is_ok());
         assert!(ClientFirst::read(b"n,,n=id,r=x,tokenauth=true").unwrap().is_token);

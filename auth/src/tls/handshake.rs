@@ -32,13 +32,13 @@ pub fn try_handshake(
         }
         take(&sent, |bytes| server.read_tls(bytes)).map_err(|error| error.to_string())?;
         server.process_new_packets().map_err(|error| format!("server: {error}"))?;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         while server.wants_write() {
-            server.write_tls(&mut answer).map_err(|error| error.to_string())?;
+            server.write_tls(&mut response).map_err(|error| error.to_string())?;
         }
-        take(&answer, |bytes| client.read_tls(bytes)).map_err(|error| error.to_string())?;
+        take(&response, |bytes| client.read_tls(bytes)).map_err(|error| error.to_string())?;
         client.process_new_packets().map_err(|error| format!("client: {error}"))?;
-        if sent.is_empty() && answer.is_empty() {
+        if sent.is_empty() && response.is_empty() {
             return Ok(server);
         }
     }

@@ -57,7 +57,7 @@ const CLAIMS: &str =
 fn tokens_of_jose4j_are_checked_with_their_keys() {
     let mut lines = JOSE4J.lines();
     let keys = KeySet::read(lines.next().unwrap().as_bytes()).unwrap();
-    let (mut accepted, mut refused) = (Vec::new(), Vec::new());
+    let (mut accepted, mut rejected) = (Vec::new(), Vec::new());
     for line in lines {
         let [algorithm, key, token] = line.split(' ').collect::<Vec<_>>()[..] else { panic!() };
         match rules().check(token, &keys, NOW_MS) {
@@ -65,7 +65,7 @@ fn tokens_of_jose4j_are_checked_with_their_keys() {
                 assert_eq!((&*owner.name, owner.valid_until_ms), ("alice", 2_000_000));
                 accepted.push(format!("{algorithm} {key}"));
             }
-            Err(TokenError::Algorithm) => refused.push(algorithm),
+            Err(TokenError::Algorithm) => rejected.push(algorithm),
             Err(other) => panic!("{algorithm} {key}: {other}"),
         }
         let (signed, signature) = token.rsplit_once('.').unwrap();
@@ -77,12 +77,12 @@ fn tokens_of_jose4j_are_checked_with_their_keys() {
     assert_eq!(accepted[..6], all);
     assert_eq!(accepted[6..], ["PS256 ps256-only", "ES256 p256", "ES384 p384", "ES512 p521"]);
     // The first is signed with a key that is only for PS256.
-    assert_eq!(refused, ["RS256", "HS256"]);
+    assert_eq!(rejected, ["RS256", "HS256"]);
 }
 
 /// A client cannot forge a token (CVE-2026-110985), even by using the public key as an HMAC secret.
 #[test]
-fn tokens_without_a_signature_of_the_provider_are_refused() {
+fn tokens_without_a_signature_of_the_provider_are_rejected() {
     let provider = Provider::new();
     let (keys, check) =
         (provider.keys(), |token: &str, keys: &KeySet| rules().check(token, keys, NOW_MS));
@@ -97,8 +97,8 @@ fn tokens_without_a_signature_of_the_provider_are_refused() {
     assert_eq!(check(&format!("{unsigned}."), &keys), Err(TokenError::Algorithm));
     for algorithm in ["none", "None", "HS256", "RS256", "ES384", "es256", ""] {
         let header = format!(r#"{{"alg":"{algorithm}","kid":"1"}}"#);
-        let refused = check(&provider.token(&header, CLAIMS), &keys);
-        assert_eq!(refused, Err(TokenError::Algorithm), "{algorithm}");
+        let rejected = check(&provider.token(&header, CLAIMS), &keys);
+        assert_eq!(rejected, Err(TokenError::Algorithm), "{algorithm}");
     }
     let foreign = provider.token(r#"{"alg":"ES256","kid":"2"}"#, CLAIMS);
     assert_eq!(check(&foreign, &keys), Err(TokenError::UnknownKey("2".into())));
@@ -143,8 +143,8 @@ fn claims_are_required_and_checked() {
         ("2000", "-1"),
         ("2000", "1470"),
     ] {
-        let refused = check(&CLAIMS.replace(from, to), NOW_MS);
-        assert!(matches!(refused, Err(TokenError::Claim(_))), "{to}: {refused:?}");
+        let rejected = check(&CLAIMS.replace(from, to), NOW_MS);
+        assert!(matches!(rejected, Err(TokenError::Claim(_))), "{to}: {rejected:?}");
     }
     for (from, to) in [
         (r#""aud":"kafka""#, r#""aud":["website","kafka"]"#),

@@ -51,19 +51,19 @@ pub async fn decide_with<A: Send + 'static>(
     let context = context.clone();
     let decide = |authority: DecisionContext<'_>| {
         let image = authority.controller.image();
-        let ControllerDecision { records, answer } = decide(authority);
-        let answer = (answer, changes_in(image, &records), records.iter().any(is_about_group));
-        ControllerDecision { records, answer }
+        let ControllerDecision { records, response } = decide(authority);
+        let response = (response, changes_in(image, &records), records.iter().any(is_about_group));
+        ControllerDecision { records, response }
     };
     to_its_end(async move {
-        let (answer, changes, is_about_group) = controller.call_with(decide).await?;
+        let (response, changes, is_about_group) = controller.call_with(decide).await?;
         changes.into_iter().for_each(|change| audit.changed(context.origin(), change));
         if is_about_group {
             // A member that joins right after the response may connect to any broker.
             let known = metadata.image().offset().plus(1);
             controller.known_to_all(known, GROUP_CHANGE_TIMEOUT).await;
         }
-        Ok(answer)
+        Ok(response)
     })
     .await
     .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::group::{Answer, GroupRequest};
+use milena_cluster::group::{GroupRequest, Reply};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
@@ -16,7 +16,7 @@ const HIDDEN_TOPIC: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// The description of a group, of any type.
-pub trait DescribedGroup: Default + TryFrom<Answer, Error = Answer> {
+pub trait DescribedGroup: Default + TryFrom<Reply, Error = Reply> {
     /// The fields that all types have.
     fn head(&mut self) -> DescriptionHead<'_>;
 
@@ -67,7 +67,7 @@ pub async fn describe<G: DescribedGroup>(
             }
             Err(code) => Err(code),
         };
-        let mut group: G = found.unwrap_or_else(|code| refused(id, code, None));
+        let mut group: G = found.unwrap_or_else(|code| rejected(id, code, None));
         let head = group.head();
         if includes_operations && head.error_code.is_none() {
             *head.authorized_operations =
@@ -92,10 +92,10 @@ pub fn checked_topics<G: DescribedGroup>(
         return group;
     }
     let id = std::mem::take(group.head().group_id);
-    refused(id, ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(Text::from_static(HIDDEN_TOPIC)))
+    rejected(id, ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(Text::from_static(HIDDEN_TOPIC)))
 }
 
-fn refused<G: DescribedGroup>(id: Text, code: ErrorCode, message: Option<Text>) -> G {
+fn rejected<G: DescribedGroup>(id: Text, code: ErrorCode, message: Option<Text>) -> G {
     let mut group = G::default();
     let head = group.head();
     (*head.group_id, *head.error_code, *head.error_message) = (id, code, message);

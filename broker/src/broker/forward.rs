@@ -47,14 +47,14 @@ where
             return decide(broker, context, request).await;
         }
         let _stage = stages::begin("forward to the active controller");
-        let asked = ask(&broker, &context, &request);
+        let requested = ask(&broker, &context, &request);
         // Only the response shows whether a change was made, so wait for it without a deadline.
-        let answered = if is_read {
-            timeout_at(deadline, asked).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
+        let responded = if is_read {
+            timeout_at(deadline, requested).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
         } else {
-            asked.await
+            requested.await
         };
-        let error = match answered {
+        let error = match responded {
             Ok(response) => return response,
             Err(error) => error,
         };
@@ -100,11 +100,11 @@ async fn ask<R: Request>(
         request_principal: Some(context.peer.requester.principal.to_bytes()),
         client_host_address: address_bytes(context.peer.remote.ip()),
     };
-    let answer = broker.controllers.active.ask(&envelope).await?;
-    if !answer.error_code.is_none() {
-        return Err(answer.error_code);
+    let response = broker.controllers.active.ask(&envelope).await?;
+    if !response.error_code.is_none() {
+        return Err(response.error_code);
     }
-    let data = answer.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+    let data = response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     decode_response::<R>(data, context.version).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use milena_cluster::group::{Answer, GroupRequest, GroupRequestContext, TopicFilter};
+use milena_cluster::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;
@@ -92,7 +92,7 @@ pub fn check(
 ///
 /// # Errors
 /// GROUP_AUTHORIZATION_FAILED, or why the coordinator is unavailable.
-pub async fn ask<T: TryFrom<Answer, Error = Answer>>(
+pub async fn ask<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,
     operation: AclOperation,
@@ -108,7 +108,7 @@ pub async fn ask<T: TryFrom<Answer, Error = Answer>>(
 ///
 /// # Errors
 /// As [`ask`].
-pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
+pub async fn request_while_allowed<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,
     group: &str,
@@ -130,12 +130,12 @@ pub async fn ask_while_allowed<T: TryFrom<Answer, Error = Answer>>(
 ///
 /// # Errors
 /// Why the coordinator is unavailable.
-pub async fn call_group_coordinator<T: TryFrom<Answer, Error = Answer>>(
+pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     group: &str,
     request: GroupRequest,
 ) -> Result<T, ErrorCode> {
     let coordinator = broker.coordinators.groups.of_key(group).await?;
-    let answer = coordinator.ask(request).await?;
-    Ok(T::try_from(answer).expect("a coordinator answers what it was asked"))
+    let response = coordinator.ask(request).await?;
+    Ok(T::try_from(response).expect("a coordinator answers what it was asked"))
 }

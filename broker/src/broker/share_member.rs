@@ -86,7 +86,7 @@ impl PendingAcknowledgements {
         member: &ShareMember,
         said: Vec<(TopicIdPartition, Result<Vec<Acknowledgement>, ErrorCode>)>,
     ) -> Self {
-        let (mut waiting, mut refused) = (Vec::new(), AcknowledgeResults::new());
+        let (mut waiting, mut rejected) = (Vec::new(), AcknowledgeResults::new());
         for (partition, acknowledgements) in said {
             let begun = (|| {
                 self::partition(broker, context, partition)?;
@@ -99,10 +99,10 @@ impl PendingAcknowledgements {
             })();
             match begun {
                 Ok(result) => waiting.push((partition, result)),
-                Err(code) => _ = refused.insert(partition, Err(code)),
+                Err(code) => _ = rejected.insert(partition, Err(code)),
             }
         }
-        Self(waiting, refused)
+        Self(waiting, rejected)
     }
 
     /// Waits until they are stored.

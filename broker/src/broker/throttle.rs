@@ -80,20 +80,20 @@ pub fn settle<R: Request>(
     response: &mut R::Response,
     time: &HandlingTime,
 ) {
-    let told_ms = response.throttle_time_ms().map_or(0, |told_ms| *told_ms);
-    let told = Duration::from_millis(u64::try_from(told_ms).unwrap_or(0));
+    let reported_ms = response.throttle_time_ms().map_or(0, |reported_ms| *reported_ms);
+    let reported = Duration::from_millis(u64::try_from(reported_ms).unwrap_or(0));
     let is_denied = response.error_code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     let spent = time.spent.filter(|_| is_denied || !is_between_nodes(R::KEY));
     let own = spent.map_or(Duration::ZERO, |spent| {
         let quota = broker.limits.quotas().find(QuotaKind::Request, context);
         quota.map_or(Duration::ZERO, |quota| quota.charge(spent.as_secs_f64() * 100.0))
     });
-    let wait = told.max(own);
+    let wait = reported.max(own);
     if wait.is_zero() {
         return;
     }
-    if let Some(told_ms) = response.throttle_time_ms() {
-        *told_ms = millis(wait);
+    if let Some(reported_ms) = response.throttle_time_ms() {
+        *reported_ms = millis(wait);
     }
     // The connection of a forwarded request belongs to a broker, which mutes the client itself.
     if !context.peer.is_forwarded {
@@ -123,5 +123,5 @@ pub fn millis(wait: Duration) -> i32 {
 /// Whether only nodes of the cluster may send such requests. They have no quota for handling time.
 fn is_between_nodes(api: ApiKey) -> bool {
     api == ApiKey::WriteTxnMarkers
-        || api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::Controller)
+        || api_table::find(api).is_some_and(|api| api.handled_by == RespondingNode::Controller)
 }

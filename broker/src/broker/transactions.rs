@@ -51,18 +51,19 @@ async fn ask_for(
     id: &str,
     version: i16,
     ask: ProducerRequest,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<TransactionResponse, ErrorCode> {
     let coordinator = broker.coordinators.transactions.of_key(id).await?;
-    let mut asked = DeferrableRequest { version, max_wait: patience, fresh_producer_id: None, ask };
-    let answer = coordinator.ask(TransactionRequest::Ask(asked.clone())).await?;
-    if answer != TransactionResponse::NeedsProducerId {
-        return Ok(answer);
+    let mut requested =
+        DeferrableRequest { version, max_wait: timeout, fresh_producer_id: None, ask };
+    let response = coordinator.ask(TransactionRequest::Ask(requested.clone())).await?;
+    if response != TransactionResponse::NeedsProducerId {
+        return Ok(response);
     }
-    asked.fresh_producer_id = Some(
+    requested.fresh_producer_id = Some(
         broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await?,
     );
-    coordinator.ask(TransactionRequest::Ask(asked)).await
+    coordinator.ask(TransactionRequest::Ask(requested)).await
 }
 
 /// Sends a client's request about one transaction's partitions to the local coordinator.
@@ -88,11 +89,11 @@ async fn request_txn_partitions_within(
     broker: &Broker,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
-    patience: Duration,
+    timeout: Duration,
 ) -> AddPartitionsToTxnResult {
     let id = transaction.transactional_id.clone();
     let topics = transaction.topics.clone();
-    match ask_for(broker, &id, version, ProducerRequest::AddPartitions(transaction), patience).await
+    match ask_for(broker, &id, version, ProducerRequest::AddPartitions(transaction), timeout).await
     {
         Ok(TransactionResponse::AddPartitions(result)) => result,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
@@ -145,8 +146,8 @@ async fn call_remote_coordinator(
         .metadata
         .until(|image| broker.coordinators.transactions.leader_in(image, id) != Some(leader));
     tokio::select! {
-        answer = broker.coordinators.txn_partitions.ask(leader, transaction.clone()) => {
-            answer.map_err(|silence| match silence {
+        response = broker.coordinators.txn_partitions.ask(leader, transaction.clone()) => {
+            response.map_err(|silence| match silence {
                 MissingResponse::NotSent => ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 MissingResponse::NoResponse => ErrorCode::NETWORK_EXCEPTION,
             })

@@ -29,7 +29,8 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
     }
     let mut failures = LogSuppressor::default();
     // The start has told these.
-    let (mut told, mut told_at) = (unfit_certificates(config, SystemTime::now()), Instant::now());
+    let (mut reported, mut reported_at) =
+        (unfit_certificates(config, SystemTime::now()), Instant::now());
     loop {
         tokio::time::sleep(INTERVAL).await;
         match run_blocking_in_place(|| reload(config, None)) {
@@ -43,9 +44,9 @@ pub async fn keep_certificates(broker: Arc<Broker>) {
             Err(_) => {}
         }
         let unfit = unfit_certificates(config, SystemTime::now());
-        if unfit != told || told_at.elapsed() >= REMINDER {
+        if unfit != reported || reported_at.elapsed() >= REMINDER {
             unfit.iter().for_each(UnfitCertificate::log);
-            (told, told_at) = (unfit, Instant::now());
+            (reported, reported_at) = (unfit, Instant::now());
         }
     }
 }
@@ -166,7 +167,7 @@ mod tests {
 
     /// Clients reject an expired certificate, so the node's log must explain why.
     #[test]
-    fn certificates_that_end_are_told_once_with_their_file() {
+    fn expiring_certificates_are_logged_once_with_their_file() {
         const DAY: Duration = Duration::from_secs(24 * 3600);
         let now = SystemTime::now();
         let authority = Authority::create(now).unwrap();

@@ -191,9 +191,9 @@ async fn revoke_unless_broker(
 ) -> Result<Option<AuditedChange>, ErrorCode> {
     let revoke = move |controller: &Controller, _| {
         let is_broker = controller.image().broker(node).is_some();
-        let (records, answer) =
+        let (records, response) =
             TrustRegistry::decide(controller.image(), |it| it.on_voter_removed(node.0, is_broker));
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     };
     let is_revoked = broker.controllers.local.call(revoke).await?;
     Ok(is_revoked.then(|| AuditedChange::new(format!("NODE:{node}"), "certificate revoked")))

@@ -25,8 +25,8 @@ pub(super) async fn change_registry<A: Send + 'static>(
     change: impl FnOnce(&mut TrustRegistry, i64) -> A + Send + 'static,
 ) -> Result<A, ErrorCode> {
     let decide = move |controller: &Controller, now: Timestamp| {
-        let (records, answer) = TrustRegistry::decide(controller.image(), |it| change(it, now.0));
-        ControllerDecision { records, answer }
+        let (records, response) = TrustRegistry::decide(controller.image(), |it| change(it, now.0));
+        ControllerDecision { records, response }
     };
     broker.controllers.local.call(decide).await
 }
@@ -37,7 +37,7 @@ pub(super) async fn catch_up(broker: &Broker) -> Result<(), ErrorCode> {
     broker
         .controllers
         .local
-        .call(|_, _| ControllerDecision { records: Vec::new(), answer: () })
+        .call(|_, _| ControllerDecision { records: Vec::new(), response: () })
         .await
 }
 
@@ -96,11 +96,11 @@ pub async fn lead(broker: &Broker, files: &SecureFiles) -> Result<bool, String> 
             let image = controller.image();
             let brokers = image.brokers().map(|broker| broker.id.0);
             let members = brokers.chain(nodes.voters.union(&nodes.alive).copied());
-            let (records, answer) = TrustRegistry::decide(image, |registry| {
+            let (records, response) = TrustRegistry::decide(image, |registry| {
                 registry.initialize(ca, members);
                 registry.reconcile(&nodes, now.0);
             });
-            ControllerDecision { records, answer }
+            ControllerDecision { records, response }
         };
         broker.controllers.local.call(initialize).await.map_err(|code| code.to_string())?;
         tracing::info!("issuing a separate identity to each node");

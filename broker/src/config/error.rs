@@ -40,7 +40,7 @@ pub enum ConfigProblem {
         /// Where it was set.
         source: SettingSource,
         /// A description of the valid values.
-        legal: String,
+        valid: String,
     },
     /// A value that contradicts another one.
     BrokenRule {
@@ -97,8 +97,8 @@ impl fmt::Display for ConfigProblem {
             Self::NotAssignment { nth } => {
                 write!(f, "--set option number {nth} does not have the form key=value")
             }
-            Self::Invalid { key, shown, source, legal } => {
-                write!(f, "{key}={shown} (from {source}) is not valid; expected {legal}")
+            Self::Invalid { key, shown, source, valid } => {
+                write!(f, "{key}={shown} (from {source}) is not valid; expected {valid}")
             }
             Self::BrokenRule { key, shown, source, why } => {
                 write!(f, "{key}={shown} (from {source}) is not valid: {why}")
@@ -155,7 +155,7 @@ impl ConfigError {
                 continue;
             }
             for problem in &mut problems {
-                if let ConfigProblem::Invalid { legal: text, .. }
+                if let ConfigProblem::Invalid { valid: text, .. }
                 | ConfigProblem::BrokenRule { why: text, .. } = problem
                 {
                     *text = redact::scrub(text, value.reveal());

@@ -21,22 +21,22 @@ impl Config {
     pub(super) fn read_http(&mut self, reading: &mut ConfigReader<'_>) {
         let is_encrypted = self.http_listeners.iter().any(|listener| listener.is_encrypted);
         self.http_security = ListenerSecurity::read_http(reading, is_encrypted);
-        let asked = reading.get(broker_keys::HTTP_AUTHENTICATION);
+        let requested = reading.get(broker_keys::HTTP_AUTHENTICATION);
         let may_be_open = reading.get(broker_keys::HTTP_ALLOW_UNAUTHENTICATED);
         let has_authorizer = reading.get(broker_keys::AUTHORIZER_CLASS_NAME).is_some();
         let mut is_protected = true;
         for listener in &mut self.http_listeners {
             let is_local = listener.endpoint.is_loopback();
-            listener.requires_login = match &asked {
-                Some(asked) => asked == "required",
+            listener.requires_login = match &requested {
+                Some(requested) => requested == "required",
                 None => !may_be_open && (has_authorizer || !is_local),
             };
             let has_safe_login =
-                listener.requires_login && (listener.is_encrypted || asked.is_some());
+                listener.requires_login && (listener.is_encrypted || requested.is_some());
             is_protected &= is_local || may_be_open || has_safe_login;
         }
         if !is_protected {
-            reading.refuse("http.listeners", PROTECTED.to_owned());
+            reading.reject("http.listeners", PROTECTED.to_owned());
         }
     }
 

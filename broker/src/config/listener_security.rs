@@ -133,9 +133,9 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         self.reading.get_as(key, &self.name_of(key.name()))
     }
 
-    fn refuse(&mut self, key: &str, legal: impl fmt::Display) {
+    fn reject(&mut self, key: &str, expected: impl fmt::Display) {
         let name = self.name_of(key);
-        self.reading.refuse(&name, legal.to_string());
+        self.reading.reject(&name, expected.to_string());
     }
 
     /// Loads a keystore or truststore, either from an inline value or from the file named by
@@ -152,7 +152,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         match milena_auth::text::read_bytes(&path) {
             Ok(bytes) => Some(bytes),
             Err(error) => {
-                self.refuse(location.name(), format!("a readable file ({error})"));
+                self.reject(location.name(), format!("a readable file ({error})"));
                 None
             }
         }
@@ -165,7 +165,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let chain = self.store(self.get(broker_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN), location);
         let (Some(key), Some(chain)) = (key, chain) else {
             if !self.reading.is_refused(&self.name_of(location.name())) {
-                self.refuse(
+                self.reject(
                     location.name(),
                     "a PEM, PKCS12 or JKS file with the private key and the certificate of this \
                      listener, which uses TLS",
@@ -182,26 +182,26 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let identity = match Identity::open(&key, &chain, passwords) {
             Ok(identity) => identity,
             Err(error) => {
-                self.refuse(key_name, format!("a private key and its certificate: {error}"));
+                self.reject(key_name, format!("a private key and its certificate: {error}"));
                 return None;
             }
         };
         let truststore = match self.truststore() {
             Ok(truststore) => truststore,
             Err((key, expected)) => {
-                self.refuse(key, expected);
+                self.reject(key, expected);
                 return None;
             }
         };
         let protocols = self.get(broker_keys::SSL_ENABLED_PROTOCOLS);
         let Some(versions) = TlsVersions::of_names(protocols.iter().map(|name| &**name)) else {
-            self.refuse("ssl.enabled.protocols", "TLSv1.3, TLSv1.2, or both");
+            self.reject("ssl.enabled.protocols", "TLSv1.3, TLSv1.2, or both");
             return None;
         };
         if !self.get(broker_keys::SSL_CIPHER_SUITES).is_empty() {
-            let legal = "no value: all cipher suites have forward secrecy and authenticated \
+            let valid = "no value: all cipher suites have forward secrecy and authenticated \
                 encryption, and they cannot be disabled individually";
-            self.refuse(broker_keys::SSL_CIPHER_SUITES.name(), legal);
+            self.reject(broker_keys::SSL_CIPHER_SUITES.name(), valid);
             return None;
         }
         let file = self.get(location).filter(|_| !is_inline).map(|path| KeyStoreFile {
@@ -221,7 +221,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                 Some(ListenerSecurity { tls, identity, truststore, ..ListenerSecurity::default() })
             }
             Err(error) => {
-                self.refuse(key_name, format!("a keystore that this listener can use: {error}"));
+                self.reject(key_name, format!("a keystore that this listener can use: {error}"));
                 None
             }
         }
@@ -273,7 +273,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
     fn principal_rules(&mut self) -> PrincipalRules {
         let key = broker_keys::SSL_PRINCIPAL_MAPPING_RULES;
         PrincipalRules::read(&self.get(key)).unwrap_or_else(|error| {
-            self.refuse(key.name(), error);
+            self.reject(key.name(), error);
             PrincipalRules::default()
         })
     }
@@ -287,7 +287,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                     let max_session = self.max_session(mechanism);
                     mechanisms.push(ServedMechanism { mechanism, max_session });
                 }
-                None => self.refuse(
+                None => self.reject(
                     key.name(),
                     format!(
                         "one of {}; {name} is not supported",
@@ -329,17 +329,17 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let (url, issuer) = (self.get_for(of, url_key), self.get_for(of, issuer_key));
         let audiences = self.get_for(of, audience_key);
         if url.is_none() {
-            self.refuse(url_key.name(), "the identity provider's key set: https://HOST/PATH");
+            self.reject(url_key.name(), "the identity provider's key set: https://HOST/PATH");
         }
         let allows_issuers =
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER);
         let allows_audiences =
             self.get_for(of, broker_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE);
         if issuer.is_none() && !allows_issuers {
-            self.refuse(issuer_key.name(), "the issuer that tokens must have");
+            self.reject(issuer_key.name(), "the issuer that tokens must have");
         }
         if audiences.is_empty() && !allows_audiences {
-            self.refuse(audience_key.name(), "the audiences that tokens may have");
+            self.reject(audience_key.name(), "the audiences that tokens may have");
         }
         let url = url?;
         let name = format!("{}oauthbearer.sasl.jaas.config", self.prefix);
@@ -347,14 +347,14 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
         let jaas = match jaas {
             Ok(jaas) => jaas,
             Err(error) => {
-                self.reading.refuse(&name, error.to_string());
+                self.reading.reject(&name, error.to_string());
                 return None;
             }
         };
         let source = match KeySetSource::read(&url, jaas.as_ref()) {
             Ok(source) => source,
-            Err(legal) => {
-                self.refuse(url_key.name(), legal);
+            Err(expected) => {
+                self.reject(url_key.name(), expected);
                 return None;
             }
         };
@@ -380,7 +380,7 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
     fn plain_users(&mut self) -> BTreeMap<String, Secret<String>> {
         let name = self.name_of_plain_users();
         let Some(text) = self.reading.text(&name) else {
-            self.reading.refuse(
+            self.reading.reject(
                 &name,
                 "the PLAIN users: org.apache.kafka.common.security.plain.PlainLoginModule required \
                  user_NAME=\"PASSWORD\";"
@@ -394,11 +394,11 @@ impl<'r, 'a> ListenerReader<'r, 'a> {
                 .map(|(user, password)| (user.to_owned(), Secret::new(password.to_owned())))
                 .collect(),
             Ok(_) => {
-                self.reading.refuse(&name, "the PlainLoginModule".to_owned());
+                self.reading.reject(&name, "the PlainLoginModule".to_owned());
                 BTreeMap::new()
             }
             Err(error) => {
-                self.reading.refuse(&name, error.to_string());
+                self.reading.reject(&name, error.to_string());
                 BTreeMap::new()
             }
         }

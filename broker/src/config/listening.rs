@@ -21,7 +21,7 @@ impl Config {
             names.into_iter().map(|name| name.to_uppercase()).collect();
         let named = reading.parsed(broker_keys::LISTENERS, listeners::named_endpoints);
         if named.is_empty() && !reading.is_refused("listeners") {
-            reading.refuse("listeners", "at least one NAME://host:port".to_owned());
+            reading.reject("listeners", "at least one NAME://host:port".to_owned());
         }
         for (name, HostPort { host, port }) in named {
             // As in Kafka, controller listeners default to PLAINTEXT if there is no protocol map.
@@ -30,8 +30,8 @@ impl Config {
             let mapped = map.get(&name).copied();
             let protocol = mapped.or(plain.then_some(SecurityProtocol::Plaintext));
             if protocol.is_none() {
-                let legal = format!("a protocol for each listener; {name} has none");
-                reading.refuse("listener.security.protocol.map", legal);
+                let expected = format!("a protocol for each listener; {name} has none");
+                reading.reject("listener.security.protocol.map", expected);
             }
             let security_protocol = protocol.unwrap_or(SecurityProtocol::Plaintext);
             if security_protocol != SecurityProtocol::Plaintext {
@@ -77,7 +77,7 @@ impl Config {
         };
         let lost: Vec<&str> = reading.keys_from(LISTENER_PREFIX).filter(is_lost).collect();
         for key in lost {
-            reading.refuse(key, format!("keys for existing listeners: {}", self.names()));
+            reading.reject(key, format!("keys for existing listeners: {}", self.names()));
         }
     }
 
@@ -88,14 +88,14 @@ impl Config {
         let has_tls = protocols().any(SecurityProtocol::is_encrypted)
             || self.http_listeners.iter().any(|listener| listener.is_encrypted);
         if reading.get(client_auth) != "none" && !has_tls {
-            let legal = "none: no listener uses TLS, so client certificates cannot be requested";
-            reading.refuse(client_auth.name(), legal.to_owned());
+            let expected = "none: no listener uses TLS, so client certificates cannot be requested";
+            reading.reject(client_auth.name(), expected.to_owned());
         }
         self.check_client_auth_applies(reading);
         let max_session = broker_keys::CONNECTIONS_MAX_REAUTH_MS;
         if reading.get(max_session) > 0 && !protocols().any(SecurityProtocol::has_login) {
-            let legal = "0: no listener uses SASL, so clients cannot re-authenticate";
-            reading.refuse(max_session.name(), legal.to_owned());
+            let expected = "0: no listener uses SASL, so clients cannot re-authenticate";
+            reading.reject(max_session.name(), expected.to_owned());
         }
     }
 
@@ -108,7 +108,7 @@ impl Config {
             let own = format!("{}{}", listener_prefix(name), client_auth.name());
             if !protocol.is_encrypted() {
                 if reading.get_as(client_auth, &own) != "none" {
-                    reading.refuse(&own, format!("none: the listener {name} does not use TLS"));
+                    reading.reject(&own, format!("none: the listener {name} does not use TLS"));
                 }
             } else if !protocol.has_login() {
                 applies = true;
@@ -120,11 +120,11 @@ impl Config {
             && !applies
             && reading.get(client_auth) == "required"
         {
-            let legal = format!(
+            let expected = format!(
                 "none: as in Kafka, it does not apply to SASL_SSL listeners; set {own}=required to \
                  require certificates there, or {own}=none"
             );
-            reading.refuse(client_auth.name(), legal);
+            reading.reject(client_auth.name(), expected);
         }
     }
 
@@ -133,8 +133,8 @@ impl Config {
             let endpoint = listener.endpoint();
             let others = self.listeners.iter().take(index);
             if endpoint.port != 0 && others.into_iter().any(|other| other.endpoint() == endpoint) {
-                let legal = format!("each address once, but {endpoint} appears twice");
-                reading.refuse("listeners", legal);
+                let expected = format!("each address once, but {endpoint} appears twice");
+                reading.reject("listeners", expected);
             }
         }
     }
@@ -157,17 +157,17 @@ impl Config {
             let protocol = map.get(name).copied().unwrap_or(SecurityProtocol::Plaintext);
             let mechanism = broker_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
             if protocol.has_login() && reading.get(mechanism).starts_with("SCRAM") {
-                let legal = "PLAIN: SCRAM credentials are stored in the metadata log, which \
+                let expected = "PLAIN: SCRAM credentials are stored in the metadata log, which \
                     controllers cannot read until they have authenticated";
-                reading.refuse(mechanism.name(), legal.to_owned());
+                reading.reject(mechanism.name(), expected.to_owned());
             }
             self.peer_security.controllers =
                 peer_security::read(reading, name, protocol, mechanism);
         }
         let is_known = |name: &String| self.has_listener(name);
         if self.process_roles.controller && !self.controller_listener_names.iter().all(is_known) {
-            let legal = format!("names from listeners: {}", self.names());
-            reading.refuse("controller.listener.names", legal);
+            let expected = format!("names from listeners: {}", self.names());
+            reading.reject("controller.listener.names", expected);
         }
     }
 
@@ -176,33 +176,33 @@ impl Config {
         for (name, endpoint) in named {
             let is_anywhere = matches!(endpoint.host.as_str(), "0.0.0.0" | "::");
             if is_anywhere {
-                let legal = format!("hosts that a client can connect to, not {endpoint}");
-                reading.refuse("advertised.listeners", legal);
+                let expected = format!("hosts that a client can connect to, not {endpoint}");
+                reading.reject("advertised.listeners", expected);
             } else if !self.has_listener(&name) {
-                let legal = format!("names from listeners: {}", self.names());
-                reading.refuse("advertised.listeners", legal);
+                let expected = format!("names from listeners: {}", self.names());
+                reading.reject("advertised.listeners", expected);
             }
             self.advertised_listeners.insert(name, endpoint);
         }
     }
 
     fn read_inter_broker(&mut self, reading: &mut ConfigReader<'_>) {
-        let asked = reading.get(broker_keys::INTER_BROKER_LISTENER_NAME);
-        let asked = asked.map(|name| name.to_uppercase());
-        if asked.is_some() && reading.is_set("security.inter.broker.protocol") {
-            let legal = "either this or security.inter.broker.protocol, not both".to_owned();
-            reading.refuse("inter.broker.listener.name", legal);
+        let requested = reading.get(broker_keys::INTER_BROKER_LISTENER_NAME);
+        let requested = requested.map(|name| name.to_uppercase());
+        if requested.is_some() && reading.is_set("security.inter.broker.protocol") {
+            let expected = "either this or security.inter.broker.protocol, not both".to_owned();
+            reading.reject("inter.broker.listener.name", expected);
         }
         let protocol =
             SecurityProtocol::parse(&reading.get(broker_keys::SECURITY_INTER_BROKER_PROTOCOL));
         let is_for_brokers =
             |listener: &&ListenerConfig| !self.controller_listener_names.contains(&listener.name);
-        let found = self.listeners.iter().find(|listener| match &asked {
+        let found = self.listeners.iter().find(|listener| match &requested {
             Some(name) => listener.name == *name,
             None => Some(listener.security_protocol) == protocol && is_for_brokers(listener),
         });
         // If nothing is configured, a node that has only secured listeners uses the first one.
-        let is_free = asked.is_none() && !reading.is_set("security.inter.broker.protocol");
+        let is_free = requested.is_none() && !reading.is_set("security.inter.broker.protocol");
         let found =
             found.or_else(|| self.listeners.iter().find(is_for_brokers).filter(|_| is_free));
         match found {
@@ -218,17 +218,17 @@ impl Config {
                     self.peer_security.controllers = self.peer_security.brokers.clone();
                 }
             }
-            None if asked.is_some() => {
-                let legal = format!("a name from listeners: {}", self.names());
-                reading.refuse("inter.broker.listener.name", legal);
+            None if requested.is_some() => {
+                let expected = format!("a name from listeners: {}", self.names());
+                reading.reject("inter.broker.listener.name", expected);
             }
             None if reading.is_set("security.inter.broker.protocol") => {
-                let legal = format!("the protocol of one of the listeners: {}", self.names());
-                reading.refuse("security.inter.broker.protocol", legal);
+                let expected = format!("the protocol of one of the listeners: {}", self.names());
+                reading.reject("security.inter.broker.protocol", expected);
             }
             None if self.process_roles.broker && !self.listeners.is_empty() => {
-                let legal = "at least one listener that is not a controller listener".to_owned();
-                reading.refuse("listeners", legal);
+                let expected = "at least one listener that is not a controller listener".to_owned();
+                reading.reject("listeners", expected);
             }
             None => {}
         }

@@ -274,13 +274,13 @@ impl ConfigLoader {
     /// Validates and normalises the values after all sources are read.
     fn check(&mut self) {
         let mut without_effect = Vec::new();
-        let is_refused = |problems: &[ConfigProblem], key: &str| {
+        let is_rejected = |problems: &[ConfigProblem], key: &str| {
             problems
                 .iter()
                 .any(|it| matches!(it, ConfigProblem::Invalid { key: other, .. } if other == key))
         };
         for (key, setting) in &mut self.settings {
-            if providers::is_of_providers(key) || is_refused(&self.problems, key) {
+            if providers::is_of_providers(key) || is_rejected(&self.problems, key) {
                 continue;
             }
             let Some(declaration) = configs::broker(key) else {
@@ -297,11 +297,12 @@ impl ConfigLoader {
             };
             self.problems.extend(protection::check_prefix(key, declaration, &setting.source));
             if !declaration.is_sensitive() && has_comment_behind(setting) {
-                let legal = "a value without a trailing comment; put the comment on its own line";
-                self.problems.push(refused(
+                let expected =
+                    "a value without a trailing comment; put the comment on its own line";
+                self.problems.push(rejected(
                     key,
                     setting,
-                    ConfigValueError::Value(legal.to_owned()),
+                    ConfigValueError::Value(expected.to_owned()),
                 ));
                 continue;
             }
@@ -313,7 +314,7 @@ impl ConfigLoader {
                         without_effect.push(key.clone());
                     }
                 }
-                Err(illegal) => self.problems.push(refused(key, setting, illegal)),
+                Err(invalid) => self.problems.push(rejected(key, setting, invalid)),
             }
         }
         if !without_effect.is_empty() {
@@ -332,7 +333,7 @@ impl ConfigLoader {
         for BrokenRule { keys, why } in broken_rules(&resolver) {
             let set = keys.iter().find_map(|key| self.settings.get_key_value(*key));
             let Some((key, Setting { value, source })) = set else { continue };
-            let (shown, source) = (value.shown().to_owned(), source.clone());
+            let (shown, source) = (value.display().to_owned(), source.clone());
             self.problems.push(ConfigProblem::BrokenRule { key: key.clone(), shown, source, why });
         }
     }
@@ -352,11 +353,11 @@ fn has_comment_behind(setting: &Setting) -> bool {
     is_from_file && [" #", "\t#"].iter().any(|mark| setting.value.reveal().contains(mark))
 }
 
-fn refused(key: &str, setting: &Setting, illegal: ConfigValueError) -> ConfigProblem {
+fn rejected(key: &str, setting: &Setting, invalid: ConfigValueError) -> ConfigProblem {
     let (key, source) = (key.to_owned(), setting.source.clone());
-    match illegal {
-        ConfigValueError::Value(legal) => {
-            ConfigProblem::Invalid { key, shown: setting.value.shown().to_owned(), source, legal }
+    match invalid {
+        ConfigValueError::Value(valid) => {
+            ConfigProblem::Invalid { key, shown: setting.value.display().to_owned(), source, valid }
         }
         ConfigValueError::Unprotected(advice) => ConfigProblem::Unprotected { key, source, advice },
     }

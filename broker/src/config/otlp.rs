@@ -15,7 +15,7 @@ pub(super) fn read(reading: &mut ConfigReader<'_>, sources: &ConfigSources) -> O
     let endpoint = match reading.get(endpoint_key).map(|url| parse_endpoint(&url)).transpose() {
         Ok(endpoint) => endpoint,
         Err(expected) => {
-            reading.refuse(endpoint_key.name(), expected.to_owned());
+            reading.reject(endpoint_key.name(), expected.to_owned());
             return OtlpSettings::default();
         }
     };
@@ -27,7 +27,7 @@ pub(super) fn read(reading: &mut ConfigReader<'_>, sources: &ConfigSources) -> O
             key: variable.clone(),
             shown: HIDDEN.to_owned(),
             source: SettingSource::Environment { variable },
-            legal: expected,
+            valid: expected,
         });
         OtlpSettings::default()
     })

@@ -68,7 +68,7 @@ pub(super) fn read(
         let mechanism = reading.get(mechanism_key);
         if !SaslMechanism::ALL.iter().any(|served| served.name() == mechanism) {
             let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-            reading.refuse(
+            reading.reject(
                 mechanism_key.name(),
                 format!("one of {names}; {mechanism} is not supported"),
             );
@@ -76,9 +76,9 @@ pub(super) fn read(
         }
         let jaas = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
         if reading.text(&jaas).is_none() {
-            let legal = "a login module with the username and password that this node uses to \
+            let expected = "a login module with the username and password that this node uses to \
                 authenticate to other nodes";
-            reading.refuse(&jaas, legal.to_owned());
+            reading.reject(&jaas, expected.to_owned());
             return Security::default();
         }
         for key in TOKEN_KEYS {
@@ -94,8 +94,8 @@ pub(super) fn read(
         } else {
             mechanism_key.name()
         };
-        let legal = format!("settings with which this node can connect to {listener}: {error}");
-        reading.refuse(key, legal);
+        let expected = format!("settings with which this node can connect to {listener}: {error}");
+        reading.reject(key, expected);
         Security::default()
     })
 }

@@ -48,15 +48,15 @@ pub fn resolve(
                 }
                 setting.value = SettingValue::Hidden(Secret::new(text));
             }
-            Err(legal) => problems.push(invalid(key, setting, legal)),
+            Err(expected) => problems.push(invalid(key, setting, expected)),
         }
     }
     problems
 }
 
-fn invalid(key: &str, setting: &Setting, legal: String) -> ConfigProblem {
-    let (shown, source) = (setting.value.shown().to_owned(), setting.source.clone());
-    ConfigProblem::Invalid { key: key.to_owned(), shown, source, legal }
+fn invalid(key: &str, setting: &Setting, valid: String) -> ConfigProblem {
+    let (shown, source) = (setting.value.display().to_owned(), setting.source.clone());
+    ConfigProblem::Invalid { key: key.to_owned(), shown, source, valid }
 }
 
 /// Substitutes the references in a text. Returns `None` if it has none.
@@ -114,10 +114,10 @@ impl<'a> ConfigProvider<'a> {
     ) -> Result<Self, ConfigProblem> {
         let key = format!("{PREFIX}.{name}.class");
         let class = settings.get(&key);
-        let refuse = |legal: String| {
+        let reject = |valid: String| {
             let source = class.map_or(SettingSource::Default, |setting| setting.source.clone());
             let shown = class.map_or("", |setting| setting.value.reveal()).to_owned();
-            ConfigProblem::Invalid { key: key.clone(), shown, source, legal }
+            ConfigProblem::Invalid { key: key.clone(), shown, source, valid }
         };
         let parameter = |parameter: &str| {
             let setting = settings.get(&format!("{PREFIX}.{name}.param.{parameter}"))?;
@@ -132,11 +132,11 @@ impl<'a> ConfigProvider<'a> {
                 let pattern = parameter("allowlist.pattern").unwrap_or(".*");
                 let allowed = Regex::new(&format!("^(?:{pattern})$"));
                 let allowed = allowed.map_err(|error| {
-                    refuse(format!("an allowlist.pattern that is a regular expression: {error}"))
+                    reject(format!("an allowlist.pattern that is a regular expression: {error}"))
                 })?;
                 Ok(Self::Environment { allowed, variables })
             }
-            _ => Err(refuse(format!(
+            _ => Err(reject(format!(
                 "{PACKAGE}FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider of \
                  the same package"
             ))),

@@ -55,8 +55,8 @@ impl<'a> ConfigReader<'a> {
         let set = self.settings.get(key.name()).map(|setting| setting.value.reveal());
         match parse(set.or(key.declaration.default).unwrap_or_default()) {
             Ok(value) => value,
-            Err(legal) => {
-                self.refuse(key.name(), legal);
+            Err(expected) => {
+                self.reject(key.name(), expected);
                 T::default()
             }
         }
@@ -71,14 +71,14 @@ impl<'a> ConfigReader<'a> {
     }
 
     /// Records that a key's value is invalid, with a description of the valid values.
-    pub fn refuse(&mut self, name: &str, legal: String) {
+    pub fn reject(&mut self, name: &str, valid: String) {
         let (shown, source) = match self.settings.get(name) {
-            Some(setting) => (setting.value.shown().to_owned(), setting.source.clone()),
+            Some(setting) => (setting.value.display().to_owned(), setting.source.clone()),
             None => {
                 let default = broker(name).and_then(ConfigDeclaration::default_value);
                 (default.unwrap_or_default().into_owned(), SettingSource::Default)
             }
         };
-        self.problems.push(ConfigProblem::Invalid { key: name.to_owned(), shown, source, legal });
+        self.problems.push(ConfigProblem::Invalid { key: name.to_owned(), shown, source, valid });
     }
 }

@@ -107,10 +107,10 @@ pub fn markdown() -> String {
 fn acting(
     table: &'static [&'static ConfigDeclaration],
 ) -> impl Iterator<Item = &'static ConfigDeclaration> {
-    let is_shown = |it: &&ConfigDeclaration| {
+    let is_displayed = |it: &&ConfigDeclaration| {
         it.scope != ConfigUpdateMode::Internal && it.effect == ConfigEffect::Acts
     };
-    table.iter().copied().filter(is_shown)
+    table.iter().copied().filter(is_displayed)
 }
 
 /// Adds the topic or group keys, with the broker keys that they inherit from.
@@ -150,7 +150,7 @@ fn row(page: &mut String, declaration: &ConfigDeclaration, detail: &str) {
         declaration.name,
         declaration.kind.name(),
         declaration.default_value().map_or("–".to_owned(), |default| code(&default)),
-        cell(&declaration.legal_values()),
+        cell(&declaration.valid_values()),
         cell(declaration.doc),
     );
 }

@@ -72,7 +72,7 @@ pub enum SettingValue {
 impl SettingValue {
     /// Returns the value for display, with secrets masked.
     #[must_use]
-    pub fn shown(&self) -> &str {
+    pub fn display(&self) -> &str {
         match self {
             Self::Plain(text) => text,
             Self::Hidden(_) => HIDDEN,

@@ -60,7 +60,7 @@ fn loaded(set: &[&str]) -> Config {
     TestConfig::set(set).load().unwrap_or_else(|error| panic!("{set:?}: {error}"))
 }
 
-fn refused(set: &[&str]) -> String {
+fn rejected(set: &[&str]) -> String {
     match TestConfig::set(set).load() {
         Ok(_) => panic!("{set:?} was taken"),
         Err(error) => error.to_string(),
@@ -167,13 +167,13 @@ fn keys_without_effect_are_named_in_one_line() {
 /// Administrators are warned about topic and group settings that have no effect.
 #[test]
 fn keys_without_effect_are_named_at_run_time() {
-    let told = |kind, keys: &[&str]| {
+    let reported = |kind, keys: &[&str]| {
         ConfigWarning::without_effect(kind, keys.iter().copied()).map(|warning| warning.to_string())
     };
-    let topic = told(ConfigResource::TOPIC, &["retention.ms", "local.retention.ms"]).unwrap();
+    let topic = reported(ConfigResource::TOPIC, &["retention.ms", "local.retention.ms"]).unwrap();
     assert!(topic.contains("in Milena: local.retention.ms;"), "{topic}");
-    assert!(told(ConfigResource::GROUP, &["share.auto.offset.reset"]).is_none());
-    assert_eq!(told(ConfigResource::BROKER, &["log.retention.ms", "no.such.key"]), None);
+    assert!(reported(ConfigResource::GROUP, &["share.auto.offset.reset"]).is_none());
+    assert_eq!(reported(ConfigResource::BROKER, &["log.retention.ms", "no.such.key"]), None);
 }
 
 /// Variations such as upper case or quotes do not make a setting ineffective.
@@ -270,7 +270,7 @@ fn references_without_a_value_are_errors() {
             .into_iter()
             .filter(|pair| !pair.is_empty())
             .collect();
-        let error = refused(&set);
+        let error = rejected(&set);
         assert!(error.contains(expected), "{value}: {error}");
     }
 }
@@ -278,7 +278,7 @@ fn references_without_a_value_are_errors() {
 /// A broker must not start with settings that delete all records, or without the security that it
 /// is configured for.
 #[test]
-fn contradictions_and_missing_protection_are_refused() {
+fn contradictions_and_missing_protection_are_rejected() {
     for (set, expected) in [
         ("log.retention.hours=0", "log.retention.hours=0 (from --set) is not valid"),
         ("max.connections.per.ip=0", "max.connections.per.ip.overrides"),
@@ -296,7 +296,7 @@ fn contradictions_and_missing_protection_are_refused() {
         ("connections.max.reauth.ms=1000", "no listener uses SASL"),
         ("security.inter.broker.protocol=SASL_SSL", "the protocol of one of the listeners"),
     ] {
-        let error = refused(&[set]);
+        let error = rejected(&[set]);
         assert!(error.contains(expected), "{set}: {error}");
     }
 }
@@ -308,13 +308,13 @@ fn only_directories_are_cordoned() {
     for right in ["", "*", "/b", "/b,/a/"] {
         assert!(loaded(&["log.dirs=/a,/b", &cordoned(right)]).warnings().is_empty(), "{right}");
     }
-    let error = refused(&["log.dirs=/a,/b", &cordoned("/b,/c")]);
+    let error = rejected(&["log.dirs=/a,/b", &cordoned("/b,/c")]);
     assert!(error.contains("cordoned.log.dirs=/b,/c"), "{error}");
     assert!(error.contains("directories from log.dirs"), "{error}");
 }
 
 #[test]
-fn errors_name_key_value_source_and_legal_values() {
+fn errors_name_key_value_source_and_valid_values() {
     let given = TestConfig::set(&["num.partitions=0", "auto.create.topics.enable=yes"])
         .and_variable("KAFKA_LOG_MESSAGE_TIMESTAMP_TYPE", "Sometime")
         .and_file("socket.request.max.bytes=much\n");
@@ -331,9 +331,9 @@ fn errors_name_key_value_source_and_legal_values() {
     ] {
         assert!(error.contains(&expected), "{expected}\n{error}");
     }
-    assert!(refused(&["num.partitions"]).contains("--set option number 1"));
-    assert!(refused(&["process.roles=broker,chef"]).contains("broker, controller"));
-    assert!(refused(&["milena.record.validation=none"]).contains("records, batch"));
+    assert!(rejected(&["num.partitions"]).contains("--set option number 1"));
+    assert!(rejected(&["process.roles=broker,chef"]).contains("broker, controller"));
+    assert!(rejected(&["milena.record.validation=none"]).contains("records, batch"));
     let missing = TestConfig { file: None, ..TestConfig::default() }.sources();
     let missing = ConfigSources { file: Some("no/such/file".into()), ..missing };
     assert!(Config::load(&missing).unwrap_err().to_string().contains("no/such/file"));
@@ -355,8 +355,8 @@ fn finer_units_win() {
     let flush = |set: &[&str]| loaded(set).get(broker_keys::LOG_FLUSH_INTERVAL_MS);
     assert_eq!(flush(&[]), i64::MAX as u64);
     assert_eq!(flush(&["log.flush.interval.ms=7"]), 7);
-    let told = loaded(&["log.retention.hours=2"]).effective("log.retention.ms");
-    assert_eq!(told, (Some("7200000".to_owned()), SettingSource::CommandLine));
+    let reported = loaded(&["log.retention.hours=2"]).effective("log.retention.ms");
+    assert_eq!(reported, (Some("7200000".to_owned()), SettingSource::CommandLine));
 }
 
 #[test]
@@ -449,7 +449,7 @@ fn a_node_listens_where_it_is_advertised() {
 }
 
 #[test]
-fn listeners_that_cannot_work_are_refused() {
+fn listeners_that_cannot_work_are_rejected() {
     for (set, expected) in [
         (&["listeners="] as &[&str], "at least one"),
         (&["listeners=127.0.0.1:9092"], "NAME://host:port"),
@@ -470,12 +470,12 @@ fn listeners_that_cannot_work_are_refused() {
         (&["controller.quorum.voters=a:1"], "id@host:port"),
         (&["cluster.id=a b"], "letters"),
     ] {
-        let error = refused(set);
+        let error = rejected(set);
         assert!(error.contains(expected), "{set:?}: {error}");
     }
     let secured = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL";
     let controllers = "controller.listener.names=CONTROLLER";
-    let error = refused(&["process.roles=broker", controllers, secured]);
+    let error = rejected(&["process.roles=broker", controllers, secured]);
     assert!(error.contains("sasl.mechanism.controller.protocol"), "{error}");
     let config = loaded(&[
         "listeners=PLAINTEXT://:0,CONTROLLER://:0",
@@ -495,7 +495,7 @@ fn settings_that_protect_a_listener_need_one() {
         "listener.name.ssl.sasl.enabled.mechanisms=PLAIN",
         "listener.name.clients.max.connections=5",
     ] {
-        let error = refused(&[key]);
+        let error = rejected(&[key]);
         assert!(error.contains("existing listeners: PLAINTEXT"), "{key}: {error}");
     }
     // Such a key has no effect on any listener.
@@ -520,7 +520,7 @@ fn settings_that_protect_a_listener_need_one() {
 /// Kafka accepts the name in one case only, which can silently leave a listener unsecured.
 #[test]
 fn the_name_of_a_listener_in_a_key_may_be_in_upper_case() {
-    let error = refused(&[
+    let error = rejected(&[
         "listeners=SASL_PLAINTEXT://:9092",
         "sasl.enabled.mechanisms=PLAIN",
         "sasl.mechanism.inter.broker.protocol=PLAIN",
@@ -531,18 +531,18 @@ fn the_name_of_a_listener_in_a_key_may_be_in_upper_case() {
 
 /// Unauthenticated administration must not be exposed to the network by accident.
 #[test]
-fn open_http_must_be_asked_for() {
+fn open_http_must_be_enabled_explicitly() {
     for open in ["http://0.0.0.0:9644", "http://:9644", "http://10.1.1.1:9644"] {
         let set = format!("http.listeners={open}");
-        assert!(refused(&[&set]).contains("http.allow.unauthenticated=true"), "{open}");
+        assert!(rejected(&[&set]).contains("http.allow.unauthenticated=true"), "{open}");
         let config = loaded(&[&set, "http.allow.unauthenticated=true"]);
         assert!(!config.http_listeners[0].requires_login);
         assert!(loaded(&[&set, "http.authentication=required"]).http_listeners[0].requires_login);
-        refused(&[&set, "http.authentication=optional"]);
+        rejected(&[&set, "http.authentication=optional"]);
     }
     assert!(loaded(&["http.listeners="]).http_listeners.is_empty());
     assert_eq!(loaded(&["http.listeners=http://[::1]:0/"]).http_listeners.len(), 1);
-    assert!(refused(&["http.listeners=ftp://127.0.0.1:1"]).contains("https://host:port"));
+    assert!(rejected(&["http.listeners=ftp://127.0.0.1:1"]).contains("https://host:port"));
 }
 
 /// ACLs also apply over HTTP, while local HTTP otherwise keeps working without a password.
@@ -562,7 +562,7 @@ fn http_wants_a_login_where_there_is_something_to_protect() {
 #[test]
 fn https_has_the_settings_of_a_listener() {
     let everywhere = "http.listeners=https://:9644";
-    assert!(refused(&[everywhere]).contains("ssl.keystore.location"));
+    assert!(rejected(&[everywhere]).contains("ssl.keystore.location"));
     let authority = Authority::create(SystemTime::now()).unwrap();
     let names = ["localhost".to_owned()];
     let store = authority.certify_node(&names, SystemTime::now(), Duration::from_secs(600));
@@ -575,7 +575,7 @@ fn https_has_the_settings_of_a_listener() {
     assert!(config.http_listeners[0].requires_login && config.http_security.tls.is_some());
     assert_eq!(config.identities().count(), 1, "the certificate can be replaced");
     assert!(config.http_users()[0].plain_users.contains_key("a"));
-    let error = refused(&[everywhere, &store, "ssl.client.auth=required"]);
+    let error = rejected(&[everywhere, &store, "ssl.client.auth=required"]);
     assert!(error.contains("ssl.truststore.location"), "{error}");
 }
 

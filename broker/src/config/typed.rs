@@ -197,7 +197,7 @@ impl Config {
     #[must_use]
     pub fn effective(&self, key: &str) -> (Option<String>, SettingSource) {
         if let Some(setting) = self.settings.get(key) {
-            return (Some(setting.value.shown().to_owned()), setting.source.clone());
+            return (Some(setting.value.display().to_owned()), setting.source.clone());
         }
         let value = match key {
             "log.dir" => None,
@@ -218,7 +218,7 @@ impl Config {
         let Some(declaration) = configs::broker(key) else { return (None, SettingSource::Default) };
         let set = |name: &str| self.settings.get(name);
         let value = declaration
-            .first_set(|other| Some(Cow::Borrowed(set(other.name)?.value.shown())))
+            .first_set(|other| Some(Cow::Borrowed(set(other.name)?.value.display())))
             .or_else(|| declaration.default_value());
         let source = declaration.coarser.iter().find_map(|other| set(other.name));
         let source = source.map_or(SettingSource::Default, |setting| setting.source.clone());
@@ -287,7 +287,7 @@ impl Config {
         let cordoned = reading.get(broker_keys::CORDONED_LOG_DIRS);
         let is_directory = |path: &Path| self.log_dirs.iter().any(|directory| directory == path);
         if !unknown_cordoned_dirs(&cordoned, is_directory).is_empty() {
-            reading.refuse("cordoned.log.dirs", "*, or directories from log.dirs".to_owned());
+            reading.reject("cordoned.log.dirs", "*, or directories from log.dirs".to_owned());
         }
     }
 }
@@ -311,7 +311,7 @@ fn cluster_id(reading: &mut ConfigReader<'_>) -> Option<String> {
     let id = reading.get(broker_keys::CLUSTER_ID)?.trim_end_matches('=').to_owned();
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if id.len() > 64 || !id.chars().all(is_name) {
-        reading.refuse("cluster.id", "up to 64 letters, digits, '-', '_' and '.'".to_owned());
+        reading.reject("cluster.id", "up to 64 letters, digits, '-', '_' and '.'".to_owned());
     }
     Some(id)
 }
@@ -324,8 +324,8 @@ fn process_roles(reading: &ConfigReader<'_>) -> ProcessRoles {
 
 /// `log.dirs`, else `log.dir`, else the user's data directory.
 fn log_dirs(reading: &ConfigReader<'_>, sources: &ConfigSources) -> Vec<PathBuf> {
-    let asked = [broker_keys::LOG_DIRS, broker_keys::LOG_DIR].map(|key| reading.get(key));
-    match asked.into_iter().find(|dirs| !dirs.is_empty()) {
+    let requested = [broker_keys::LOG_DIRS, broker_keys::LOG_DIR].map(|key| reading.get(key));
+    match requested.into_iter().find(|dirs| !dirs.is_empty()) {
         Some(dirs) => dirs.into_iter().map(PathBuf::from).collect(),
         None => vec![default_log_dir(sources)],
     }

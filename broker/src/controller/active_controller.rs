@@ -33,7 +33,7 @@ pub struct ActiveController {
     dialer: NodeDialer,
     /// The connection, and the controller that it leads to.
     connection: Mutex<Option<(NodeId, Arc<Connection>)>>,
-    refusals: parking_lot::Mutex<LogSuppressor>,
+    rejections: parking_lot::Mutex<LogSuppressor>,
 }
 
 impl ActiveController {
@@ -49,7 +49,7 @@ impl ActiveController {
             },
             dialer: NodeDialer::new(PeerPurpose::ActiveController, config),
             connection: Mutex::default(),
-            refusals: parking_lot::Mutex::default(),
+            rejections: parking_lot::Mutex::default(),
         }
     }
 
@@ -77,7 +77,7 @@ impl ActiveController {
         let is_over = |now: &QuorumView| (now.leader, now.epoch) != (view.leader, view.epoch);
         tokio::select! {
             biased;
-            answer = self.ask_leader(&view, request) => answer,
+            response = self.ask_leader(&view, request) => response,
             _ = watch.wait_for(is_over) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
         }
     }
@@ -128,7 +128,7 @@ impl ActiveController {
     /// Logs, once per episode, that the active controller does not recognise this node as a cluster
     /// member and rejects its forwarded requests.
     pub fn log_forwarding_rejection(&self) {
-        if self.refusals.lock().is_news() {
+        if self.rejections.lock().is_news() {
             tracing::error!(
                 target: LOGGER,
                 "the active controller rejects the client requests that this node forwards: add \

@@ -67,7 +67,7 @@ pub async fn fence_if_ended(
                     if controller.image().broker(node).filter(same).is_some() {
                         sessions.expire(node);
                     }
-                    ControllerDecision { records: Vec::new(), answer: () }
+                    ControllerDecision { records: Vec::new(), response: () }
                 };
             // If another controller is active now, it probes all brokers itself.
             let _ = controller.call_with(expire).await;

@@ -22,9 +22,9 @@ impl ControllerDriver {
         &mut self,
         decide: impl FnOnce(&Controller) -> ControllerDecision<A>,
     ) -> Result<A, FatalError> {
-        let ControllerDecision { records, answer } = decide(self.controller());
+        let ControllerDecision { records, response } = decide(self.controller());
         self.propose(records)?;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Appends records as one atomic batch, which the next [`ControllerDriver::commit`] syncs.

@@ -28,8 +28,8 @@ pub async fn publish_directory_assignments(
         let assignments = shared.next_directory_reports(MAX_ASSIGNMENTS_PER_REQUEST).await;
         let epoch = shared.broker_epoch().await;
         let request = assign_replicas_request(node, epoch, &assignments);
-        let answer = controller.decided(request).await;
-        let Err(code) = answer.and_then(|response| directory_assignment_results(&response)) else {
+        let reply = controller.decided(request).await;
+        let Err(code) = reply.and_then(|response| directory_assignment_results(&response)) else {
             continue;
         };
         if code == ErrorCode::UNSUPPORTED_VERSION {

@@ -160,7 +160,7 @@ impl ControllerDriver {
     ///
     /// # Errors
     /// [`FatalError`].
-    pub fn answered(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
+    pub fn on_response(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
         self.detector.record_contact(envelope.peer);
         self.step(QuorumInput::Receive(envelope)).map(drop)
     }

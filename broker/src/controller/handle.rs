@@ -160,13 +160,13 @@ pub struct ControllerInbox(pub(super) WorkSender<ControllerEvent>);
 
 impl ControllerInbox {
     /// Delivers another member's response.
-    pub fn answered(&self, envelope: QuorumEnvelope) {
+    pub fn on_response(&self, envelope: QuorumEnvelope) {
         // The thread is gone only when the process ends.
         let _ = self.0.send(ControllerEvent::Answered(envelope));
     }
 
     /// Reports that another member did not respond to a request.
-    pub fn unanswered(&self, node: NodeId, correlation: CorrelationId) {
+    pub fn on_no_response(&self, node: NodeId, correlation: CorrelationId) {
         let _ = self.0.send(ControllerEvent::Unanswered(node, correlation));
     }
 
@@ -264,13 +264,13 @@ impl ControllerHandle {
         due: ReplyTiming,
     ) -> Result<A, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         let job: DecisionJob = Box::new(move |authority| {
-            let ControllerDecision { records, answer } = decide(authority);
+            let ControllerDecision { records, response } = decide(authority);
             let decided_at = Instant::now();
             let finish: DecisionReply = Box::new(move |admitted| {
                 // The caller may have stopped waiting.
-                let _ = sender.send((admitted.map(|()| answer), decided_at));
+                let _ = sender.send((admitted.map(|()| response), decided_at));
             });
             (records, finish)
         });
@@ -278,14 +278,14 @@ impl ControllerHandle {
             .0
             .send(ControllerEvent::Decide(job, due))
             .map_err(|_| ErrorCode::NOT_CONTROLLER)?;
-        let (answer, decided_at) = receiver.await.map_err(|_| ErrorCode::NOT_CONTROLLER)?;
-        stages::add("decide", asked_at, decided_at);
+        let (response, decided_at) = receiver.await.map_err(|_| ErrorCode::NOT_CONTROLLER)?;
+        stages::add("decide", requested_at, decided_at);
         let committed = match due {
             ReplyTiming::Committed => "commit",
             ReplyTiming::InEffect => "commit and take effect",
         };
         stages::add(committed, decided_at, Instant::now());
-        answer
+        response
     }
 
     /// Submits a request from another member or a client to this node's quorum member.

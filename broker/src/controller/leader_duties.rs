@@ -66,9 +66,9 @@ impl LeaderDuties {
         now: MonotonicTime,
         controller: &Controller,
     ) -> Option<Vec<MetadataRecord>> {
-        let ControllerDecision { records, answer } =
+        let ControllerDecision { records, response } =
             controller.fence_expired_broker(now, &self.sessions);
-        let broker = answer?;
+        let broker = response?;
         if self.sessions.has_ended(broker) {
             tracing::warn!(target: LOGGER, broker = broker.0, "fenced: its process has exited");
         } else {
@@ -88,7 +88,7 @@ impl LeaderDuties {
         if now < self.next_leader_check {
             return Vec::new();
         }
-        let ControllerDecision { records, answer: partitions } = controller.run_maintenance();
+        let ControllerDecision { records, response: partitions } = controller.run_maintenance();
         self.next_leader_check = now.plus(controller.maintenance_interval(partitions));
         if partitions > 0 {
             tracing::info!(
@@ -109,7 +109,7 @@ impl LeaderDuties {
         if now.instant < self.next_token_check {
             return Vec::new();
         }
-        let ControllerDecision { records, answer: tokens } =
+        let ControllerDecision { records, response: tokens } =
             controller.remove_expired_tokens(now.wall);
         self.next_token_check = now.instant.plus(controller.token_check_interval(tokens));
         if tokens > 0 {

@@ -28,7 +28,7 @@ impl PendingCalls {
     }
 
     /// Completes a call with its response.
-    pub(super) fn answer(&mut self, correlation: CorrelationId, response: QuorumResponse) {
+    pub(super) fn respond(&mut self, correlation: CorrelationId, response: QuorumResponse) {
         if let Some(reply) = self.waiting.remove(&correlation) {
             // The caller may have stopped waiting.
             let _ = reply.send(response);

@@ -37,14 +37,14 @@ impl PendingDecisions {
         update: Option<(Arc<MetadataImage>, MetadataChanges)>,
     ) {
         let count = self.waiting.partition_point(|(end, ..)| Some(*end) <= high_watermark);
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for (_, timing, reply) in self.waiting.drain(..count) {
             match timing {
                 ReplyTiming::Committed => reply(Ok(())),
-                ReplyTiming::InEffect => answers.push(reply),
+                ReplyTiming::InEffect => responses.push(reply),
             }
         }
-        self.publish_queue.push(CommittedUpdate { image: update, answers });
+        self.publish_queue.push(CommittedUpdate { image: update, responses });
     }
 
     /// Fails all decisions with NOT_CONTROLLER. The next leader may still commit them; callers that

@@ -25,7 +25,7 @@ pub(super) struct CommittedUpdate {
     /// The image and its changes, if it is new.
     pub image: Option<(Arc<MetadataImage>, MetadataChanges)>,
     /// The replies to decisions.
-    pub answers: Vec<DecisionReply>,
+    pub responses: Vec<DecisionReply>,
 }
 
 /// The publisher thread's queue; `None` if committed metadata is not applied, as in tests.
@@ -56,7 +56,7 @@ impl PublishQueue {
 
     /// Adds an update. Updates take effect in the order of these calls.
     pub fn push(&self, mut update: CommittedUpdate) {
-        if update.image.is_none() && update.answers.is_empty() {
+        if update.image.is_none() && update.responses.is_empty() {
             return;
         }
         let changes = update.image.as_ref().map(|(_, changes)| changes);
@@ -65,7 +65,7 @@ impl PublishQueue {
             // The thread exits only with the process.
             Some(sender @ WorkSender::Thread(_)) if is_awaited => {
                 let (done, in_effect) = mpsc::channel();
-                update.answers.push(Box::new(move |_| {
+                update.responses.push(Box::new(move |_| {
                     let _ = done.send(());
                 }));
                 let _ = sender.send(update);
@@ -74,15 +74,15 @@ impl PublishQueue {
             Some(sender) => {
                 let _ = sender.send(update);
             }
-            None => update.answers.into_iter().for_each(|reply| reply(Ok(()))),
+            None => update.responses.into_iter().for_each(|reply| reply(Ok(()))),
         }
     }
 }
 
 fn apply(update: CommittedUpdate, publish: &mut PublishCallback) {
-    let CommittedUpdate { image, answers } = update;
+    let CommittedUpdate { image, responses } = update;
     if let Some((image, changes)) = image {
         publish(&image, &changes);
     }
-    answers.into_iter().for_each(|reply| reply(Ok(())));
+    responses.into_iter().for_each(|reply| reply(Ok(())));
 }

@@ -212,9 +212,9 @@ impl QuorumDriver {
     fn publish_view(&self) {
         self.meter.is(self.member.role().name());
         let view = QuorumView::of(&self.member, self.now().instant);
-        self.view.send_if_modified(|shown| {
-            let is_new = *shown != view;
-            *shown = view;
+        self.view.send_if_modified(|displayed| {
+            let is_new = *displayed != view;
+            *displayed = view;
             is_new
         });
     }
@@ -291,7 +291,7 @@ impl QuorumDriver {
     fn send(&mut self, envelope: QuorumEnvelope) -> Result<(), FatalError> {
         let QuorumEnvelope { peer: to, correlation, message } = envelope;
         match message {
-            QuorumMessage::Response(response) => self.calls.answer(correlation, response),
+            QuorumMessage::Response(response) => self.calls.respond(correlation, response),
             QuorumMessage::Request(request) => {
                 let outbox = self.outbox.as_mut().ok_or_else(|| {
                     FatalError(

@@ -26,17 +26,17 @@ use super::{
 use crate::system::environment::NodeEnvironment;
 
 /// The timeout of any wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const NODES: i32 = 3;
 
 type SharedMailbox = Arc<Mutex<VecDeque<(NodeId, OutgoingRequest)>>>;
 
 /// A delivered request that awaits its response.
 struct UnderWay {
-    asker: NodeId,
-    asked: NodeId,
+    requester: NodeId,
+    requested: NodeId,
     correlation: CorrelationId,
-    answer: oneshot::Receiver<QuorumResponse>,
+    response: oneshot::Receiver<QuorumResponse>,
 }
 
 /// Drivers and the messages between them.
@@ -134,37 +134,37 @@ impl DriverCluster {
         for (from, outgoing) in sent {
             self.deliver(from, outgoing);
         }
-        self.answer();
+        self.respond();
     }
 
     fn is_lost(&self, one: NodeId, other: NodeId) -> bool {
         self.cut_off.contains(&one) || self.cut_off.contains(&other)
     }
 
-    fn deliver(&mut self, asker: NodeId, outgoing: OutgoingRequest) {
-        let OutgoingRequest { to: asked, correlation, request, .. } = outgoing;
-        if self.is_lost(asker, asked) {
+    fn deliver(&mut self, requester: NodeId, outgoing: OutgoingRequest) {
+        let OutgoingRequest { to: requested, correlation, request, .. } = outgoing;
+        if self.is_lost(requester, requested) {
             return;
         }
-        if let Some(driver) = self.drivers.get_mut(&asked) {
-            let (sender, answer) = oneshot::channel();
+        if let Some(driver) = self.drivers.get_mut(&requested) {
+            let (sender, response) = oneshot::channel();
             driver.ask(carried(&request), sender).unwrap();
-            self.calls.push(UnderWay { asker, asked, correlation, answer });
+            self.calls.push(UnderWay { requester, requested, correlation, response });
         }
     }
 
     /// Delivers the responses that are ready.
-    fn answer(&mut self) {
+    fn respond(&mut self) {
         for mut call in std::mem::take(&mut self.calls) {
-            match call.answer.try_recv() {
+            match call.response.try_recv() {
                 Err(TryRecvError::Empty) => self.calls.push(call),
                 Err(TryRecvError::Closed) => {}
-                Ok(_) if self.is_lost(call.asker, call.asked) => {}
+                Ok(_) if self.is_lost(call.requester, call.requested) => {}
                 Ok(response) => {
                     let message = QuorumMessage::Response(carried_response(&response));
-                    let (peer, correlation) = (call.asked, call.correlation);
-                    if let Some(driver) = self.drivers.get_mut(&call.asker) {
-                        driver.answered(QuorumEnvelope { peer, correlation, message }).unwrap();
+                    let (peer, correlation) = (call.requested, call.correlation);
+                    if let Some(driver) = self.drivers.get_mut(&call.requester) {
+                        driver.on_response(QuorumEnvelope { peer, correlation, message }).unwrap();
                     }
                 }
             }
@@ -173,7 +173,7 @@ impl DriverCluster {
 
     /// Steps until the condition holds.
     fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !holds(self) {
             assert!(Instant::now() < deadline, "never came: {what}");
             self.turn();
@@ -183,8 +183,9 @@ impl DriverCluster {
     /// Waits for a leader that is not partitioned from the others.
     fn leader(&mut self) -> NodeId {
         let leads = |cluster: &Self| {
-            let mut heard = cluster.drivers.iter().filter(|(id, _)| !cluster.cut_off.contains(id));
-            heard.find(|(_, driver)| driver.is_leading()).map(|(id, _)| *id)
+            let mut received =
+                cluster.drivers.iter().filter(|(id, _)| !cluster.cut_off.contains(id));
+            received.find(|(_, driver)| driver.is_leading()).map(|(id, _)| *id)
         };
         self.until("a leader", |cluster| leads(cluster).is_some());
         leads(self).unwrap()
@@ -197,7 +198,7 @@ impl DriverCluster {
         let record = TopicRecord { name: format!("topic-{}", self.topics).into(), topic_id };
         let records = vec![MetadataRecord::from(record)];
         let driver = self.drivers.get_mut(&node).unwrap();
-        driver.decide(|_| ControllerDecision { records, answer: () }).unwrap();
+        driver.decide(|_| ControllerDecision { records, response: () }).unwrap();
         topic_id
     }
 

@@ -167,7 +167,7 @@ impl ControllerDriver {
             ControllerEvent::Decide(job, timing) => self.run_job(job, timing),
             ControllerEvent::Upgrade(level, reply) => self.upgrade_kraft_version(level, reply),
             ControllerEvent::Ask(request, reply) => self.ask(request, reply),
-            ControllerEvent::Answered(envelope) => self.answered(envelope),
+            ControllerEvent::Answered(envelope) => self.on_response(envelope),
             ControllerEvent::ReadCommitted(reply) => {
                 // The task may have stopped waiting.
                 let _ = reply.send(self.image().clone());

@@ -78,8 +78,8 @@ impl InternalTopic {
                 let _ = tokio::time::timeout(self.commit_timeout, is_here).await;
                 self.count(resources).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }
-            Err(refused) => {
-                let (name, reason) = (self.name, refused.message);
+            Err(error) => {
+                let (name, reason) = (self.name, error.message);
                 tracing::error!(
                     target: LOGGER, topic = name, reason, "cannot create a coordinator's internal \
                         topic"

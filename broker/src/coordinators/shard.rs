@@ -68,7 +68,7 @@ pub(super) struct ShardContext<M: CoordinatorMachine> {
 
 struct ShardState<M: CoordinatorMachine> {
     machine: M,
-    waiting: BTreeMap<RequestTicket, ShardReplySender<M::Answer>>,
+    waiting: BTreeMap<RequestTicket, ShardReplySender<M::Reply>>,
     next_ticket: u64,
     /// The condition under which the last append is committed. Responses wait for it.
     appended: AckRequirement,
@@ -80,7 +80,7 @@ struct ShardState<M: CoordinatorMachine> {
 
 /// An output that waits until the records before it are committed.
 enum DeferredOutput<M: CoordinatorMachine> {
-    Answer(ShardReplySender<M::Answer>, Result<M::Answer, ErrorCode>),
+    Reply(ShardReplySender<M::Reply>, Result<M::Reply, ErrorCode>),
     Effect(M::Effect),
 }
 
@@ -138,7 +138,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     /// # Errors
     /// NOT_COORDINATOR if the coordinator has stopped, else the reason why its records were not
     /// written.
-    pub async fn ask(self: &Arc<Self>, request: M::Request) -> Result<M::Answer, ErrorCode> {
+    pub async fn ask(self: &Arc<Self>, request: M::Request) -> Result<M::Reply, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
         let is_deferred = {
             let _stage = stages::begin("decide");
@@ -226,13 +226,13 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
 
     /// Executes the state machine's outputs in order.
     fn execute(self: &Arc<Self>, state: &mut ShardState<M>, outputs: CoordinatorOutputs<M>) {
-        let mut refused = None;
+        let mut rejected = None;
         let mut releases = Vec::new();
         for output in outputs {
             match output {
                 CoordinatorOutput::Append(append) => match self.append(state, &append) {
                     Ok(()) => {}
-                    Err(code) if append.on_failure == OnFailure::Refuse => refused = Some(code),
+                    Err(code) if append.on_failure == OnFailure::Reject => rejected = Some(code),
                     Err(code) => {
                         let partition = &self.partition;
                         tracing::warn!(
@@ -242,14 +242,14 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                         return;
                     }
                 },
-                CoordinatorOutput::Answer(ticket, answer) => {
+                CoordinatorOutput::Reply(ticket, response) => {
                     if let Some(reply) = state.waiting.remove(&ticket) {
-                        let answer = refused.map_or(Ok(answer), Err);
-                        releases.push(DeferredOutput::Answer(reply, answer));
+                        let response = rejected.map_or(Ok(response), Err);
+                        releases.push(DeferredOutput::Reply(reply, response));
                     }
                 }
                 // Effects of records that were not written are dropped.
-                CoordinatorOutput::Effect(_) if refused.is_some() => {}
+                CoordinatorOutput::Effect(_) if rejected.is_some() => {}
                 CoordinatorOutput::Effect(effect) => releases.push(DeferredOutput::Effect(effect)),
             }
         }
@@ -318,7 +318,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
             let (releases, outcome) = match timeout(limit, committed.as_mut()).await {
                 Ok(committed) => (releases, committed),
                 Err(_) => {
-                    let effects = refuse(releases, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    let effects = reject(releases, ErrorCode::COORDINATOR_NOT_AVAILABLE);
                     if effects.is_empty() {
                         return;
                     }
@@ -338,7 +338,7 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
                         %error,
                         "a coordinator's records are not committed"
                     );
-                    refuse(releases, ErrorCode::NOT_COORDINATOR);
+                    reject(releases, ErrorCode::NOT_COORDINATOR);
                 }
             }
         });
@@ -349,16 +349,16 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     fn release_all(self: &Arc<Self>, releases: Vec<DeferredOutput<M>>) {
         let state = self.state.lock();
         let counts = |release: &DeferredOutput<M>| {
-            !state.is_stopped || matches!(release, DeferredOutput::Answer(..))
+            !state.is_stopped || matches!(release, DeferredOutput::Reply(..))
         };
         releases.into_iter().filter(counts).for_each(|release| self.release_one(release));
     }
 
     fn release_one(self: &Arc<Self>, release: DeferredOutput<M>) {
         match release {
-            DeferredOutput::Answer(reply, answer) => {
+            DeferredOutput::Reply(reply, response) => {
                 // The caller may have stopped waiting.
-                let _ = reply.send(answer);
+                let _ = reply.send(response);
             }
             DeferredOutput::Effect(effect) => (self.context.effects)(self, effect),
         }
@@ -375,14 +375,14 @@ fn tolerate_isr_shrink(why: NotAcknowledged) -> Result<(), NotAcknowledged> {
 }
 
 /// Fails all requests with an error and returns the effects.
-fn refuse<M: CoordinatorMachine>(
+fn reject<M: CoordinatorMachine>(
     releases: Vec<DeferredOutput<M>>,
     code: ErrorCode,
 ) -> Vec<DeferredOutput<M>> {
     let mut effects = Vec::new();
     for release in releases {
         match release {
-            DeferredOutput::Answer(reply, _) => {
+            DeferredOutput::Reply(reply, _) => {
                 // The caller may have stopped waiting.
                 let _ = reply.send(Err(code));
             }

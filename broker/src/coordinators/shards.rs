@@ -220,7 +220,7 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     pub fn resign(&self) {
         self.slots.lock().retain(|_, (_, slot)| {
             let Some(shard) = slot.get().filter(|shard| !shard.is_current()) else { return true };
-            shard.partition().tell(PartitionEvent::CoordinatorEnded);
+            shard.partition().notify(PartitionEvent::CoordinatorEnded);
             shard.end();
             false
         });

@@ -17,7 +17,7 @@ pub enum TxnMarkerBatch {}
 impl BatchedRequest for TxnMarkerBatch {
     type Item = WriteTxnMarkersMarker;
     type Key = ProducerId;
-    type Answer = Vec<WriteTxnMarkersTopicResult>;
+    type Reply = Vec<WriteTxnMarkersTopicResult>;
     type Request = WriteTxnMarkersRequest;
 
     fn key(item: &Self::Item) -> ProducerId {
@@ -31,7 +31,7 @@ impl BatchedRequest for TxnMarkerBatch {
     fn split_response(
         _: &Self::Request,
         response: WriteTxnMarkersResponse,
-    ) -> BTreeMap<ProducerId, Self::Answer> {
+    ) -> BTreeMap<ProducerId, Self::Reply> {
         response.markers.into_iter().map(|marker| (marker.producer_id, marker.topics)).collect()
     }
 }

@@ -178,11 +178,11 @@ impl MarkerWriter {
         leader: NodeId,
         mut awaited: BTreeMap<TopicPartition, LeaderEpoch>,
     ) {
-        let asked = self.request(awaited.keys());
-        let mut answer = pin!(self.context.leaders.ask(leader, asked));
-        let answer = loop {
+        let requested = self.request(awaited.keys());
+        let mut response = pin!(self.context.leaders.ask(leader, requested));
+        let response = loop {
             tokio::select! {
-                answer = &mut answer => break answer,
+                response = &mut response => break response,
                 () = self.any_moved(leader, &awaited) => {
                     self.report_moved(leader, &mut awaited).await;
                 }
@@ -192,7 +192,7 @@ impl MarkerWriter {
             }
         };
         let failed = |code| move |at| (at, MarkerOutcome::Failed(code));
-        let outcomes = match answer {
+        let outcomes = match response {
             Ok(results) => awaited.into_keys().map(|at| outcome(&results, at)).collect(),
             Err(missing) => {
                 if missing == MissingResponse::NoResponse && !self.is_raised() {

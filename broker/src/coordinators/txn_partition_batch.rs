@@ -19,7 +19,7 @@ pub enum TxnPartitionBatch {}
 impl BatchedRequest for TxnPartitionBatch {
     type Item = AddPartitionsToTxnTransaction;
     type Key = Text;
-    type Answer = AddPartitionsToTxnResult;
+    type Reply = AddPartitionsToTxnResult;
     type Request = AddPartitionsToTxnRequest;
 
     fn key(item: &Self::Item) -> Text {
@@ -33,7 +33,7 @@ impl BatchedRequest for TxnPartitionBatch {
     fn split_response(
         _: &Self::Request,
         response: AddPartitionsToTxnResponse,
-    ) -> BTreeMap<Text, Self::Answer> {
+    ) -> BTreeMap<Text, Self::Reply> {
         if !response.error_code.is_none() {
             let code = response.error_code;
             tracing::warn!(

@@ -31,7 +31,7 @@ const CLIENT_WORDS: usize = 4;
 /// The same in bytes.
 const CLIENT_BYTES: usize = CLIENT_WORDS * 8;
 /// The timeout for acquiring the connection registry's lock.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A completed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +128,7 @@ struct Line {
     /// 16 bits API, 16 bits error, 32 bits duration in microseconds. Written last.
     what: AtomicU64,
     /// The completion time in microseconds.
-    answered_at: AtomicU64,
+    responded_at: AtomicU64,
     client: [AtomicU64; CLIENT_WORDS],
 }
 
@@ -193,7 +193,7 @@ impl FlightRecorder {
     }
 
     /// Records a completed request.
-    pub fn answered(&self, context: &RequestContext, took: Duration, error: ErrorCode) {
+    pub fn on_response(&self, context: &RequestContext, took: Duration, error: ErrorCode) {
         let came_at = context.received_at.saturating_duration_since(self.began);
         let (came_at_us, took_us) = (micros(came_at), micros(took));
         let own = current_thread() as usize % RINGS;
@@ -225,7 +225,7 @@ impl FlightRecorder {
     /// by the oldest waiting one, or by the running one.
     #[must_use]
     pub fn open(&self) -> Vec<OpenRequest> {
-        let Some(connections) = self.connections.try_lock_for(PATIENCE) else { return Vec::new() };
+        let Some(connections) = self.connections.try_lock_for(TIMEOUT) else { return Vec::new() };
         let now_ms = self.began.elapsed().as_millis() as u64;
         let mut open: Vec<OpenRequest> = connections
             .iter()
@@ -263,7 +263,7 @@ impl Ring {
         let number = self.written.load(Ordering::Relaxed);
         self.written.store(number + 1, Ordering::Relaxed);
         let Some(line) = self.lines.get(number as usize % RING_REQUESTS) else { return };
-        line.answered_at.store(answered_at_us, Ordering::Relaxed);
+        line.responded_at.store(answered_at_us, Ordering::Relaxed);
         let mut client = [0; CLIENT_BYTES];
         let id: &str = &context.client_id;
         let len = id.len().min(CLIENT_BYTES);
@@ -294,13 +294,13 @@ impl Line {
         let what = self.what.load(Ordering::Acquire);
         let words = self.client.iter().map(|word| word.load(Ordering::Relaxed).to_le_bytes());
         let client: Vec<u8> = words.flatten().take_while(|byte| *byte != 0).collect();
-        let answered_at = Duration::from_micros(self.answered_at.load(Ordering::Relaxed));
+        let responded_at = Duration::from_micros(self.responded_at.load(Ordering::Relaxed));
         Some(RecordedRequest {
             api: ApiKey::from_number((what >> 48) as i16)?,
             client: String::from_utf8_lossy(&client).into_owned(),
             took: Duration::from_micros(u64::from(what as u32)),
             error: ErrorCode((what >> 32) as i16),
-            ago: now.saturating_sub(answered_at),
+            ago: now.saturating_sub(responded_at),
         })
     }
 }
@@ -329,10 +329,10 @@ mod tests {
     fn the_last_requests_and_the_failed_ones_are_kept() {
         let recorder = FlightRecorder::default();
         let failed = request(ApiKey::CreateTopics, "a client whose name has forty-two bytes");
-        recorder.answered(&failed, Duration::from_millis(3), ErrorCode::NOT_CONTROLLER);
+        recorder.on_response(&failed, Duration::from_millis(3), ErrorCode::NOT_CONTROLLER);
         for _ in 0..1_000 {
             let fetch = request(ApiKey::Fetch, "reader");
-            recorder.answered(&fetch, Duration::from_micros(70), ErrorCode::NONE);
+            recorder.on_response(&fetch, Duration::from_micros(70), ErrorCode::NONE);
         }
         let last = recorder.last();
         assert_eq!((last.len(), &*last[0].client, last[0].api), (64, "reader", ApiKey::Fetch));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn open_requests_are_known_until_they_are_answered() {
+    fn open_requests_are_tracked_until_they_complete() {
         let recorder = FlightRecorder::default();
         let connection = recorder.connected();
         assert_eq!(recorder.open(), []);

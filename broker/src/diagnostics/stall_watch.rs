@@ -150,11 +150,11 @@ impl StallWatch {
             let stalls = self.look(&beats, &node);
             let changes = node.metrics.observed.stalls.observe(stalls);
             for stall in changes.begun {
-                let what = with_names(&stall.told(stall.since.elapsed()));
+                let what = with_names(&stall.reported(stall.since.elapsed()));
                 tracing::error!(target: LOGGER, "{what}; run `milena debug` for details");
             }
             for stall in changes.ended.iter().filter(|stall| stall.lasts) {
-                let what = with_names(&stall.told(stall.since.elapsed()));
+                let what = with_names(&stall.reported(stall.since.elapsed()));
                 tracing::warn!(target: LOGGER, "no longer stalled: {what}");
             }
         }
@@ -168,9 +168,9 @@ impl StallWatch {
         let works = self.works.look(thread_work::now(), now);
         stalls.extend(threads::stalls(&works, &node.replicas));
         // A thread that holds a lock or does disk I/O already has a more detailed report.
-        let is_told =
+        let is_notified =
             |stall: &&Stall| works.iter().any(|(it, _)| stall.key == on_device(it.thread));
-        stalls.extend(self.on_devices.iter().filter(|stall| !is_told(stall)).cloned());
+        stalls.extend(self.on_devices.iter().filter(|stall| !is_notified(stall)).cloned());
         let runtime = self.runtime.stopped(beats.runtime.load(Ordering::Relaxed), now);
         let controller = self.controller.stopped(beats.controller.load(Ordering::Relaxed), now);
         if let Some(since) = runtime {
@@ -201,7 +201,7 @@ impl StallWatch {
             let since = known.map_or(now, |(_, since)| *since);
             self.devices.insert(thread.id, (thread.switches, since));
             if known.is_some() {
-                let what = format!("a thread is blocked on disk I/O: {}", shown(&thread));
+                let what = format!("a thread is blocked on disk I/O: {}", display(&thread));
                 let key = on_device(thread.id);
                 self.on_devices.push(Stall { key, what, since, lasts: true });
             }
@@ -218,11 +218,11 @@ fn on_device(thread: u32) -> String {
 fn busy_threads() -> String {
     let threads = threads_of(None);
     let is_busy = |it: &&ThreadState| it.state != 'S' && it.id != thread_work::current_thread();
-    let busy: Vec<String> = threads.iter().filter(is_busy).map(shown).collect();
+    let busy: Vec<String> = threads.iter().filter(is_busy).map(display).collect();
     if busy.is_empty() { String::new() } else { format!(" ({})", busy.join(", ")) }
 }
 
-fn shown(thread: &ThreadState) -> String {
+fn display(thread: &ThreadState) -> String {
     let ThreadState { id, name, state, waits_in, .. } = thread;
     let place = if waits_in.is_empty() { String::new() } else { format!(" in {waits_in}") };
     format!("{name} ({id}, {state}{place})")

@@ -29,16 +29,16 @@ async fn decide(
     context: RequestContext,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    let refuse = |code: ErrorCode| {
-        let refused = Err(ControllerError::new(code, ""));
-        response(&request, request.entries.iter().map(|_| refused.clone()))
+    let reject = |code: ErrorCode| {
+        let rejected = Err(ControllerError::new(code, ""));
+        response(&request, request.entries.iter().map(|_| rejected.clone()))
     };
     if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::AlterConfigs,
         AclResource::Cluster,
     ) {
-        return refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let alterations: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
     let dry = request.validate_only;
@@ -47,7 +47,7 @@ async fn decide(
     });
     match decided.await {
         Ok(results) => response(&request, results.into_iter()),
-        Err(code) => refuse(code),
+        Err(code) => reject(code),
     }
 }
 
@@ -71,10 +71,10 @@ fn response(
         entity_name: part.entity_name.clone(),
     };
     let entry = |(entry, result): (&AlterClientQuotasEntry, Result<(), ControllerError>)| {
-        let refused = result.err();
-        let message = refused.as_ref().map(|refused| refused.message.as_str());
+        let rejected = result.err();
+        let message = rejected.as_ref().map(|rejected| rejected.message.as_str());
         AlterClientQuotasEntryResponse {
-            error_code: refused.as_ref().map_or(ErrorCode::NONE, |refused| refused.code),
+            error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code),
             error_message: message.filter(|message| !message.is_empty()).map(Into::into),
             entity: entry.entity.iter().map(part).collect(),
         }

@@ -21,14 +21,14 @@ pub async fn handle(
     context: RequestContext,
     mut request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     request.resources.retain(|resource| {
         let set = resource.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         // An unauthorized client must get only the controller's authorization error.
         let message = unknown_directory(&broker, (kind, name), set)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
-        refused.extend(message.iter().map(|message| AlterConfigsResourceResponse {
+        rejected.extend(message.iter().map(|message| AlterConfigsResourceResponse {
             error_code: ErrorCode::INVALID_REQUEST,
             error_message: Some(message.as_str().into()),
             resource_type: kind,
@@ -36,11 +36,11 @@ pub async fn handle(
         }));
         message.is_none()
     });
-    if request.resources.is_empty() && !refused.is_empty() {
-        return AlterConfigsResponse { responses: refused, ..Default::default() };
+    if request.resources.is_empty() && !rejected.is_empty() {
+        return AlterConfigsResponse { responses: rejected, ..Default::default() };
     }
     let mut response = forward::forward_to_controller(broker, context, request, decide).await;
-    response.responses.extend(refused);
+    response.responses.extend(rejected);
     response
 }
 
@@ -86,11 +86,11 @@ async fn decide(
     let open = responses.iter_mut().filter(|response| response.error_code.is_none());
     match decided {
         Err(code) => open.for_each(|response| response.error_code = code),
-        Ok(answers) => {
-            for (response, answer) in open.zip(answers) {
-                if let Err(refused) = answer {
-                    response.error_code = refused.code;
-                    response.error_message = Some(refused.message.into());
+        Ok(replies) => {
+            for (response, reply) in open.zip(replies) {
+                if let Err(error) = reply {
+                    response.error_code = error.code;
+                    response.error_message = Some(error.message.into());
                 }
             }
         }

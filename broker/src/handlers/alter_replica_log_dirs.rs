@@ -28,19 +28,19 @@ pub async fn handle(
         AclOperation::Alter,
         AclResource::Cluster,
     );
-    let answered = blocking::spawn(move || {
-        answer(&request, |topic, index, path| {
+    let responded = blocking::spawn(move || {
+        respond(&request, |topic, index, path| {
             if !is_allowed {
                 return ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
             }
             broker.replicas.move_replica(topic, index, path).err().unwrap_or(ErrorCode::NONE)
         })
     });
-    answered.await.unwrap_or_default()
+    responded.await.unwrap_or_default()
 }
 
 /// Builds a response with one result per replica, grouped by topic.
-fn answer(
+fn respond(
     request: &AlterReplicaLogDirsRequest,
     begin: impl Fn(&Text, PartitionIndex, &Text) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {

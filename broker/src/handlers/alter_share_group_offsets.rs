@@ -32,14 +32,14 @@ pub async fn handle(
     let altered = client_change::to_its_end(async move {
         let group = request.group_id.clone();
         let response = alter(&broker, &context, request).await;
-        tell(&broker, &context, &group, &response);
+        notify(&broker, &context, &group, &response);
         response
     });
-    altered.await.unwrap_or_else(|| refused(ErrorCode::UNKNOWN_SERVER_ERROR))
+    altered.await.unwrap_or_else(|| rejected(ErrorCode::UNKNOWN_SERVER_ERROR))
 }
 
 /// Records the altered offsets of a group in the audit log.
-pub fn tell(
+pub fn notify(
     broker: &Broker,
     context: &RequestContext,
     group: &str,
@@ -57,7 +57,7 @@ pub fn tell(
     }
 }
 
-fn refused(error_code: ErrorCode) -> AlterShareGroupOffsetsResponse {
+fn rejected(error_code: ErrorCode) -> AlterShareGroupOffsetsResponse {
     AlterShareGroupOffsetsResponse {
         error_code,
         error_message: error_code.text().map(Text::from_static),
@@ -74,14 +74,14 @@ async fn alter(
     let checked = groups::check_share_protocol(broker)
         .and_then(|()| groups::check(broker, context, AclOperation::Read, &group));
     if let Err(code) = checked {
-        return refused(code);
+        return rejected(code);
     }
     let sizes = request.topics.iter().map(|it| (it.topic_name.len(), it.partitions.len()));
     if let Err(message) = check_partitions(&group, sizes) {
         let error_message = Some(message.into());
         return AlterShareGroupOffsetsResponse {
             error_message,
-            ..refused(ErrorCode::INVALID_REQUEST)
+            ..rejected(ErrorCode::INVALID_REQUEST)
         };
     }
     let may_read = |topic: &AlterShareGroupOffsetsRequestTopic| {
@@ -90,8 +90,8 @@ async fn alter(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::AlterShareOffsets(AlterShareGroupOffsetsRequest { topics, ..request });
-    let asked = groups::call_group_coordinator(broker, &group, request).await;
-    let mut response: AlterShareGroupOffsetsResponse = asked.unwrap_or_else(refused);
+    let requested = groups::call_group_coordinator(broker, &group, request).await;
+    let mut response: AlterShareGroupOffsetsResponse = requested.unwrap_or_else(rejected);
     if response.error_code.is_none() {
         response.responses.extend(denied.into_iter().map(denied_topic));
     }
@@ -100,11 +100,12 @@ async fn alter(
 
 fn denied_topic(topic: AlterShareGroupOffsetsRequestTopic) -> AlterShareGroupOffsetsResponseTopic {
     let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    let partitions = topic.partitions.iter().map(|asked| AlterShareGroupOffsetsResponsePartition {
-        partition_index: asked.partition_index,
-        error_code: code,
-        error_message: code.text().map(Text::from_static),
-    });
+    let partitions =
+        topic.partitions.iter().map(|requested| AlterShareGroupOffsetsResponsePartition {
+            partition_index: requested.partition_index,
+            error_code: code,
+            error_message: code.text().map(Text::from_static),
+        });
     AlterShareGroupOffsetsResponseTopic {
         partitions: partitions.collect(),
         topic_name: topic.topic_name,

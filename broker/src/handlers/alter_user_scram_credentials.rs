@@ -65,7 +65,7 @@ async fn decide(
         AclOperation::Alter,
         AclResource::Cluster,
     ) {
-        return refused(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return rejected(&request, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let changes = changes(&request);
     let is_reserved = |user: &str| Principal::user(user).is_of_nodes();
@@ -74,14 +74,14 @@ async fn decide(
     });
     let results = match decided.await {
         Ok(results) => results,
-        Err(code) => return refused(&request, code),
+        Err(code) => return rejected(&request, code),
     };
     let result = |(user, result): (Text, Result<(), ControllerError>)| {
-        let refused = result.err();
+        let rejected = result.err();
         AlterUserScramCredentialsResult {
             user,
-            error_code: refused.as_ref().map_or(ErrorCode::NONE, |refused| refused.code),
-            error_message: refused.map(|refused| refused.message.into()),
+            error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code),
+            error_message: rejected.map(|rejected| rejected.message.into()),
         }
     };
     AlterUserScramCredentialsResponse {
@@ -120,7 +120,7 @@ fn new_credential(upsertion: &AlterUserScramCredentialsUpsertion) -> CredentialC
 }
 
 /// Builds a response with the same error for every user.
-fn refused(
+fn rejected(
     request: &AlterUserScramCredentialsRequest,
     error_code: ErrorCode,
 ) -> AlterUserScramCredentialsResponse {

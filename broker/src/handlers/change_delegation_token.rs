@@ -113,5 +113,5 @@ async fn try_change(
     let decided = client_change::decide(broker, context, move |controller, now| {
         decide(controller, now, &id, &requester)
     });
-    decided.await?.map(|token| token.expiration_timestamp).map_err(|refused| refused.code)
+    decided.await?.map(|token| token.expiration_timestamp).map_err(|rejected| rejected.code)
 }

@@ -24,7 +24,7 @@ pub async fn handle(
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let group = request.group_id.clone();
-    let asked = async {
+    let requested = async {
         groups::check_consumer_protocol(&broker)?;
         groups::check(&broker, &context, AclOperation::Read, &group)?;
         for topic in request.subscribed_topic_names.iter().flatten() {
@@ -38,7 +38,7 @@ pub async fn handle(
         let request = GroupRequest::ConsumerHeartbeat(caller, request);
         groups::call_group_coordinator(&broker, &group, request).await
     };
-    asked.await.unwrap_or_else(|error_code| ConsumerGroupHeartbeatResponse {
+    requested.await.unwrap_or_else(|error_code| ConsumerGroupHeartbeatResponse {
         error_code,
         ..Default::default()
     })

@@ -57,7 +57,7 @@ where
     R::Response: Send,
 {
     if !is_from_its_node(&broker, &context, &request) {
-        return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     decide_for_node(&broker, request).await
 }
@@ -70,7 +70,7 @@ pub async fn heartbeat(
     request: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
     if !is_from_its_node(&broker, &context, &request) {
-        return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     context.peer.heartbeats_for.get_or_init(|| (request.broker_id, request.broker_epoch));
     decide_for_node(&broker, request).await
@@ -83,10 +83,10 @@ pub async fn registration(
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     if !is_from_its_node(&broker, &context, &request) {
-        return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     if request.cluster_id != broker.cluster_id {
-        return request.refuse(ErrorCode::INCONSISTENT_CLUSTER_ID);
+        return request.reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
     decide_for_node(&broker, request).await
 }
@@ -113,7 +113,7 @@ where
 {
     let decide = |broker: Arc<Broker>, context: RequestContext, request: R| async move {
         if !may(&broker, &context, AclOperation::Alter) {
-            return request.refuse(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+            return request.reject(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         }
         let decided =
             client_change::decide_with(&broker, &context, |authority| decide(request, authority))

@@ -35,7 +35,7 @@ async fn decide(
         error_message: message.map(Into::into),
     };
     let count = request.creations.len();
-    let refused = |error_code, message: Option<&str>| CreateAclsResponse {
+    let rejected = |error_code, message: Option<&str>| CreateAclsResponse {
         results: vec![fault(error_code, message.map(str::to_owned)); count],
         ..Default::default()
     };
@@ -44,21 +44,21 @@ async fn decide(
         AclOperation::Alter,
         AclResource::Cluster,
     ) {
-        return refused(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
+        return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     if !broker.security.authorizer.is_enforced() {
-        return refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
+        return rejected(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let acls: Vec<Acl> = request.creations.iter().map(new_acl).collect();
     let decided =
         client_change::decide(&broker, &context, move |controller, _| controller.create_acls(acls));
     let results = match decided.await {
         Ok(results) => results,
-        Err(code) => return refused(code, None),
+        Err(code) => return rejected(code, None),
     };
     let result = |result: Result<AclCreation, ControllerError>| match result {
         Ok(_) => CreateAclsResult::default(),
-        Err(refused) => fault(refused.code, Some(refused.message)),
+        Err(rejected) => fault(rejected.code, Some(rejected.message)),
     };
     CreateAclsResponse { results: results.into_iter().map(result).collect(), ..Default::default() }
 }

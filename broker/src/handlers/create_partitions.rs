@@ -35,7 +35,7 @@ async fn decide(
     let validate_only = request.validate_only;
     let may_alter =
         |name: &str| resolve::check(&broker, &context, AclOperation::Alter, name).is_ok();
-    let (allowed, refused): (Vec<_>, Vec<_>) =
+    let (allowed, rejected): (Vec<_>, Vec<_>) =
         request.topics.into_iter().partition(|topic| may_alter(&topic.name));
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let wanted: Vec<MorePartitions> = allowed
@@ -50,28 +50,28 @@ async fn decide(
         .collect();
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 3);
     let decided = client_change::decide(&broker, &context, move |controller, _| {
-        let (ControllerDecision { records, answer }, wait) = mutations
+        let (ControllerDecision { records, response }, wait) = mutations
             .spend(|quota| controller.create_partitions_within(&wanted, validate_only, quota));
-        ControllerDecision { records, answer: (answer, wait) }
+        ControllerDecision { records, response: (response, wait) }
     })
     .await;
     let wait = decided.as_ref().map_or(Duration::ZERO, |(_, wait)| *wait);
     let mut results: Vec<CreatePartitionsTopicResult> = match decided {
-        Ok((answers, _)) => names
+        Ok((responses, _)) => names
             .into_iter()
-            .zip(answers)
-            .map(|(name, answer)| match answer {
+            .zip(responses)
+            .map(|(name, response)| match response {
                 Ok(()) => result(name, ErrorCode::NONE, None),
-                Err(refused) => result(name, refused.code, Some(refused.message)),
+                Err(rejected) => result(name, rejected.code, Some(rejected.message)),
             })
             .collect(),
         Err(code) => names.into_iter().map(|name| result(name, code, None)).collect(),
     };
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    results.extend(refused.into_iter().map(|topic| result(topic.name, denied, None)));
+    results.extend(rejected.into_iter().map(|topic| result(topic.name, denied, None)));
     // A topic that is named twice has one result.
-    let mut answered = BTreeSet::new();
-    results.retain(|result| answered.insert(result.name.clone()));
+    let mut responded = BTreeSet::new();
+    results.retain(|result| responded.insert(result.name.clone()));
     CreatePartitionsResponse { throttle_time_ms: throttle::millis(wait), results }
 }
 

@@ -50,7 +50,7 @@ async fn decide(
         let resource = AclResource::Topic(name);
         broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
-    let (allowed, refused): (Vec<_>, Vec<_>) =
+    let (allowed, rejected): (Vec<_>, Vec<_>) =
         request.topics.into_iter().partition(|topic| may_create(&topic.name));
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
@@ -58,14 +58,14 @@ async fn decide(
     let without_effect = ConfigWarning::without_effect(ConfigResource::TOPIC, keys);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 6);
     let decided = client_change::decide(&broker, &context, move |controller, _| {
-        let (ControllerDecision { records, answer }, wait) =
+        let (ControllerDecision { records, response }, wait) =
             mutations.spend(|quota| controller.create_topics_within(&new, validate_only, quota));
         let describe = |(result, topic): (Result<_, _>, &NewTopic)| {
             let described = result.is_ok().then(|| controller.describe_new_topic(topic));
             (result, described.unwrap_or_default())
         };
-        let answer: Vec<_> = answer.into_iter().zip(&new).map(describe).collect();
-        ControllerDecision { records, answer: (answer, wait) }
+        let response: Vec<_> = response.into_iter().zip(&new).map(describe).collect();
+        ControllerDecision { records, response: (response, wait) }
     })
     .await;
     let wait = decided.as_ref().map_or(Duration::ZERO, |(_, wait)| *wait);
@@ -75,7 +75,7 @@ async fn decide(
             .zip(results)
             .map(|(name, (result, described))| {
                 let may_see_configs = may_see_configs(&name);
-                answer(name, result, may_see_configs.then_some(described))
+                respond(name, result, may_see_configs.then_some(described))
             })
             .collect(),
         Err(code) => names.into_iter().map(|name| fault(name, code, None)).collect(),
@@ -85,10 +85,10 @@ async fn decide(
     }
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let message = || denied.text().map(str::to_owned);
-    topics.extend(refused.into_iter().map(|topic| fault(topic.name, denied, message())));
+    topics.extend(rejected.into_iter().map(|topic| fault(topic.name, denied, message())));
     // A topic that is named twice has one result.
-    let mut answered = BTreeSet::new();
-    topics.retain(|topic| answered.insert(topic.name.clone()));
+    let mut responded = BTreeSet::new();
+    topics.retain(|topic| responded.insert(topic.name.clone()));
     CreateTopicsResponse { throttle_time_ms: throttle::millis(wait), topics }
 }
 
@@ -112,14 +112,14 @@ fn new_topic(topic: CreateTopicsTopic) -> NewTopic {
 }
 
 /// The result for a topic. `described` is its configuration; none if the client may not see that.
-fn answer(
+fn respond(
     name: Text,
     result: Result<CreatedTopic, ControllerError>,
     described: Option<Vec<ConfigDescription>>,
 ) -> CreateTopicsTopicResult {
     let created = match result {
         Ok(created) => created,
-        Err(refused) => return fault(name, refused.code, Some(refused.message)),
+        Err(error) => return fault(name, error.code, Some(error.message)),
     };
     let Some(described) = described else {
         return CreateTopicsTopicResult {

@@ -27,7 +27,7 @@ async fn decide(
     request: DeleteAclsRequest,
 ) -> DeleteAclsResponse {
     let count = request.filters.len();
-    let refused = |error_code, message: Option<&str>| {
+    let rejected = |error_code, message: Option<&str>| {
         let result = DeleteAclsFilterResult {
             error_code,
             error_message: message.map(Into::into),
@@ -40,15 +40,15 @@ async fn decide(
         AclOperation::Alter,
         AclResource::Cluster,
     ) {
-        return refused(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
+        return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, None);
     }
     if !broker.security.authorizer.is_enforced() {
-        return refused(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
+        return rejected(ErrorCode::SECURITY_DISABLED, Some(NO_AUTHORIZER));
     }
     let filters = request.filters.iter().map(AclFilter::try_from);
     let Ok(filters) = filters.collect::<Result<Vec<AclFilter>, _>>() else {
         let message = "A filter has an unknown type, operation or permission";
-        return refused(ErrorCode::INVALID_REQUEST, Some(message));
+        return rejected(ErrorCode::INVALID_REQUEST, Some(message));
     };
     let decided = client_change::decide(&broker, &context, move |controller, _| {
         controller.delete_acls(&filters)
@@ -56,8 +56,8 @@ async fn decide(
     .await;
     let deleted = match decided {
         Ok(Ok(deleted)) => deleted,
-        Ok(Err(error)) => return refused(error.code, Some(&error.message)),
-        Err(code) => return refused(code, None),
+        Ok(Err(error)) => return rejected(error.code, Some(&error.message)),
+        Err(code) => return rejected(code, None),
     };
     let result = |acls: Vec<Acl>| DeleteAclsFilterResult {
         matching_acls: acls.iter().map(matching).collect(),

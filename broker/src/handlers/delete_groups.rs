@@ -21,7 +21,7 @@ pub async fn handle(
 ) -> DeleteGroupsResponse {
     let deleted = client_change::to_its_end(async move {
         let response = delete(&broker, &context, request).await;
-        tell(&broker, &context, &response);
+        notify(&broker, &context, &response);
         response
     });
     // There is no result only if the node is shutting down.
@@ -29,7 +29,7 @@ pub async fn handle(
 }
 
 /// Records the deleted groups in the audit log.
-pub fn tell(broker: &Broker, context: &RequestContext, response: &DeleteGroupsResponse) {
+pub fn notify(broker: &Broker, context: &RequestContext, response: &DeleteGroupsResponse) {
     for deleted in response.results.iter().filter(|result| result.error_code.is_none()) {
         let resource = audit::resource(AclResourceType::Group, &deleted.group_id);
         broker.security.audit.changed(context.origin(), AuditedChange::new(resource, "deleted"));
@@ -48,8 +48,9 @@ async fn delete(
         if !named.insert(group_id.clone()) {
             continue;
         }
-        let asked = GroupRequest::Delete(group_id.clone());
-        let deleted = groups::ask(broker, context, AclOperation::Delete, &group_id, asked).await;
+        let requested = GroupRequest::Delete(group_id.clone());
+        let deleted =
+            groups::ask(broker, context, AclOperation::Delete, &group_id, requested).await;
         results.push(deleted.unwrap_or_else(|error_code| DeleteGroupsResult {
             group_id,
             error_code,

@@ -65,11 +65,11 @@ fn delete_all(
             partitions: topic
                 .partitions
                 .iter()
-                .map(|asked| match delete(broker, context, &topic.name, asked) {
+                .map(|requested| match delete(broker, context, &topic.name, requested) {
                     Ok((partition, low_watermark)) => {
                         partitions.push(Some(partition));
                         DeleteRecordsPartitionResult {
-                            partition_index: asked.partition_index,
+                            partition_index: requested.partition_index,
                             low_watermark,
                             error_code: ErrorCode::NONE,
                         }
@@ -77,7 +77,7 @@ fn delete_all(
                     Err(error_code) => {
                         partitions.push(None);
                         DeleteRecordsPartitionResult {
-                            partition_index: asked.partition_index,
+                            partition_index: requested.partition_index,
                             low_watermark: Offset::NONE,
                             error_code,
                         }
@@ -94,19 +94,20 @@ fn delete(
     broker: &Broker,
     context: &RequestContext,
     topic: &Text,
-    asked: &DeleteRecordsPartition,
+    requested: &DeleteRecordsPartition,
 ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
     let topic = resolve::topic(broker, context, AclOperation::Delete, TopicKey::Name(topic))?;
     if topic.is_internal {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    let partition = broker.replicas.leading(&topic.id, asked.partition_index)?;
-    let deleted = partition.delete_records_before(asked.offset).map_err(|error| match error {
-        DeleteRecordsError::OutOfRange => ErrorCode::OFFSET_OUT_OF_RANGE,
-        DeleteRecordsError::OnlyCompacted => ErrorCode::POLICY_VIOLATION,
-        DeleteRecordsError::Storage(error) => storage_code(&error),
-    })?;
-    audit_deletion(broker, context, &topic.name, asked.partition_index, deleted);
+    let partition = broker.replicas.leading(&topic.id, requested.partition_index)?;
+    let deleted =
+        partition.delete_records_before(requested.offset).map_err(|error| match error {
+            DeleteRecordsError::OutOfRange => ErrorCode::OFFSET_OUT_OF_RANGE,
+            DeleteRecordsError::OnlyCompacted => ErrorCode::POLICY_VIOLATION,
+            DeleteRecordsError::Storage(error) => storage_code(&error),
+        })?;
+    audit_deletion(broker, context, &topic.name, requested.partition_index, deleted);
     Ok((partition, deleted))
 }
 

@@ -29,14 +29,14 @@ pub async fn handle(
     let deleted = client_change::to_its_end(async move {
         let group = request.group_id.clone();
         let response = delete(&broker, &context, request).await;
-        tell(&broker, &context, &group, &response);
+        notify(&broker, &context, &group, &response);
         response
     });
-    deleted.await.unwrap_or_else(|| refused(ErrorCode::UNKNOWN_SERVER_ERROR))
+    deleted.await.unwrap_or_else(|| rejected(ErrorCode::UNKNOWN_SERVER_ERROR))
 }
 
 /// Records in the audit log the topics whose offsets were deleted.
-pub fn tell(
+pub fn notify(
     broker: &Broker,
     context: &RequestContext,
     group: &str,
@@ -49,7 +49,7 @@ pub fn tell(
     }
 }
 
-fn refused(error_code: ErrorCode) -> DeleteShareGroupOffsetsResponse {
+fn rejected(error_code: ErrorCode) -> DeleteShareGroupOffsetsResponse {
     DeleteShareGroupOffsetsResponse {
         error_code,
         error_message: error_code.text().map(Text::from_static),
@@ -66,7 +66,7 @@ async fn delete(
     let checked = groups::check_share_protocol(broker)
         .and_then(|()| groups::check(broker, context, AclOperation::Delete, &group));
     if let Err(code) = checked {
-        return refused(code);
+        return rejected(code);
     }
     let may_read = |topic: &DeleteShareGroupOffsetsRequestTopic| {
         resolve::check(broker, context, AclOperation::Read, &topic.topic_name).is_ok()
@@ -74,8 +74,8 @@ async fn delete(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::DeleteShareOffsets(DeleteShareGroupOffsetsRequest { topics, ..request });
-    let asked = groups::call_group_coordinator(broker, &group, request).await;
-    let mut response: DeleteShareGroupOffsetsResponse = asked.unwrap_or_else(refused);
+    let requested = groups::call_group_coordinator(broker, &group, request).await;
+    let mut response: DeleteShareGroupOffsetsResponse = requested.unwrap_or_else(rejected);
     if response.error_code.is_none() {
         response.responses.extend(denied.into_iter().map(denied_topic));
     }

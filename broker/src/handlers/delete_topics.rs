@@ -42,12 +42,12 @@ async fn decide(
     let mut results: Vec<DeleteTopicsResult> = by_name
         .chain(by_either)
         .map(|(name, topic_id)| {
-            let refused = refusal(&broker, &context, name.as_ref(), topic_id);
+            let rejected = rejection_reason(&broker, &context, name.as_ref(), topic_id);
             DeleteTopicsResult {
                 name,
                 topic_id,
-                error_code: refused.map_or(ErrorCode::NONE, |(code, _)| code),
-                error_message: refused.map(|(_, message)| message.into()),
+                error_code: rejected.map_or(ErrorCode::NONE, |(code, _)| code),
+                error_message: rejected.map(|(_, message)| message.into()),
             }
         })
         .collect();
@@ -59,42 +59,42 @@ async fn decide(
             None => TopicRef::Id(result.topic_id),
         })
         .collect();
-    let rights = DeletionPermissions::new(broker.clone(), &context);
+    let permissions = DeletionPermissions::new(broker.clone(), &context);
     let mutations = broker.limits.quotas().mutations(&context, context.version >= 5);
     let decided = client_change::decide(&broker, &context, move |controller, _| {
-        let (ControllerDecision { records, answer }, wait) =
-            mutations.spend(|quota| delete(controller, &rights, &wanted, quota));
-        ControllerDecision { records, answer: (answer, wait) }
+        let (ControllerDecision { records, response }, wait) =
+            mutations.spend(|quota| delete(controller, &permissions, &wanted, quota));
+        ControllerDecision { records, response: (response, wait) }
     })
     .await;
     let wait = decided.as_ref().map_or(Duration::ZERO, |(_, wait)| *wait);
     let open = results.iter_mut().filter(|result| result.error_code.is_none());
     match decided {
         Err(code) => open.for_each(|result| result.error_code = code),
-        Ok((answers, _)) => {
-            for (result, answer) in open.zip(answers) {
-                match answer {
+        Ok((responses, _)) => {
+            for (result, response) in open.zip(responses) {
+                match response {
                     Ok((name, topic_id)) => {
                         result.name = Some(name);
                         result.topic_id = topic_id;
                     }
-                    Err((name, refused)) => {
+                    Err((name, rejected)) => {
                         result.name = result.name.take().or(name);
-                        result.error_code = refused.code;
-                        result.error_message = Some(refused.message.into());
+                        result.error_code = rejected.code;
+                        result.error_message = Some(rejected.message.into());
                     }
                 }
             }
         }
     }
     // A topic that is named twice has one result.
-    let mut answered = BTreeSet::new();
-    results.retain(|result| answered.insert((result.name.clone(), result.topic_id)));
+    let mut responded = BTreeSet::new();
+    results.retain(|result| responded.insert((result.name.clone(), result.topic_id)));
     DeleteTopicsResponse { throttle_time_ms: throttle::millis(wait), responses: results }
 }
 
 /// Runs the checks that need no controller. Returns the error code and a message.
-fn refusal(
+fn rejection_reason(
     broker: &Broker,
     context: &RequestContext,
     name: Option<&Text>,
@@ -121,21 +121,23 @@ type DeletionRejection = (Option<Text>, ControllerError);
 /// because the broker's may be older.
 fn delete(
     controller: &Controller,
-    rights: &DeletionPermissions,
+    permissions: &DeletionPermissions,
     wanted: &[TopicRef],
     quota: &mut MutationQuota,
 ) -> ControllerDecision<Vec<Result<(Text, Uuid), DeletionRejection>>> {
-    let refusals: Vec<Option<DeletionRejection>> =
-        wanted.iter().map(|topic| rights.refusal(controller.image(), topic)).collect();
-    let allowed = wanted.iter().zip(&refusals).filter(|(_, refused)| refused.is_none());
+    let rejections: Vec<Option<DeletionRejection>> = wanted
+        .iter()
+        .map(|topic| permissions.rejection_reason(controller.image(), topic))
+        .collect();
+    let allowed = wanted.iter().zip(&rejections).filter(|(_, rejected)| rejected.is_none());
     let allowed: Vec<TopicRef> = allowed.map(|(topic, _)| topic.clone()).collect();
-    let ControllerDecision { records, answer } = controller.delete_topics_within(&allowed, quota);
-    let mut deleted = answer.into_iter();
-    let answer = refusals.into_iter().filter_map(|refused| match refused {
-        Some(refused) => Some(Err(refused)),
-        None => deleted.next().map(|deleted| deleted.map_err(|refused| (None, refused))),
+    let ControllerDecision { records, response } = controller.delete_topics_within(&allowed, quota);
+    let mut deleted = response.into_iter();
+    let response = rejections.into_iter().filter_map(|rejected| match rejected {
+        Some(rejected) => Some(Err(rejected)),
+        None => deleted.next().map(|deleted| deleted.map_err(|rejected| (None, rejected))),
     });
-    ControllerDecision { records, answer: answer.collect() }
+    ControllerDecision { records, response: response.collect() }
 }
 
 /// A client's permissions on the topics that it wants to delete.
@@ -161,7 +163,11 @@ impl DeletionPermissions {
 
     /// Why the client may not delete a topic. Missing topics are left to the controller, except
     /// those whose absence the client may not learn of.
-    fn refusal(&self, image: &MetadataImage, topic: &TopicRef) -> Option<DeletionRejection> {
+    fn rejection_reason(
+        &self,
+        image: &MetadataImage,
+        topic: &TopicRef,
+    ) -> Option<DeletionRejection> {
         let (name, exists) = match topic {
             TopicRef::Name(name) => (name, image.topic(name).is_some()),
             TopicRef::Id(id) => (image.topic_by_id(*id)?.name(), true),
@@ -171,7 +177,7 @@ impl DeletionPermissions {
             return None;
         }
         let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        let refused = ControllerError::new(denied, denied.text().unwrap_or_default());
-        Some((may_describe.then(|| name.clone()), refused))
+        let rejected = ControllerError::new(denied, denied.text().unwrap_or_default());
+        Some((may_describe.then(|| name.clone()), rejected))
     }
 }

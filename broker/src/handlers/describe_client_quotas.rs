@@ -34,9 +34,9 @@ pub async fn handle(
         Ok(entries) => {
             DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
         }
-        Err(refused) => DescribeClientQuotasResponse {
-            error_code: refused.code,
-            error_message: (!refused.message.is_empty()).then(|| refused.message.into()),
+        Err(error) => DescribeClientQuotasResponse {
+            error_code: error.code,
+            error_message: (!error.message.is_empty()).then(|| error.message.into()),
             ..Default::default()
         },
     }

@@ -77,11 +77,11 @@ pub async fn handle(
     let results = request
         .resources
         .into_iter()
-        .filter(|asked| seen.insert((asked.resource_type, asked.resource_name.clone())))
-        .map(|asked| {
+        .filter(|requested| seen.insert((requested.resource_type, requested.resource_name.clone())))
+        .map(|requested| {
             let found = counts
-                .add(asked.resource_type)
-                .and_then(|()| describe(&broker, &context, &resolver, &asked, show));
+                .add(requested.resource_type)
+                .and_then(|()| describe(&broker, &context, &resolver, &requested, show));
             let (error_code, error_message, configs) = match found {
                 Ok(configs) => (ErrorCode::NONE, None, configs),
                 Err((code, message)) => (code, Some(message.into()), Vec::new()),
@@ -89,8 +89,8 @@ pub async fn handle(
             DescribeConfigsResult {
                 error_code,
                 error_message,
-                resource_type: asked.resource_type,
-                resource_name: asked.resource_name,
+                resource_type: requested.resource_type,
+                resource_name: requested.resource_name,
                 configs,
             }
         })
@@ -102,20 +102,20 @@ fn describe(
     broker: &Broker,
     context: &RequestContext,
     resolver: &ConfigResolver<'_>,
-    asked: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
     show: DescribeOptions,
 ) -> Result<Vec<DescribeConfigsConfig>, (ErrorCode, String)> {
-    let name = &asked.resource_name;
+    let name = &requested.resource_name;
     // An empty list means all keys, as null does.
-    let wanted = asked.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
-    let resource = (asked.resource_type, &**name);
-    if let Some(observed) = observed(broker, context, asked) {
+    let wanted = requested.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
+    let resource = (requested.resource_type, &**name);
+    if let Some(observed) = observed(broker, context, requested) {
         return observed;
     }
     check_config_permission(broker, context, AclOperation::DescribeConfigs, resource)
         .map_err(|denied| (denied, denied.text().unwrap_or_default().into()))?;
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
-    let described = match asked.resource_type {
+    let described = match requested.resource_type {
         TOPIC => {
             check_name(name).map_err(|why| (ErrorCode::INVALID_TOPIC_EXCEPTION, why))?;
             if resolver.image.topic(name).is_none() {
@@ -126,8 +126,8 @@ fn describe(
         }
         BROKER if name.is_empty() => describe_broker(resolver, true, wanted),
         BROKER | BROKER_LOGGER => {
-            check_broker(broker.node_id, asked)?;
-            if asked.resource_type == BROKER_LOGGER {
+            check_broker(broker.node_id, requested)?;
+            if requested.resource_type == BROKER_LOGGER {
                 return Ok(broker_loggers::describe(wanted));
             }
             describe_broker(resolver, false, wanted)
@@ -148,10 +148,11 @@ fn describe(
 fn observed(
     broker: &Broker,
     context: &RequestContext,
-    asked: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
 ) -> Option<Result<Vec<DescribeConfigsConfig>, (ErrorCode, String)>> {
-    let [key] = asked.configuration_keys.as_deref()? else { return None };
-    if asked.resource_type != BROKER || *asked.resource_name != *broker.node_id.to_string() {
+    let [key] = requested.configuration_keys.as_deref()? else { return None };
+    if requested.resource_type != BROKER || *requested.resource_name != *broker.node_id.to_string()
+    {
         return None;
     }
     let (kind, name) = StatusKind::from_setting(key)?;
@@ -187,9 +188,12 @@ fn parts_of(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Checks that the request is about this broker: each broker describes only itself.
-fn check_broker(node: NodeId, asked: &DescribeConfigsResource) -> Result<(), (ErrorCode, String)> {
-    let name = &asked.resource_name;
-    let or_empty = if asked.resource_type == BROKER { " or empty string," } else { "" };
+fn check_broker(
+    node: NodeId,
+    requested: &DescribeConfigsResource,
+) -> Result<(), (ErrorCode, String)> {
+    let name = &requested.resource_name;
+    let or_empty = if requested.resource_type == BROKER { " or empty string," } else { "" };
     let message = match name.parse::<i32>() {
         Ok(id) if id == node.0 => return Ok(()),
         Ok(id) => {

@@ -21,8 +21,9 @@ pub async fn handle(
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     for group in duplicates::distinct(request.groups) {
-        let asked = GroupRequest::Describe(groups::caller(&context), group.clone());
-        let described = groups::ask(&broker, &context, AclOperation::Describe, &group, asked).await;
+        let requested = GroupRequest::Describe(groups::caller(&context), group.clone());
+        let described =
+            groups::ask(&broker, &context, AclOperation::Describe, &group, requested).await;
         let mut described = described.unwrap_or_else(|error_code| DescribeGroupsGroup {
             error_code,
             group_id: group,

@@ -43,14 +43,14 @@ pub async fn handle(
                 .partition_indexes
                 .iter()
                 .filter(|index| seen.insert((&topic.name, **index)))
-                .map(|index| answer(*index, look(&topic.name, *index)))
+                .map(|index| respond(*index, look(&topic.name, *index)))
                 .collect(),
         })
         .collect();
     DescribeProducersResponse { topics, ..Default::default() }
 }
 
-fn answer(
+fn respond(
     partition_index: PartitionIndex,
     found: Result<Vec<milena_storage::ActiveProducer>, ErrorCode>,
 ) -> DescribeProducersPartitionResponse {

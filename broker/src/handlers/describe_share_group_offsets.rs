@@ -35,16 +35,16 @@ pub async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     let mut named = NamedOffsets::default();
-    for mut asked in request.groups {
-        if asked.topics.is_none() && !named.add_whole_group(&asked.group_id) {
+    for mut requested in request.groups {
+        if requested.topics.is_none() && !named.add_whole_group(&requested.group_id) {
             continue;
         }
-        let partitions = named.of_group(&asked.group_id);
-        for topic in asked.topics.iter_mut().flatten() {
+        let partitions = named.of_group(&requested.group_id);
+        for topic in requested.topics.iter_mut().flatten() {
             partitions.retain_new(&topic.topic_name, Uuid::ZERO, &mut topic.partitions);
         }
-        let group_id = asked.group_id.clone();
-        let described = describe(&broker, &context, asked).await;
+        let group_id = requested.group_id.clone();
+        let described = describe(&broker, &context, requested).await;
         groups.push(described.unwrap_or_else(|error_code| {
             DescribeShareGroupOffsetsResponseGroup {
                 group_id,
@@ -60,19 +60,19 @@ pub async fn handle(
 async fn describe(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    asked: DescribeShareGroupOffsetsRequestGroup,
+    requested: DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<DescribeShareGroupOffsetsResponseGroup, ErrorCode> {
-    let DescribeShareGroupOffsetsRequestGroup { group_id, topics } = asked;
+    let DescribeShareGroupOffsetsRequestGroup { group_id, topics } = requested;
     groups::check_share_protocol(broker)?;
     groups::check(broker, context, AclOperation::Describe, &group_id)?;
-    let asked = match topics {
+    let requested = match topics {
         Some(topics) => topics,
         None => known_topics(broker, context, &group_id).await?,
     };
-    let sizes = asked.iter().map(|topic| (topic.topic_name.len(), topic.partitions.len()));
+    let sizes = requested.iter().map(|topic| (topic.topic_name.len(), topic.partitions.len()));
     check_partitions(&group_id, sizes).map_err(|_| ErrorCode::INVALID_REQUEST)?;
-    let mut topics = Vec::with_capacity(asked.len());
-    for topic in asked {
+    let mut topics = Vec::with_capacity(requested.len());
+    for topic in requested {
         topics.push(describe_topic(broker, context, &group_id, topic).await);
     }
     Ok(DescribeShareGroupOffsetsResponseGroup { group_id, topics, ..Default::default() })
@@ -84,8 +84,8 @@ async fn known_topics(
     context: &RequestContext,
     group: &Text,
 ) -> Result<Vec<DescribeShareGroupOffsetsRequestTopic>, ErrorCode> {
-    let asked = GroupRequest::SharePartitions(group.clone());
-    let known: SharePartitions = groups::call_group_coordinator(broker, group, asked).await?;
+    let requested = GroupRequest::SharePartitions(group.clone());
+    let known: SharePartitions = groups::call_group_coordinator(broker, group, requested).await?;
     let image = broker.metadata.image_owned();
     let named = |(id, partitions)| {
         let topic_name = image.topic_by_id(id)?.name().clone();
@@ -99,16 +99,16 @@ async fn describe_topic(
     broker: &Broker,
     context: &RequestContext,
     group: &Text,
-    asked: DescribeShareGroupOffsetsRequestTopic,
+    requested: DescribeShareGroupOffsetsRequestTopic,
 ) -> DescribeShareGroupOffsetsResponseTopic {
-    let DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } = asked;
+    let DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } = requested;
     if let Err(code) = resolve::check(broker, context, AclOperation::Describe, &topic_name) {
-        let refused = |partition_index| DescribeShareGroupOffsetsResponsePartition {
+        let rejected = |partition_index| DescribeShareGroupOffsetsResponsePartition {
             error_code: code,
             error_message: code.text().map(Text::from_static),
             ..without_offset(partition_index)
         };
-        let partitions = partitions.into_iter().map(refused).collect();
+        let partitions = partitions.into_iter().map(rejected).collect();
         return DescribeShareGroupOffsetsResponseTopic {
             topic_name,
             topic_id: Uuid::ZERO,

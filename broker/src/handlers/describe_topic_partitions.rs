@@ -47,9 +47,9 @@ pub async fn handle(
     // A cursor must point to one of the requested topics.
     let is_foreign = request.cursor.is_some() && !all && !names.contains(&from_topic);
     if is_foreign || from_partition < PartitionIndex(0) {
-        let refused = |name| fault(name, ErrorCode::INVALID_REQUEST, i32::MIN);
+        let rejected = |name| fault(name, ErrorCode::INVALID_REQUEST, i32::MIN);
         return DescribeTopicPartitionsResponse {
-            topics: names.iter().map(refused).collect(),
+            topics: names.iter().map(rejected).collect(),
             ..Default::default()
         };
     }

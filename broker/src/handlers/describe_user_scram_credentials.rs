@@ -66,7 +66,7 @@ fn all(image: &MetadataImage) -> Vec<DescribeUserScramCredentialsResult> {
 fn one(image: &MetadataImage, user: Text, count: usize) -> DescribeUserScramCredentialsResult {
     let credentials = image.credentials_of(&user);
     let credential_infos: Vec<_> = credentials.map(summary).collect();
-    let refusal = if count > 1 {
+    let rejection = if count > 1 {
         let why = "Cannot describe SCRAM credentials for the same user twice in a single request";
         Some((ErrorCode::DUPLICATE_RESOURCE, why))
     } else if credential_infos.is_empty() {
@@ -75,7 +75,7 @@ fn one(image: &MetadataImage, user: Text, count: usize) -> DescribeUserScramCred
     } else {
         None
     };
-    match refusal {
+    match rejection {
         Some((error_code, why)) => DescribeUserScramCredentialsResult {
             error_code,
             error_message: Some(format!("{why}: {user}").into()),

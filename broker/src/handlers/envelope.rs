@@ -26,13 +26,13 @@ pub async fn handle(
     request: EnvelopeRequest,
     start: StartForwarded,
 ) -> EnvelopeResponse {
-    match answer(broker, &context, request, start).await {
+    match respond(broker, &context, request, start).await {
         Ok(data) => EnvelopeResponse { response_data: Some(data), error_code: ErrorCode::NONE },
         Err(error_code) => EnvelopeResponse { response_data: None, error_code },
     }
 }
 
-async fn answer(
+async fn respond(
     broker: Arc<Broker>,
     context: &RequestContext,
     request: EnvelopeRequest,
@@ -57,11 +57,11 @@ async fn answer(
         is_forwarded: true,
         ..(*context.peer).clone()
     };
-    let answer = match start(&broker, &Arc::new(client), request.request_data)? {
-        StartedRequest::Done(answer) => answer,
+    let response = match start(&broker, &Arc::new(client), request.request_data)? {
+        StartedRequest::Done(response) => response,
         StartedRequest::Produce(later) | StartedRequest::Other(later) => later.await,
     };
-    match answer {
+    match response {
         ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
             Ok(without_length(chunks))
         }

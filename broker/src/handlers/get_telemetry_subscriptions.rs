@@ -29,8 +29,8 @@ pub fn handle(
     context: &RequestContext,
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
-    let asked = request.client_instance_id;
-    let client_instance_id = if asked == Uuid::ZERO { new_uuid() } else { asked };
+    let requested = request.client_instance_id;
+    let client_instance_id = if requested == Uuid::ZERO { new_uuid() } else { requested };
     let wanted = wanted_metrics(broker, context, client_instance_id);
     let clients = &broker.metrics.observed.clients;
     if let Err(error_code) = clients.ask(client_instance_id, &wanted) {

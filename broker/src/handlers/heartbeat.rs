@@ -20,6 +20,8 @@ pub async fn handle(
 ) -> HeartbeatResponse {
     let group = request.group_id.clone();
     let request = GroupRequest::Heartbeat(request);
-    let asked = groups::ask(&broker, &context, AclOperation::Read, &group, request);
-    asked.await.unwrap_or_else(|error_code| HeartbeatResponse { error_code, ..Default::default() })
+    let requested = groups::ask(&broker, &context, AclOperation::Read, &group, request);
+    requested
+        .await
+        .unwrap_or_else(|error_code| HeartbeatResponse { error_code, ..Default::default() })
 }

@@ -45,18 +45,18 @@ pub async fn handle(
         let is_once = counts.get(&*logger.resource_name) == Some(&1);
         alter_loggers(&broker, &context, logger, is_once, validate_only)
     });
-    let mut answered: Vec<_> = changed.collect();
+    let mut responded: Vec<_> = changed.collect();
     resources.retain(|resource| {
         if let Some(response) = skip_damaged::handle(&broker, &context, resource, validate_only) {
-            answered.push(response);
+            responded.push(response);
             return false;
         }
         // An unauthorized client must get only the controller's authorization error.
         let (kind, name) = (resource.resource_type, &resource.resource_name);
-        let refused = unknown_directory_of(&broker, resource)
+        let rejected = unknown_directory_of(&broker, resource)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
-        let is_good = refused.is_none();
-        answered.extend(refused);
+        let is_good = rejected.is_none();
+        responded.extend(rejected);
         is_good
     });
     let mut response = if resources.is_empty() {
@@ -65,7 +65,7 @@ pub async fn handle(
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
         forward::forward_to_controller(broker, context, request, decide).await
     };
-    response.responses.extend(answered);
+    response.responses.extend(responded);
     response
 }
 
@@ -195,11 +195,11 @@ async fn decide(
     let open = responses.iter_mut().filter(|response| response.error_code.is_none());
     match decided {
         Err(code) => open.for_each(|response| response.error_code = code),
-        Ok(answers) => {
-            for (response, answer) in open.zip(answers) {
-                if let Err(refused) = answer {
-                    response.error_code = refused.code;
-                    response.error_message = Some(refused.message.into());
+        Ok(replies) => {
+            for (response, reply) in open.zip(replies) {
+                if let Err(error) = reply {
+                    response.error_code = error.code;
+                    response.error_message = Some(error.message.into());
                 }
             }
         }

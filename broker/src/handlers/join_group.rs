@@ -23,15 +23,15 @@ pub async fn handle(
     let group = request.group_id.clone();
     let member_id = request.member_id.clone();
     let request = GroupRequest::Join(groups::caller(&context), request);
-    let asked = groups::ask_while_allowed(&broker, &context, &group, request);
-    let answer: Result<JoinGroupResponse, _> = asked.await;
-    let mut answer = answer.unwrap_or_else(|error_code| JoinGroupResponse {
+    let requested = groups::request_while_allowed(&broker, &context, &group, request);
+    let response: Result<JoinGroupResponse, _> = requested.await;
+    let mut response = response.unwrap_or_else(|error_code| JoinGroupResponse {
         error_code,
         member_id,
         ..Default::default()
     });
     if context.version < FIRST_WITH_NULL_PROTOCOL {
-        answer.protocol_name.get_or_insert_default();
+        response.protocol_name.get_or_insert_default();
     }
-    answer
+    response
 }

@@ -28,13 +28,13 @@ pub async fn handle(
         request.members = vec![LeaveGroupMember { member_id, ..Default::default() }];
     }
     let request = GroupRequest::Leave(request);
-    let asked = groups::ask(&broker, &context, AclOperation::Read, &group, request).await;
-    let mut answer: LeaveGroupResponse =
-        asked.unwrap_or_else(|error_code| LeaveGroupResponse { error_code, ..Default::default() });
+    let requested = groups::ask(&broker, &context, AclOperation::Read, &group, request).await;
+    let mut response: LeaveGroupResponse = requested
+        .unwrap_or_else(|error_code| LeaveGroupResponse { error_code, ..Default::default() });
     if context.version < FIRST_WITH_LIST
-        && let Some(only) = answer.members.pop()
+        && let Some(only) = response.members.pop()
     {
-        answer.error_code = only.error_code;
+        response.error_code = only.error_code;
     }
-    answer
+    response
 }

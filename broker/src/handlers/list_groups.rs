@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{Answer, GroupRequest};
+use milena_cluster::group::{GroupRequest, Reply};
 use milena_cluster::request_limits::MAX_FILTER_NAMES;
 use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
@@ -29,7 +29,7 @@ pub async fn handle(
     for shard in shards {
         let (states, types) = (request.states_filter.clone(), request.types_filter.clone());
         match shard.ask(GroupRequest::List { states, types }).await {
-            Ok(Answer::List(listed)) => groups.extend(listed),
+            Ok(Reply::List(listed)) => groups.extend(listed),
             Ok(_) => {}
             Err(code) => fault = Some(code),
         }

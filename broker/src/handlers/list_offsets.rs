@@ -51,8 +51,8 @@ pub async fn handle(
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let allowed = resolve::check(&broker, &context, AclOperation::Describe, &topic.name);
-        for asked in topic.partitions {
-            let index = asked.partition_index;
+        for requested in topic.partitions {
+            let index = requested.partition_index;
             let key = (topic.name.clone(), index);
             let found = if let Err(code) = allowed {
                 Err(code)
@@ -69,19 +69,19 @@ pub async fn handle(
                     committed_only: request.isolation_level == 1,
                     is_consumer: request.replica_id.0 == -1,
                 };
-                match look.find(&topic.name, &asked) {
-                    Ok(partition) => look.place(partition, asked).await,
+                match look.find(&topic.name, &requested) {
+                    Ok(partition) => look.place(partition, requested).await,
                     Err(code) => Err(code),
                 }
             };
-            partitions.push(answer(index, found));
+            partitions.push(respond(index, found));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
     }
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-fn answer(
+fn respond(
     partition_index: milena_protocol::ids::PartitionIndex,
     found: Result<TimestampedOffset, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
@@ -104,10 +104,10 @@ impl OffsetLookup {
     fn find(
         &self,
         topic: &milena_protocol::codec::Text,
-        asked: &ListOffsetsPartition,
+        requested: &ListOffsetsPartition,
     ) -> Result<Arc<Partition>, ErrorCode> {
         // The first version that has the sentinel.
-        let needs = match asked.timestamp.0 {
+        let needs = match requested.timestamp.0 {
             MAX_TIMESTAMP => 7,
             EARLIEST_LOCAL => 8,
             LATEST_TIERED => 9,
@@ -119,19 +119,19 @@ impl OffsetLookup {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         let topic = resolve::existing_topic(&self.broker, TopicKey::Name(topic))?;
-        let partition = self.broker.replicas.leading(&topic.id, asked.partition_index)?;
-        partition.check_epoch(asked.current_leader_epoch)?;
+        let partition = self.broker.replicas.leading(&topic.id, requested.partition_index)?;
+        partition.check_epoch(requested.current_leader_epoch)?;
         Ok(partition)
     }
 
     async fn place(
         &self,
         partition: Arc<Partition>,
-        asked: ListOffsetsPartition,
+        requested: ListOffsetsPartition,
     ) -> Result<TimestampedOffset, ErrorCode> {
         let offsets = partition.reader().offsets();
         let epoch = partition.leader_epoch();
-        let looks_back = matches!(asked.timestamp.0, EARLIEST | EARLIEST_LOCAL);
+        let looks_back = matches!(requested.timestamp.0, EARLIEST | EARLIEST_LOCAL);
         if self.is_consumer && !looks_back && partition.is_catching_up() {
             // A new leader's high watermark may still be below the one that the previous leader
             // reported. Consumers must not see it go back (KIP-207).
@@ -148,7 +148,7 @@ impl OffsetLookup {
             offsets.high_watermark
         };
         let none = (Timestamp::NONE, Offset::NONE, LeaderEpoch::NONE);
-        match asked.timestamp.0 {
+        match requested.timestamp.0 {
             LATEST => Ok((Timestamp::NONE, upper, epoch)),
             EARLIEST | EARLIEST_LOCAL => {
                 let start = offsets.log_start_offset;

@@ -40,7 +40,7 @@ async fn decide(
     }
     let list = move |DecisionContext { controller, .. }: DecisionContext<'_>| ControllerDecision {
         records: Vec::new(),
-        answer: list_reassignments(controller.image(), &request),
+        response: list_reassignments(controller.image(), &request),
     };
     broker.controllers.local.call_with(list).await.unwrap_or_else(fault)
 }

@@ -42,20 +42,21 @@ pub async fn handle(
         None => true,
         Some(topics) => context.version == 0 && topics.is_empty(),
     };
-    let asked = request.topics.unwrap_or_default();
-    if let Some(refused) = refuse(&context, &asked) {
-        return refused;
+    let requested = request.topics.unwrap_or_default();
+    if let Some(rejected) = reject(&context, &requested) {
+        return rejected;
     }
     let creates = request.allow_auto_topic_creation
         && broker.config.get(broker_keys::AUTO_CREATE_TOPICS_ENABLE);
     let not_creatable = if creates {
-        let names = asked.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
+        let names =
+            requested.iter().filter(|topic| !is_by_id(topic)).filter_map(|t| t.name.as_ref());
         auto_create::create_missing(&broker, &context, names).await
     } else {
         BTreeSet::new()
     };
     // A response without topics names no leader.
-    if all || !asked.is_empty() {
+    if all || !requested.is_empty() {
         wait_for_leader_changes(&broker).await;
     }
     let image = broker.metadata.image_owned();
@@ -73,7 +74,7 @@ pub async fn handle(
             .map(|t| look.topic(t))
             .collect()
     } else {
-        distinct(&asked).map(|topic| look.asked(topic)).collect()
+        distinct(&requested).map(|topic| look.requested(topic)).collect()
     };
     let brokers = broker.endpoints.live_brokers(&image, &context.peer);
     let controller_id = brokers.first().map_or(NodeId::NONE, |broker| broker.node_id);
@@ -134,9 +135,9 @@ async fn wait_for_new_leaders(metadata: &MetadataCache, absent: &UnreachableLead
 }
 
 /// Deduplicates topics: a small request must not cause a huge response.
-fn distinct(asked: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
+fn distinct(requested: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataRequestTopic> {
     let mut seen = BTreeSet::new();
-    asked.iter().filter(move |topic| {
+    requested.iter().filter(move |topic| {
         // The name beside an id is ignored.
         seen.insert((topic.name.as_ref().filter(|_| !is_by_id(topic)), topic.topic_id))
     })
@@ -144,11 +145,14 @@ fn distinct(asked: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataReq
 
 /// Rejects topics without a name or with an id before version 12, the first that supports ids. From
 /// then on a name next to an id is ignored: the Java client sends an empty one.
-fn refuse(context: &RequestContext, asked: &[MetadataRequestTopic]) -> Option<MetadataResponse> {
+fn reject(
+    context: &RequestContext,
+    requested: &[MetadataRequestTopic],
+) -> Option<MetadataResponse> {
     let is_unnamed = |topic: &MetadataRequestTopic| topic.name.is_none() || is_by_id(topic);
-    let is_refused = context.version < 12 && asked.iter().any(is_unnamed);
-    is_refused.then(|| MetadataResponse {
-        topics: asked
+    let is_rejected = context.version < 12 && requested.iter().any(is_unnamed);
+    is_rejected.then(|| MetadataResponse {
+        topics: requested
             .iter()
             .map(|topic| MetadataTopic {
                 error_code: ErrorCode::INVALID_REQUEST,
@@ -182,7 +186,7 @@ impl TopicDescriber<'_> {
         resolve::check(self.broker, self.context, AclOperation::Describe, topic).is_ok()
     }
 
-    fn asked(&self, topic: &MetadataRequestTopic) -> MetadataTopic {
+    fn requested(&self, topic: &MetadataRequestTopic) -> MetadataTopic {
         match &topic.name {
             Some(name) if !is_by_id(topic) => self.by_name(name),
             _ => self.by_id(topic.topic_id),
@@ -287,7 +291,7 @@ mod tests {
     /// Waiting saves the client a retry of up to a second, but must end as soon as the leader is
     /// back.
     #[tokio::test]
-    async fn an_answer_waits_until_a_lost_leader_is_fenced_or_found() {
+    async fn a_response_waits_until_a_lost_leader_is_fenced_or_found() {
         let metadata = MetadataCache::new(Arc::new(MetadataImage::default()));
         let registered = RegisterBrokerRecord {
             broker_id: NodeId(1),

@@ -30,29 +30,29 @@ pub async fn handle(
 ) -> OffsetCommitResponse {
     let group = request.group_id.clone();
     if let Err(code) = groups::check(&broker, &context, AclOperation::Read, &group) {
-        return refused(request, code);
+        return rejected(request, code);
     }
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut known = Vec::new();
     for (topic_at, topic) in request.topics.iter().enumerate() {
-        let (answer, admitted) = admit(&broker, &context, topic);
-        topics.push(answer);
+        let (response, admitted) = admit(&broker, &context, topic);
+        topics.push(response);
         known.extend(admitted.map(|admitted| (topic_at, admitted)));
     }
     // Each record repeats the group's id and the topic's name.
     let sizes = known.iter().map(|(_, topic)| (topic.name.len(), topic.partitions.len()));
     if check_partitions(&group, sizes).is_err() {
-        return refused(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
+        return rejected(request, ErrorCode::INVALID_COMMIT_OFFSET_SIZE);
     }
     if !known.is_empty() {
         let sent = known.iter().map(|(_, topic)| topic.clone()).collect();
         let request = OffsetCommitRequest { topics: sent, ..request };
         let request = GroupRequest::Commit(groups::caller(&context), request);
-        let asked: Result<OffsetCommitResults, _> =
+        let requested: Result<OffsetCommitResults, _> =
             groups::call_group_coordinator(&broker, &group, request).await;
         for (index, (topic_at, sent)) in known.iter().enumerate() {
-            let Some(answer) = topics.get_mut(*topic_at) else { continue };
-            let codes = asked.as_ref().map(|topics| topics.get(index));
+            let Some(response) = topics.get_mut(*topic_at) else { continue };
+            let codes = requested.as_ref().map(|topics| topics.get(index));
             for (at, partition) in sent.partitions.iter().enumerate() {
                 let error_code = match codes {
                     Ok(codes) => codes
@@ -61,7 +61,7 @@ pub async fn handle(
                     Err(code) => *code,
                 };
                 let partition_index = partition.partition_index;
-                answer
+                response
                     .partitions
                     .push(OffsetCommitResponsePartition { partition_index, error_code });
             }
@@ -71,8 +71,8 @@ pub async fn handle(
 }
 
 /// Builds a response that rejects every partition.
-fn refused(request: OffsetCommitRequest, error_code: ErrorCode) -> OffsetCommitResponse {
-    let refused = |topic: OffsetCommitRequestTopic| OffsetCommitResponseTopic {
+fn rejected(request: OffsetCommitRequest, error_code: ErrorCode) -> OffsetCommitResponse {
+    let rejected = |topic: OffsetCommitRequestTopic| OffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: topic
@@ -84,7 +84,7 @@ fn refused(request: OffsetCommitRequest, error_code: ErrorCode) -> OffsetCommitR
             })
             .collect(),
     };
-    let topics = request.topics.into_iter().map(refused).collect();
+    let topics = request.topics.into_iter().map(rejected).collect();
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
@@ -95,7 +95,7 @@ fn admit(
     context: &RequestContext,
     topic: &OffsetCommitRequestTopic,
 ) -> (OffsetCommitResponseTopic, Option<OffsetCommitRequestTopic>) {
-    let mut answer = OffsetCommitResponseTopic {
+    let mut response = OffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions: Vec::new(),
@@ -109,14 +109,14 @@ fn admit(
     let mut admitted = Vec::new();
     for partition in &topic.partitions {
         let partition_index = partition.partition_index;
-        let refusal = match &found {
+        let rejection = match &found {
             Ok(topic) if exists(topic, partition_index) => None,
             Ok(_) => Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             Err(code) => Some(*code),
         };
-        match refusal {
+        match rejection {
             None => admitted.push(partition.clone()),
-            Some(error_code) => answer
+            Some(error_code) => response
                 .partitions
                 .push(OffsetCommitResponsePartition { partition_index, error_code }),
         }
@@ -124,5 +124,5 @@ fn admit(
     let admitted = found.ok().filter(|_| !admitted.is_empty()).map(|found| {
         OffsetCommitRequestTopic { name: found.name, topic_id: found.id, partitions: admitted }
     });
-    (answer, admitted)
+    (response, admitted)
 }

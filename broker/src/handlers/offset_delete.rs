@@ -30,7 +30,7 @@ pub async fn handle(
     let deleted = client_change::to_its_end(async move {
         let group = request.group_id.clone();
         let response = delete(&broker, &context, request).await;
-        tell(&broker, &context, &group, &response);
+        notify(&broker, &context, &group, &response);
         response
     });
     // There is no result only if the node is shutting down.
@@ -38,7 +38,7 @@ pub async fn handle(
 }
 
 /// Records the deleted offsets of a group in the audit log.
-pub fn tell(
+pub fn notify(
     broker: &Broker,
     context: &RequestContext,
     group: &str,
@@ -72,19 +72,19 @@ async fn delete(
             ..Default::default()
         };
     }
-    let (refused, topics): (Vec<_>, Vec<_>) =
+    let (rejected, topics): (Vec<_>, Vec<_>) =
         request.topics.into_iter().map(|topic| admit(broker, context, topic)).unzip();
     let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
     let request = GroupRequest::DeleteOffsets(OffsetDeleteRequest { topics, ..request });
     // Even if no partition is left: the group may not exist.
-    let asked = groups::call_group_coordinator(broker, &group, request);
-    let answer: Result<OffsetDeleteResponse, _> = asked.await;
-    let mut answer = answer
+    let requested = groups::call_group_coordinator(broker, &group, request);
+    let response: Result<OffsetDeleteResponse, _> = requested.await;
+    let mut response = response
         .unwrap_or_else(|error_code| OffsetDeleteResponse { error_code, ..Default::default() });
-    if answer.error_code.is_none() {
-        join(&mut answer.topics, refused);
+    if response.error_code.is_none() {
+        join(&mut response.topics, rejected);
     }
-    answer
+    response
 }
 
 /// Splits a topic into its rejected partitions and the partitions for the coordinator.
@@ -96,7 +96,7 @@ fn admit(
     let is_allowed = resolve::check(broker, context, AclOperation::Read, &topic.name).is_ok();
     let image = broker.metadata.image();
     let known = image.topic(&topic.name);
-    let refusal = |index: PartitionIndex| {
+    let rejection = |index: PartitionIndex| {
         let exists = known.is_some_and(|topic| topic.partition(index).is_some());
         match (is_allowed, exists) {
             (false, _) => Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
@@ -104,32 +104,32 @@ fn admit(
             (true, true) => None,
         }
     };
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut admitted = Vec::new();
     for partition in topic.partitions {
         let partition_index = partition.partition_index;
-        match refusal(partition_index) {
+        match rejection(partition_index) {
             Some(error_code) => {
-                refused.push(OffsetDeleteResponsePartition { partition_index, error_code });
+                rejected.push(OffsetDeleteResponsePartition { partition_index, error_code });
             }
             None => admitted.push(partition),
         }
     }
     (
-        OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: refused },
+        OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: rejected },
         OffsetDeleteRequestTopic { name: topic.name, partitions: admitted },
     )
 }
 
 /// Merges the rejected partitions into the coordinator's response, by topic.
-fn join(answered: &mut Vec<OffsetDeleteResponseTopic>, refused: Vec<OffsetDeleteResponseTopic>) {
+fn join(responded: &mut Vec<OffsetDeleteResponseTopic>, rejected: Vec<OffsetDeleteResponseTopic>) {
     let mut positions: BTreeMap<_, _> =
-        answered.iter().map(|it| it.name.clone()).zip(0..).collect();
-    for topic in refused.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-        let position: usize = *positions.entry(topic.name.clone()).or_insert(answered.len());
-        match answered.get_mut(position) {
+        responded.iter().map(|it| it.name.clone()).zip(0..).collect();
+    for topic in rejected.into_iter().filter(|topic| !topic.partitions.is_empty()) {
+        let position: usize = *positions.entry(topic.name.clone()).or_insert(responded.len());
+        match responded.get_mut(position) {
             Some(known) => known.partitions.extend(topic.partitions),
-            None => answered.push(topic),
+            None => responded.push(topic),
         }
     }
 }

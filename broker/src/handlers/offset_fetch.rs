@@ -37,14 +37,14 @@ pub async fn handle(
 ) -> OffsetFetchResponse {
     let is_stable = request.require_stable;
     if context.version >= 8 {
-        let mut answers = Vec::with_capacity(request.groups.len());
+        let mut responses = Vec::with_capacity(request.groups.len());
         let mut named = NamedOffsets::default();
         for mut group in request.groups {
             if remove_repeats(&mut named, &mut group) {
-                answers.push(fetch(&broker, &context, group, is_stable).await);
+                responses.push(fetch(&broker, &context, group, is_stable).await);
             }
         }
-        return OffsetFetchResponse { groups: answers, ..Default::default() };
+        return OffsetFetchResponse { groups: responses, ..Default::default() };
     }
     let topics = request.topics.map(|topics| {
         let named = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
@@ -68,27 +68,28 @@ pub async fn handle(
 async fn fetch(
     broker: &Broker,
     context: &RequestContext,
-    mut asked: OffsetFetchRequestGroup,
+    mut requested: OffsetFetchRequestGroup,
     is_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let by_id = context.version >= FIRST_BY_ID;
-    let group_id = asked.group_id.clone();
+    let group_id = requested.group_id.clone();
     let has_group_error = context.version >= FIRST_WITH_GROUP_ERROR;
-    let named = asked.topics.as_ref().filter(|_| !has_group_error).cloned().unwrap_or_default();
+    let named = requested.topics.as_ref().filter(|_| !has_group_error).cloned().unwrap_or_default();
     let fail = |group_id, error_code| {
-        let topics = named.iter().map(|topic| refused(topic, error_code)).collect();
+        let topics = named.iter().map(|topic| rejected(topic, error_code)).collect();
         OffsetFetchResponseGroup { group_id, topics, error_code }
     };
     if let Err(code) = groups::check(broker, context, AclOperation::Describe, &group_id) {
         return fail(group_id, code);
     }
-    let sizes = asked.topics.iter().flatten().map(|it| (it.name.len(), it.partition_indexes.len()));
+    let sizes =
+        requested.topics.iter().flatten().map(|it| (it.name.len(), it.partition_indexes.len()));
     if check_partitions(&group_id, sizes).is_err() {
         return fail(group_id, ErrorCode::INVALID_REQUEST);
     }
-    let asks_for_all = asked.topics.is_none();
+    let asks_for_all = requested.topics.is_none();
     let mut unknown = Vec::new();
-    if let Some(topics) = &mut asked.topics {
+    if let Some(topics) = &mut requested.topics {
         topics.retain_mut(|topic| {
             let key = TopicKey::new(by_id, &topic.name, topic.topic_id);
             match resolve::topic(broker, context, AclOperation::Describe, key) {
@@ -100,16 +101,16 @@ async fn fetch(
                 // The coordinator may still have offsets under the name of a deleted topic.
                 Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => true,
                 Err(code) => {
-                    unknown.push(refused(topic, code));
+                    unknown.push(rejected(topic, code));
                     false
                 }
             }
         });
     }
-    let request = GroupRequest::Fetch(asked, is_stable);
-    let answer: Result<OffsetFetchResponseGroup, ErrorCode> =
+    let request = GroupRequest::Fetch(requested, is_stable);
+    let response: Result<OffsetFetchResponseGroup, ErrorCode> =
         groups::call_group_coordinator(broker, &group_id, request).await;
-    match answer {
+    match response {
         Ok(mut group) => {
             if asks_for_all {
                 group.topics.retain(|topic| resolve::is_visible(broker, context, &topic.name));
@@ -136,8 +137,8 @@ fn add_ids(broker: &Broker, group: &mut OffsetFetchResponseGroup) {
     });
 }
 
-fn refused(topic: &OffsetFetchRequestTopics, error_code: ErrorCode) -> OffsetFetchResponseTopics {
-    let refused = |index: &PartitionIndex| OffsetFetchResponsePartitions {
+fn rejected(topic: &OffsetFetchRequestTopics, error_code: ErrorCode) -> OffsetFetchResponseTopics {
+    let rejected = |index: &PartitionIndex| OffsetFetchResponsePartitions {
         partition_index: *index,
         committed_offset: Offset::NONE,
         committed_leader_epoch: LeaderEpoch::NONE,
@@ -147,7 +148,7 @@ fn refused(topic: &OffsetFetchRequestTopics, error_code: ErrorCode) -> OffsetFet
     OffsetFetchResponseTopics {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
-        partitions: topic.partition_indexes.iter().map(refused).collect(),
+        partitions: topic.partition_indexes.iter().map(rejected).collect(),
     }
 }
 

@@ -41,15 +41,15 @@ pub fn handle(
             let partitions = topic
                 .partitions
                 .into_iter()
-                .map(|asked| {
+                .map(|requested| {
                     let looked = found.as_ref().map_err(|code| *code).and_then(|topic| {
-                        let partition = broker.replicas.leading(&topic.id, asked.partition)?;
-                        partition.check_epoch(asked.current_leader_epoch)?;
+                        let partition = broker.replicas.leading(&topic.id, requested.partition)?;
+                        partition.check_epoch(requested.current_leader_epoch)?;
                         let unknown = (LeaderEpoch::NONE, Offset::NONE);
-                        if asked.leader_epoch == LeaderEpoch::NONE {
+                        if requested.leader_epoch == LeaderEpoch::NONE {
                             return Ok(unknown);
                         }
-                        let known = partition.reader().end_offset_for_epoch(asked.leader_epoch);
+                        let known = partition.reader().end_offset_for_epoch(requested.leader_epoch);
                         Ok(known.unwrap_or(unknown))
                     });
                     let (error_code, leader_epoch, end_offset) = match looked {
@@ -58,7 +58,7 @@ pub fn handle(
                     };
                     OffsetForLeaderEpochPartitionResponse {
                         error_code,
-                        partition: asked.partition,
+                        partition: requested.partition,
                         leader_epoch,
                         end_offset,
                     }

@@ -53,7 +53,7 @@ pub enum ProduceOutcome {
     /// The batches are appended and await acknowledgement.
     Waiting(PendingAppends),
     /// Nothing is appended yet: the transaction must first be verified with its coordinator.
-    Asking(UnverifiedProduce),
+    Requesting(UnverifiedProduce),
 }
 
 /// A request whose transaction must be verified with the coordinator.
@@ -106,20 +106,20 @@ pub fn begin(
         }
         VerificationStatus::Ask(question) => {
             let (broker, context) = (broker.clone(), context.clone());
-            ProduceOutcome::Asking(UnverifiedProduce { broker, context, question, request })
+            ProduceOutcome::Requesting(UnverifiedProduce { broker, context, question, request })
         }
     }
 }
 
 impl UnverifiedProduce {
     /// Verifies the transaction, appends, and waits for the acknowledgement.
-    pub async fn answered(self) -> ProduceResponse {
+    pub async fn on_response(self) -> ProduceResponse {
         let Self { broker, context, question, request } = self;
         let verified = question.ask(&broker, &context).await;
         match append(&broker, &context, request, verified, None) {
             ProduceOutcome::Done(response) => response,
             ProduceOutcome::Waiting(waiting) => waiting.acknowledged().await,
-            ProduceOutcome::Asking(_) => unreachable!("an append asks no coordinator"),
+            ProduceOutcome::Requesting(_) => unreachable!("an append asks no coordinator"),
         }
     }
 }
@@ -129,7 +129,7 @@ fn append(
     context: &RequestContext,
     request: ProducedBatches,
     verified: VerificationResults,
-    refused: Option<ErrorCode>,
+    rejected: Option<ErrorCode>,
 ) -> ProduceOutcome {
     let _stage = stages::begin("append");
     let mut run = ProduceAppender {
@@ -145,7 +145,7 @@ fn append(
     let is_costly = context.frame_bytes >= SMALL_BATCH_BYTES && request.is_costly();
     let topics = request.topics.into_iter().enumerate();
     let responses = run_in_place_if(is_costly, || {
-        topics.map(|(topic_at, topic)| run.topic(topic_at, topic, refused)).collect()
+        topics.map(|(topic_at, topic)| run.topic(topic_at, topic, rejected)).collect()
     });
     let node_endpoints = run.hints.endpoints().map(node_endpoint).collect();
     let mut response = ProduceResponse { responses, node_endpoints, ..Default::default() };
@@ -193,10 +193,10 @@ impl PendingAppends {
             let Some(topic) = response.responses.get_mut(at.topic) else { continue };
             if let Some(sequences) = sequences {
                 let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
-                peer.refused_batches.note(named, sequences, error_code);
+                peer.rejected_batches.note(named, sequences, error_code);
             }
-            if let Some(answer) = topic.partition_responses.get_mut(at.partition) {
-                *answer = failed(index, error_code, None);
+            if let Some(reply) = topic.partition_responses.get_mut(at.partition) {
+                *reply = failed(index, error_code, None);
             }
         }
         response
@@ -219,12 +219,12 @@ impl ProduceAppender<'_> {
         &mut self,
         topic_at: usize,
         topic: TopicBatches,
-        refused: Option<ErrorCode>,
+        rejected: Option<ErrorCode>,
     ) -> ProduceTopicResponse {
         let by_id = self.context.version >= FIRST_BY_ID;
         let key = TopicKey::new(by_id, &topic.name, topic.topic_id);
-        let found = refused.map_or_else(|| self.find(key), Err);
-        let refusals = &self.context.peer.refused_batches;
+        let found = rejected.map_or_else(|| self.find(key), Err);
+        let rejections = &self.context.peer.rejected_batches;
         let partition_responses = topic
             .partitions
             .into_iter()
@@ -238,19 +238,19 @@ impl ProduceAppender<'_> {
                 let at = PartitionSlot { topic: topic_at, partition: partition_at };
                 let named = NamedPartition { topic: &topic.name, topic_id: topic.topic_id, index };
                 let sequences = produced.sequences();
-                let error_before = sequences.and_then(|it| refusals.take_error_before(named, it));
+                let error_before = sequences.and_then(|it| rejections.take_error_before(named, it));
                 let batch = BatchInRequest { at, index, sequences, error_before };
-                let mut answer = match hosted {
+                let mut response = match hosted {
                     Ok(partition) => self.append(partition, produced, batch),
                     Err(code) => failed(index, code, None),
                 };
-                if let Some(sequences) = sequences.filter(|_| !answer.error_code.is_none()) {
-                    refusals.note(named, sequences, answer.error_code);
+                if let Some(sequences) = sequences.filter(|_| !response.error_code.is_none()) {
+                    rejections.note(named, sequences, response.error_code);
                 }
                 if let Ok(topic) = &found {
-                    hint(&mut self.hints, self.context, topic.id, &mut answer);
+                    hint(&mut self.hints, self.context, topic.id, &mut response);
                 }
-                answer
+                response
             })
             .collect();
         ProduceTopicResponse { name: topic.name, topic_id: topic.topic_id, partition_responses }
@@ -282,7 +282,7 @@ impl ProduceAppender<'_> {
         });
         match stored {
             Ok(receipt) => self.appended(partition, &receipt, batch),
-            Err(fault) => self.refused(&partition, batch.index, fault),
+            Err(fault) => self.rejected(&partition, batch.index, fault),
         }
     }
 
@@ -368,7 +368,7 @@ impl ProduceAppender<'_> {
 
     /// Counts a rejected batch and builds its response. Unknown topics are not counted, because
     /// clients could fill the metrics with invented names.
-    fn refused(
+    fn rejected(
         &self,
         partition: &Partition,
         index: PartitionIndex,
@@ -395,13 +395,13 @@ fn hint(
     hints: &mut LeaderHints<'_>,
     context: &RequestContext,
     topic_id: Uuid,
-    answer: &mut ProducePartitionResponse,
+    response: &mut ProducePartitionResponse,
 ) {
-    if answer.error_code != ErrorCode::NOT_LEADER_OR_FOLLOWER || context.version < 10 {
+    if response.error_code != ErrorCode::NOT_LEADER_OR_FOLLOWER || context.version < 10 {
         return;
     }
-    if let Some((leader_id, leader_epoch)) = hints.leader(topic_id, answer.index) {
-        answer.current_leader = ProduceCurrentLeader { leader_id, leader_epoch };
+    if let Some((leader_id, leader_epoch)) = hints.leader(topic_id, response.index) {
+        response.current_leader = ProduceCurrentLeader { leader_id, leader_epoch };
     }
 }
 

@@ -58,7 +58,7 @@ fn take(
         Err(error) => {
             let (client, address) = (&context.client_id, context.peer.remote);
             tracing::debug!(?client, %address, %error, "rejected a client's metrics");
-            clients.refuse(id, error);
+            clients.reject(id, error);
             return Err(error);
         }
     }

@@ -268,7 +268,7 @@ impl ShareFetchOperation<'_> {
     /// Acquires what is available, within the limits of the whole request.
     async fn acquire(&self, live: &[Arc<LiveSharePartition>], found: &mut FoundRecords) {
         let (mut bytes, mut records) = (self.max_bytes, self.max_records);
-        let mut wish = AcquireRequest {
+        let mut request = AcquireRequest {
             member: self.member.id.clone(),
             has_others: self.broker.share.sessions.has_others(self.member),
             max_records: records,
@@ -280,8 +280,8 @@ impl ShareFetchOperation<'_> {
                 batch_size: self.batch_size,
                 mode: self.mode,
             };
-            wish.max_records = records;
-            let acquired = live.acquire(&wish, limits).await;
+            request.max_records = records;
+            let acquired = live.acquire(&request, limits).await;
             let partition = TopicIdPartition::new(live.key().topic_id, live.key().partition);
             match acquired {
                 Ok(acquired) if acquired.ranges.is_empty() => continue,
@@ -324,8 +324,8 @@ impl ShareFetchOperation<'_> {
                 Some(Ok(acquired)) => (ErrorCode::NONE, acquired),
                 None => (ErrorCode::NONE, AcquiredRecords::default()),
             };
-            let told = if error_code.is_none() { acknowledge_error_code } else { error_code };
-            let (leader_id, leader_epoch) = share_member::leader(&mut hints, place, told);
+            let reported = if error_code.is_none() { acknowledge_error_code } else { error_code };
+            let (leader_id, leader_epoch) = share_member::leader(&mut hints, place, reported);
             let TopicIdPartition { topic_id, partition: partition_index } = place;
             let partition = ShareFetchPartitionResponse {
                 partition_index,

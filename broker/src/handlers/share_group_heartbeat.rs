@@ -24,7 +24,7 @@ pub async fn handle(
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
     let group = request.group_id.clone();
-    let asked = async {
+    let requested = async {
         groups::check_share_protocol(&broker)?;
         groups::check(&broker, &context, AclOperation::Read, &group)?;
         if !share::is_member_id(&request.member_id) {
@@ -36,7 +36,7 @@ pub async fn handle(
         let request = GroupRequest::ShareHeartbeat(groups::caller(&context), request);
         groups::call_group_coordinator(&broker, &group, request).await
     };
-    asked.await.unwrap_or_else(|error_code| ShareGroupHeartbeatResponse {
+    requested.await.unwrap_or_else(|error_code| ShareGroupHeartbeatResponse {
         error_code,
         ..Default::default()
     })

@@ -30,23 +30,23 @@ pub async fn handle<A: ShareStateApi>(
     while asks.len() > 0 {
         let some = asks.by_ref().take(MAX_AT_ONCE).map(|(key, ask)| {
             let ask = if is_broker { ask } else { Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) };
-            answer::<A>(&broker, key, ask)
+            respond::<A>(&broker, key, ask)
         });
         results.extend(join_all(some).await);
     }
     A::response(results)
 }
 
-async fn answer<A: ShareStateApi>(
+async fn respond<A: ShareStateApi>(
     broker: &Broker,
     key: SharePartitionKey,
     ask: Result<A::Ask, ErrorCode>,
-) -> (SharePartitionKey, Result<A::Answer, ErrorCode>) {
-    let answer = async {
+) -> (SharePartitionKey, Result<A::Reply, ErrorCode>) {
+    let response = async {
         let ask = A::ask(ask?);
         let coordinator = broker.share.coordinators.of_key(&key.to_string()).await?;
-        coordinator.ask(ShareStateRequest { key: key.clone(), ask }).await?.map(A::answer)
+        coordinator.ask(ShareStateRequest { key: key.clone(), ask }).await?.map(A::respond)
     };
-    let answer = answer.await;
-    (key, answer)
+    let response = response.await;
+    (key, response)
 }

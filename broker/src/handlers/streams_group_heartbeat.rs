@@ -40,7 +40,7 @@ pub async fn handle(
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
     let group = request.group_id.clone();
-    let asked = async {
+    let requested = async {
         groups::check_streams_protocol(&broker)?;
         groups::check(&broker, &context, AclOperation::Read, &group)?;
         for topic in request.topology.iter().flat_map(topics) {
@@ -50,7 +50,7 @@ pub async fn handle(
         let request = GroupRequest::StreamsHeartbeat(caller, Box::new(request));
         groups::call_group_coordinator(&broker, &group, request).await
     };
-    match asked.await {
+    match requested.await {
         Ok(StreamsHeartbeatResult { response, missing_topics }) if missing_topics.is_empty() => {
             response
         }

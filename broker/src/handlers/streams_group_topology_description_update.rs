@@ -20,13 +20,13 @@ pub async fn handle(
     request: StreamsGroupTopologyDescriptionUpdateRequest,
 ) -> StreamsGroupTopologyDescriptionUpdateResponse {
     let group = request.group_id.clone();
-    let asked = async {
+    let requested = async {
         groups::check_streams_protocol(&broker)?;
         groups::check(&broker, &context, AclOperation::Read, &group)?;
         let request = GroupRequest::StreamsTopology(Box::new(request));
         groups::call_group_coordinator(&broker, &group, request).await
     };
-    asked.await.unwrap_or_else(|error_code| StreamsGroupTopologyDescriptionUpdateResponse {
+    requested.await.unwrap_or_else(|error_code| StreamsGroupTopologyDescriptionUpdateResponse {
         error_code,
         ..Default::default()
     })

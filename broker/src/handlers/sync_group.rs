@@ -19,6 +19,8 @@ pub async fn handle(
 ) -> SyncGroupResponse {
     let group = request.group_id.clone();
     let request = GroupRequest::Sync(groups::caller(&context), request);
-    let asked = groups::ask_while_allowed(&broker, &context, &group, request);
-    asked.await.unwrap_or_else(|error_code| SyncGroupResponse { error_code, ..Default::default() })
+    let requested = groups::request_while_allowed(&broker, &context, &group, request);
+    requested
+        .await
+        .unwrap_or_else(|error_code| SyncGroupResponse { error_code, ..Default::default() })
 }

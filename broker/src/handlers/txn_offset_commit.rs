@@ -36,24 +36,26 @@ pub async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     if let Err(code) = check(&broker, &context, &request) {
-        return refused(request, code);
+        return rejected(request, code);
     }
     let found: Vec<Result<ResolvedTopic, ErrorCode>> =
         request.topics.iter().map(|topic| find(&broker, &context, topic)).collect();
-    let refusals: Vec<Vec<Option<ErrorCode>>> = request
+    let rejections: Vec<Vec<Option<ErrorCode>>> = request
         .topics
         .iter()
         .zip(&found)
-        .map(|(topic, found)| topic.partitions.iter().map(|p| refusal(&broker, found, p)).collect())
+        .map(|(topic, found)| {
+            topic.partitions.iter().map(|p| rejection_reason(&broker, found, p)).collect()
+        })
         .collect();
     // Keep topics without partitions, so that the coordinator's response is in request order.
     let known: Vec<TxnOffsetCommitRequestTopic> = request
         .topics
         .iter()
         .zip(found)
-        .zip(&refusals)
-        .map(|((topic, found), refusals)| {
-            let known = topic.partitions.iter().zip(refusals).filter(|(_, no)| no.is_none());
+        .zip(&rejections)
+        .map(|((topic, found), rejections)| {
+            let known = topic.partitions.iter().zip(rejections).filter(|(_, no)| no.is_none());
             let partitions = known.map(|(partition, _)| partition.clone()).collect();
             let (name, topic_id) = found.map(|found| (found.name, found.id)).unwrap_or_default();
             TxnOffsetCommitRequestTopic { name, topic_id, partitions }
@@ -67,24 +69,24 @@ pub async fn handle(
         store(&broker, &context, TxnOffsetCommitRequest { topics: known, ..request }).await
     };
     let mut stored = stored.map(Vec::into_iter);
-    let answers = topics.into_iter().zip(refusals).map(|(topic, refusals)| {
+    let responses = topics.into_iter().zip(rejections).map(|(topic, rejections)| {
         let mut codes = match &mut stored {
             Ok(codes) => codes.next().unwrap_or_default().into_iter(),
             Err(code) => vec![*code; topic.partitions.len()].into_iter(),
         };
-        let answer = |(partition, refusal): (TxnOffsetCommitRequestPartition, _)| {
+        let response = |(partition, rejection): (TxnOffsetCommitRequestPartition, _)| {
             let stored = |codes: &mut std::vec::IntoIter<ErrorCode>| {
                 codes.next().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)
             };
             TxnOffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: Option::unwrap_or_else(refusal, || stored(&mut codes)),
+                error_code: Option::unwrap_or_else(rejection, || stored(&mut codes)),
             }
         };
-        let partitions = topic.partitions.into_iter().zip(refusals).map(answer).collect();
+        let partitions = topic.partitions.into_iter().zip(rejections).map(response).collect();
         TxnOffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions }
     });
-    TxnOffsetCommitResponse { topics: answers.collect(), ..Default::default() }
+    TxnOffsetCommitResponse { topics: responses.collect(), ..Default::default() }
 }
 
 /// Checks that the client may write in the transaction, and read for the group.
@@ -101,8 +103,8 @@ fn check(
 }
 
 /// Builds a response that rejects every partition.
-fn refused(request: TxnOffsetCommitRequest, error_code: ErrorCode) -> TxnOffsetCommitResponse {
-    let refused = |topic: TxnOffsetCommitRequestTopic| TxnOffsetCommitResponseTopic {
+fn rejected(request: TxnOffsetCommitRequest, error_code: ErrorCode) -> TxnOffsetCommitResponse {
+    let rejected = |topic: TxnOffsetCommitRequestTopic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: topic
@@ -114,7 +116,7 @@ fn refused(request: TxnOffsetCommitRequest, error_code: ErrorCode) -> TxnOffsetC
             })
             .collect(),
     };
-    let topics = request.topics.into_iter().map(refused).collect();
+    let topics = request.topics.into_iter().map(rejected).collect();
     TxnOffsetCommitResponse { topics, ..Default::default() }
 }
 
@@ -127,7 +129,7 @@ fn find(
     resolve::topic(broker, context, AclOperation::Read, key)
 }
 
-fn refusal(
+fn rejection_reason(
     broker: &Broker,
     found: &Result<ResolvedTopic, ErrorCode>,
     partition: &TxnOffsetCommitRequestPartition,
@@ -158,8 +160,8 @@ async fn store(
         // The group has just moved to a partition that would get no marker.
         return Err(ErrorCode::NOT_COORDINATOR);
     }
-    let asked = GroupRequest::CommitInTransaction(groups::caller(context), request);
-    let topics = OffsetCommitResults::try_from(coordinator.ask(asked).await?)
+    let requested = GroupRequest::CommitInTransaction(groups::caller(context), request);
+    let topics = OffsetCommitResults::try_from(coordinator.ask(requested).await?)
         .expect("a coordinator responds to the request that it got");
     let codes = topics.into_iter().map(|(_, codes)| codes.into_iter().map(|(_, code)| code));
     Ok(codes.map(Iterator::collect).collect())

@@ -60,12 +60,12 @@ async fn decide(
         Err(code) => return fault(code, None),
     };
     // If one feature is rejected, none is changed, so its error applies to the whole request.
-    if let Some(refused) = results.iter().find_map(|(_, result)| result.as_ref().err()) {
+    if let Some(rejected) = results.iter().find_map(|(_, result)| result.as_ref().err()) {
         let message = format!(
             "The update failed for all features since the following feature had an error: {}",
-            refused.message
+            rejected.message
         );
-        return fault(refused.code, Some(message));
+        return fault(rejected.code, Some(message));
     }
     let changed = |(feature, _): (String, _)| UpdateFeaturesResult {
         feature: feature.into(),
@@ -91,8 +91,8 @@ async fn change(
         updates.into_iter().partition(|update| update.name == KRAFT_VERSION);
     let (node, current) = (broker.node_id, broker.controllers.local.kraft_version());
     let checked = of_quorum.first().map(|update| check_kraft_version(update, current, node));
-    let is_refused = matches!(checked, Some(Err(_)));
-    let dry = validate_only || is_refused;
+    let is_rejected = matches!(checked, Some(Err(_)));
+    let dry = validate_only || is_rejected;
     let voters: Vec<_> =
         broker.controllers.local.quorum().members.iter().map(|it| it.key.id).collect();
     let mut results = client_change::decide(broker, context, move |controller, _| {
@@ -100,7 +100,7 @@ async fn change(
             Some((update.name.clone(), Err(controller.check_voters(update, &voters).err()?)))
         });
         let mut decision = controller.update_features(&others, dry || rejected.is_some());
-        decision.answer.extend(rejected);
+        decision.response.extend(rejected);
         decision
     })
     .await?;

@@ -133,7 +133,7 @@ async fn change<M: WireMessage>(
         quorum::QuorumRequest::RemoveVoter(it) => Some(it.voter.id).filter(|id| !is_own_step(*id)),
         _ => None,
     };
-    let answering = broker.clone();
+    let responding = broker.clone();
     let changed = client_change::to_its_end(async move {
         let response = call_quorum(&broker, request).await?;
         if response.error.is_none() {
@@ -145,7 +145,7 @@ async fn change<M: WireMessage>(
         Ok(response)
     });
     match changed.await.unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR)) {
-        Ok(response) => M::to_api_response(&response, &answering.controllers.link),
+        Ok(response) => M::to_api_response(&response, &responding.controllers.link),
         Err(code) => M::error_response(code),
     }
 }

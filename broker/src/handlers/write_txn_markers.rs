@@ -62,15 +62,19 @@ pub async fn handle(
     WriteTxnMarkersResponse { markers }
 }
 
-async fn begin(broker: &Broker, asked: WriteTxnMarkersMarker, may_write: bool) -> PendingMarker {
+async fn begin(
+    broker: &Broker,
+    requested: WriteTxnMarkersMarker,
+    may_write: bool,
+) -> PendingMarker {
     let marker = TxnMarker {
-        producer: ProducerIdentity { id: asked.producer_id, epoch: asked.producer_epoch },
-        is_commit: asked.transaction_result,
-        coordinator_epoch: LeaderEpoch(asked.coordinator_epoch),
-        is_raised: asked.transaction_version >= RAISES_EPOCH,
+        producer: ProducerIdentity { id: requested.producer_id, epoch: requested.producer_epoch },
+        is_commit: requested.transaction_result,
+        coordinator_epoch: LeaderEpoch(requested.coordinator_epoch),
+        is_raised: requested.transaction_version >= RAISES_EPOCH,
     };
-    let mut topics = Vec::with_capacity(asked.topics.len());
-    for topic in asked.topics {
+    let mut topics = Vec::with_capacity(requested.topics.len());
+    for topic in requested.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
             let began = if may_write {
@@ -82,7 +86,7 @@ async fn begin(broker: &Broker, asked: WriteTxnMarkersMarker, may_write: bool) -
         }
         topics.push((topic.name, partitions));
     }
-    PendingMarker { producer_id: asked.producer_id, topics }
+    PendingMarker { producer_id: requested.producer_id, topics }
 }
 
 async fn append(

@@ -125,7 +125,7 @@ impl Caller<'_> {
         if applies_rule {
             request.complete(self, &mut response);
         }
-        RelayOutcome::Response(self.context.answer::<R>(&response))
+        RelayOutcome::Response(self.context.respond::<R>(&response))
     }
 
     fn may(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
@@ -159,7 +159,7 @@ impl Rule for AlterShareGroupOffsetsRequest {
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
-        alter_share_group_offsets::tell(caller.broker, caller.context, &self.group_id, response);
+        alter_share_group_offsets::notify(caller.broker, caller.context, &self.group_id, response);
     }
 }
 
@@ -179,7 +179,7 @@ impl Rule for DeleteGroupsRequest {
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
-        delete_groups::tell(caller.broker, caller.context, response);
+        delete_groups::notify(caller.broker, caller.context, response);
     }
 }
 
@@ -345,7 +345,7 @@ impl Rule for OffsetDeleteRequest {
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
-        offset_delete::tell(caller.broker, caller.context, &self.group_id, response);
+        offset_delete::notify(caller.broker, caller.context, &self.group_id, response);
     }
 }
 

@@ -141,7 +141,7 @@ impl Transport {
 }
 
 fn is_for_controller(api: ApiKey) -> bool {
-    api_table::find(api).is_some_and(|api| api.answered_by == RespondingNode::ActiveController)
+    api_table::find(api).is_some_and(|api| api.handled_by == RespondingNode::ActiveController)
 }
 
 fn response_of(action: ResponseAction) -> Result<Bytes, ClientError> {

@@ -91,7 +91,7 @@ impl ConnectionCap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionPriority {
     /// It has not sent a valid request yet.
-    Stranger,
+    Unidentified,
     /// It has sent a valid request.
     Client,
     /// It belongs to a node of the cluster, and is never closed for another one.
@@ -124,8 +124,8 @@ pub struct ConnectionPermit {
 /// Signals a connection to close.
 #[derive(Debug, Default)]
 struct CloseSignal {
-    is_told: AtomicBool,
-    told: Notify,
+    is_notified: AtomicBool,
+    reported: Notify,
 }
 
 /// Marks a connection as idle, until it is dropped.
@@ -187,7 +187,7 @@ impl ConnectionQuotas {
         let mut waiting = WaitingClient { connections: self, listener, is_counted: false };
         loop {
             let changed = self.changed.notified();
-            let (patience, shortage) = {
+            let (timeout, shortage) = {
                 let mut state = self.state.lock();
                 state.check(address)?;
                 let wait = state.wait(listener, is_protected);
@@ -224,7 +224,7 @@ impl ConnectionQuotas {
                 );
             }
             // Check again after a change or the timeout.
-            let _ = tokio::time::timeout(patience, changed).await;
+            let _ = tokio::time::timeout(timeout, changed).await;
         }
     }
 }
@@ -277,10 +277,10 @@ impl ConnectionQuotaState {
         *self.by_address.entry(address).or_default() += 1;
     }
 
-    fn leave(&mut self, listener: &Arc<str>, address: IpAddr, was_told: bool) {
+    fn leave(&mut self, listener: &Arc<str>, address: IpAddr, was_notified: bool) {
         for group in self.groups(listener) {
             group.open -= 1;
-            group.closing -= usize::from(was_told);
+            group.closing -= usize::from(was_notified);
         }
         if let Some(count) = self.by_address.get_mut(&address) {
             *count -= 1;
@@ -315,8 +315,8 @@ impl ConnectionQuotaState {
             return false;
         };
         self.groups(&listener).for_each(|group| group.closing += 1);
-        closer.is_told.store(true, Ordering::Release);
-        closer.told.notify_one();
+        closer.is_notified.store(true, Ordering::Release);
+        closer.reported.notify_one();
         true
     }
 }
@@ -339,15 +339,15 @@ impl ConnectionPermit {
 
 impl IdleGuard<'_> {
     /// Waits until the connection is evicted.
-    pub async fn told(&self) {
-        self.permit.closer.told.notified().await;
+    pub async fn reported(&self) {
+        self.permit.closer.reported.notified().await;
     }
 
     /// Whether the connection was evicted. It must then close even if a request arrives at the same
     /// moment.
     #[must_use]
-    pub fn is_told(&self) -> bool {
-        self.permit.closer.is_told.load(Ordering::Acquire)
+    pub fn is_notified(&self) -> bool {
+        self.permit.closer.is_notified.load(Ordering::Acquire)
     }
 }
 
@@ -359,8 +359,8 @@ impl Drop for IdleGuard<'_> {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let was_told = self.closer.is_told.load(Ordering::Acquire);
-        self.connections.state.lock().leave(&self.listener, self.address, was_told);
+        let was_notified = self.closer.is_notified.load(Ordering::Acquire);
+        self.connections.state.lock().leave(&self.listener, self.address, was_notified);
         self.connections.changed.notify_waiters();
     }
 }

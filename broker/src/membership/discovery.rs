@@ -164,19 +164,19 @@ async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, Cl
         include_fenced_brokers: true,
         ..Default::default()
     };
-    let mut answer = connection.ask(&ask(BROKERS)).await?;
-    if answer.error_code == ErrorCode::MISMATCHED_ENDPOINT_TYPE {
-        answer = connection.ask(&ask(CONTROLLERS)).await?;
+    let mut response = connection.ask(&ask(BROKERS)).await?;
+    if response.error_code == ErrorCode::MISMATCHED_ENDPOINT_TYPE {
+        response = connection.ask(&ask(CONTROLLERS)).await?;
     }
-    check(&answer).map_err(|refused| refused.of("the cluster"))?;
-    Ok(answer)
+    check(&response).map_err(|rejected| rejected.of("the cluster"))?;
+    Ok(response)
 }
 
 /// Rejects a response that has an error, or that lacks a cluster id because the server has no
 /// cluster yet.
-fn check(answer: &DescribeClusterResponse) -> Result<(), Refused> {
-    Refused::check(answer.error_code, answer.error_message.as_deref())?;
-    if answer.cluster_id.is_empty() {
+fn check(response: &DescribeClusterResponse) -> Result<(), Refused> {
+    Refused::check(response.error_code, response.error_message.as_deref())?;
+    if response.cluster_id.is_empty() {
         let message = Some("the server returned no cluster id".to_owned());
         return Err(Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message });
     }
@@ -226,7 +226,7 @@ pub(super) async fn register_broker(
     // An id is taken only if another node joins at the same time.
     for _ in 0..u8::MAX {
         let request = application(id, applicant).to_request(&cluster.id.as_str().into());
-        match connection.ask(&request).await.map(|answer| answer.error_code) {
+        match connection.ask(&request).await.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => return RegistrationOutcome::Taken(id),
             Ok(ErrorCode::DUPLICATE_BROKER_REGISTRATION) => id = NodeId(id.0.saturating_add(1)),
             Ok(ErrorCode::NOT_CONTROLLER) => {
@@ -265,15 +265,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_without_a_cluster_id_is_refused() {
-        let answer = |error_code, id: &str| DescribeClusterResponse {
+    fn a_response_without_a_cluster_id_is_rejected() {
+        let response = |error_code, id: &str| DescribeClusterResponse {
             error_code,
             cluster_id: id.into(),
             ..Default::default()
         };
-        assert!(check(&answer(ErrorCode::NONE, "c")).is_ok());
-        assert!(check(&answer(ErrorCode::NONE, "")).is_err());
-        let refused = check(&answer(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "c")).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        assert!(check(&response(ErrorCode::NONE, "c")).is_ok());
+        assert!(check(&response(ErrorCode::NONE, "")).is_err());
+        let error = check(&response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "c")).unwrap_err();
+        assert_eq!(error.code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
 }

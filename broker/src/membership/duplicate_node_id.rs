@@ -78,7 +78,7 @@ mod tests {
 
     /// A live voter must not count as lost just because a new leader has had no fetch from it yet.
     #[test]
-    fn a_new_leader_begins_the_watch_anew() {
+    fn a_new_leader_restarts_the_watch() {
         let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 2, -1, begin + SILENCE));

@@ -85,11 +85,12 @@ impl NewNode<'_> {
         let mut wait = FormationWait::new(self.patience);
         let mut outputs = Vec::new();
         loop {
-            let asked = questions.join_next().await.and_then(Result::ok);
-            let (place, server, heard) = asked.expect("each server is being asked at any time");
-            let answer = self.answer(&server, &heard, &formation)?;
-            let has_changed = formation.answers().get(place) != Some(&answer);
-            formation.step(place, answer, &mut outputs);
+            let requested = questions.join_next().await.and_then(Result::ok);
+            let (place, server, received) =
+                requested.expect("each server is being asked at any time");
+            let response = self.respond(&server, &received, &formation)?;
+            let has_changed = formation.responses().get(place) != Some(&response);
+            formation.step(place, response, &mut outputs);
             for output in outputs.drain(..) {
                 let vote = match output {
                     FormationOutput::PersistVote(vote) => self.keep(vote, false)?,
@@ -111,7 +112,7 @@ impl NewNode<'_> {
                 };
                 say.send_replace(AnnouncedVote { node_id: self.node_id, vote });
             }
-            if let Err(why) = heard {
+            if let Err(why) = received {
                 wait.check(self, &formation, why)?;
             }
             questions.spawn(ask(self.dialer.clone(), place, server, wait.rest(has_changed)));
@@ -130,21 +131,21 @@ impl NewNode<'_> {
 
     /// Interprets a server's response. Fails if it is a new node with the same `node.id` as this
     /// one.
-    fn answer(
+    fn respond(
         &self,
         server: &HostPort,
-        heard: &ServerReply,
+        received: &ServerReply,
         formation: &ClusterFormation,
     ) -> Result<BootstrapResponse, JoinError> {
-        let (id, answer) = match heard {
+        let (id, response) = match received {
             Ok(Some((id, vote))) => (*id, BootstrapResponse::New(*vote)),
             Ok(None) => return Ok(BootstrapResponse::Member),
             Err(_) => return Ok(BootstrapResponse::Silence),
         };
-        if id == self.node_id && id != NodeId::NONE && !formation.is_own(&answer) {
+        if id == self.node_id && id != NodeId::NONE && !formation.is_own(&response) {
             return Err(JoinError::NodeIdShared { id, server: server.to_string() });
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns this node's index among the servers. A member may respond before this node has
@@ -154,12 +155,12 @@ impl NewNode<'_> {
         formation: &ClusterFormation,
         questions: &mut JoinSet<(usize, HostPort, ServerReply)>,
     ) -> Option<usize> {
-        let known = formation.answers().iter().position(|answer| formation.is_own(answer));
+        let known = formation.responses().iter().position(|response| formation.is_own(response));
         if known.is_some() {
             return known;
         }
-        while let Some(asked) = questions.join_next().await {
-            if let Ok((place, _, Ok(Some((_, vote))))) = asked
+        while let Some(requested) = questions.join_next().await {
+            if let Ok((place, _, Ok(Some((_, vote))))) = requested
                 && formation.is_own(&BootstrapResponse::New(vote))
             {
                 return Some(place);
@@ -186,8 +187,8 @@ async fn ask(
     rest: Duration,
 ) -> (usize, HostPort, ServerReply) {
     tokio::time::sleep(rest).await;
-    let heard = discovery::vote(&dialer, &server).await.map_err(|error| error.to_string());
-    (place, server, heard)
+    let received = discovery::vote(&dialer, &server).await.map_err(|error| error.to_string());
+    (place, server, received)
 }
 
 /// How long a node waits for the others, and when it logs that.
@@ -198,10 +199,10 @@ struct FormationWait {
 }
 
 impl FormationWait {
-    fn new(patience: Duration) -> Self {
+    fn new(timeout: Duration) -> Self {
         let now = Instant::now();
         // Nodes that start together find each other before the first log line.
-        Self { deadline: now + patience, log_at: now + LOG_INTERVAL / 5, rest: SHORT_POLL_INTERVAL }
+        Self { deadline: now + timeout, log_at: now + LOG_INTERVAL / 5, rest: SHORT_POLL_INTERVAL }
     }
 
     /// Returns the delay before a server is queried again.
@@ -220,14 +221,14 @@ impl FormationWait {
         why: String,
     ) -> Result<(), JoinError> {
         let now = Instant::now();
-        let answers = formation.answers();
-        let is_listed = answers.iter().any(|answer| formation.is_own(answer));
+        let responses = formation.responses();
+        let is_listed = responses.iter().any(|response| formation.is_own(response));
         if now >= self.deadline && !is_listed {
             return Err(JoinError::Unreachable { servers: node.servers.to_vec(), why });
         }
         if now >= self.log_at {
-            let silent = node.servers.iter().zip(answers);
-            let silent = silent.filter(|(_, answer)| **answer == BootstrapResponse::Silence);
+            let silent = node.servers.iter().zip(responses);
+            let silent = silent.filter(|(_, response)| **response == BootstrapResponse::Silence);
             let silent: Vec<String> = silent.map(|(server, _)| server.to_string()).collect();
             tracing::warn!(
                 no_answer = silent.join(", "),

@@ -68,7 +68,7 @@ pub(super) struct FormationDesk {
     authorizer: Authorizer,
     audit: AuditLog,
     throttle: PasswordThrottle,
-    refusals: Mutex<LogSuppressor>,
+    rejections: Mutex<LogSuppressor>,
 }
 
 impl FormationDesk {
@@ -84,7 +84,7 @@ impl FormationDesk {
             authorizer: Authorizer::new(config.authorizer_rules(), &no_metadata, &audit),
             audit,
             throttle: PasswordThrottle::new(admission::pause_after_failure(config)),
-            refusals: Mutex::default(),
+            rejections: Mutex::default(),
         }
     }
 
@@ -94,7 +94,7 @@ impl FormationDesk {
         let origin =
             RequestOrigin { requester: &peer.requester, api: ApiKey::DescribeQuorum.into() };
         let is_node = self.authorizer.allows(origin, operation, resource);
-        if !is_node && self.refusals.lock().is_news() {
+        if !is_node && self.rejections.lock().is_news() {
             let principal = &peer.requester.principal;
             tracing::warn!(
                 client = %peer.remote,
@@ -185,13 +185,13 @@ async fn converse(
     let mut client = UnauthenticatedConnection::new(admitted.stream, admitted.buffer, budget);
     loop {
         let frame = client.read_frame(MAX_REQUEST_BYTES).await?;
-        let Some(answer) = answer(&peer, frame, desk) else { return Ok(()) };
-        client.write(answer).await?;
+        let Some(response) = respond(&peer, frame, desk) else { return Ok(()) };
+        client.write(response).await?;
     }
 }
 
 /// Builds the response to another new node. Other clients get none.
-fn answer(
+fn respond(
     peer: &Arc<ConnectionPeer>,
     frame: Bytes,
     desk: &FormationDesk,
@@ -206,7 +206,7 @@ fn answer(
         ApiKey::DescribeQuorum if desk.admits(peer) => {
             let said = *desk.said.borrow();
             let response = wire::formation_vote_response(said.node_id, said.vote);
-            Some(context.answer::<DescribeQuorumRequest>(&response))
+            Some(context.respond::<DescribeQuorumRequest>(&response))
         }
         _ => None,
     }
@@ -225,7 +225,7 @@ fn versions(context: &RequestContext) -> ResponseAction {
         range::<DescribeQuorumRequest>(),
     ];
     let response = ApiVersionsResponse { api_keys, ..Default::default() };
-    context.answer::<ApiVersionsRequest>(&response)
+    context.respond::<ApiVersionsRequest>(&response)
 }
 
 fn range<R: Request>() -> ApiVersion {

@@ -28,7 +28,7 @@ const REST: Duration = Duration::from_millis(500);
 /// The task ends after this many consecutive checks without a missing replica.
 const QUIET_CHECKS: usize = 2;
 /// How long the task keeps retrying while partitions have too few replicas.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for the controller to start the reassignments.
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -62,7 +62,7 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
     let copies =
         copies.map_or(SAFE_REPLICATION_FACTOR as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
     wanted.extend(named.iter().flatten().map(|topic| (topic.as_str(), copies)));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut refused = ErrorCode::NONE;
     let mut quiet_checks = 0;
     while quiet_checks < QUIET_CHECKS {
@@ -101,8 +101,8 @@ async fn begin(
         allow_replication_factor_change: true,
         topics,
     };
-    let answer = broker.controllers.active.decided(request).await?;
-    let each = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let response = broker.controllers.active.decided(request).await?;
+    let each = response.responses.iter().flat_map(|topic| &topic.partitions);
     let codes: Vec<ErrorCode> = each.map(|partition| partition.error_code).collect();
     let partitions = codes.iter().filter(|code| code.is_none()).count();
     if partitions > 0 {
@@ -111,8 +111,8 @@ async fn begin(
             "adding this node as a replica of internal topics that have too few replicas"
         );
     }
-    let refused = codes.into_iter().chain([answer.error_code]).find(|code| !code.is_none());
-    refused.map_or(Ok(()), Err)
+    let rejected = codes.into_iter().chain([response.error_code]).find(|code| !code.is_none());
+    rejected.map_or(Ok(()), Err)
 }
 
 /// The reassignments that add a node to each partition with too few replicas.
@@ -219,9 +219,9 @@ mod tests {
     ) -> Vec<(i32, Vec<NodeId>)> {
         let topics = additions(image, NodeId(node), wanted);
         let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
-        let shown =
+        let displayed =
             |it: AlterPartitionReassignmentsPartition| (it.partition_index.0, it.replicas.unwrap());
-        partitions.map(shown).collect()
+        partitions.map(displayed).collect()
     }
 
     /// A new node adds itself without displacing a replica that another new node is adding.

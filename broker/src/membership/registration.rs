@@ -244,7 +244,7 @@ impl BrokerLifecycle {
         let id = self.registration.id;
         let check = move |controller: &Controller, _| {
             let is_alone = controller.image().brokers().all(|broker| broker.id == id);
-            ControllerDecision { records: Vec::new(), answer: is_alone }
+            ControllerDecision { records: Vec::new(), response: is_alone }
         };
         self.local().is_active() && self.local().call(check).await.unwrap_or(false)
     }
@@ -274,7 +274,7 @@ impl BrokerLifecycle {
             let broker = controller.image().broker(id);
             broker.is_some_and(|broker| broker.incarnation_id == incarnation_id)
         };
-        let nothing = || ControllerDecision { records: Vec::new(), answer: () };
+        let nothing = || ControllerDecision { records: Vec::new(), response: () };
         let registered = self.local().call(move |it, _| it.register_broker(&registration));
         let unfenced = self.local().call(move |controller, _| {
             if is_this_run(controller) { controller.unfence_broker(id) } else { nothing() }
@@ -302,8 +302,8 @@ impl BrokerLifecycle {
                 return EndOfLife::UnreportedFailure(paths.collect());
             }
             let pause = match beat {
-                Ok(answer) => {
-                    if answer.is_fenced {
+                Ok(response) => {
+                    if response.is_fenced {
                         tracing::warn!(
                             target: LOGGER,
                             "this broker is fenced: it leads no partition until it is unfenced"
@@ -398,7 +398,7 @@ impl BrokerLifecycle {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline {
             match self.send_heartbeat(epoch, true).await {
-                Ok(answer) if answer.should_shut_down => return,
+                Ok(response) if response.should_shut_down => return,
                 Ok(_) => {}
                 // Another run of this broker is registered.
                 Err(ErrorCode::STALE_BROKER_EPOCH) => return,

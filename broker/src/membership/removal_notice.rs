@@ -80,8 +80,8 @@ impl NodeMembership {
         if local.is_active() {
             return Ok(Self::Voter);
         }
-        let answer = channel.ask(&QuorumStatus::request()).await?;
-        let quorum = QuorumStatus::read(&answer).map_err(|refused| match refused.code {
+        let response = channel.ask(&QuorumStatus::request()).await?;
+        let quorum = QuorumStatus::read(&response).map_err(|rejected| match rejected.code {
             ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::NOT_CONTROLLER,
             code => code,
         })?;

@@ -57,14 +57,14 @@ pub fn listen_towards(config: &mut Config) {
 /// Another node of the cluster, from the configuration or from the record of an earlier join.
 fn other_node(config: &Config) -> Option<HostPort> {
     let others = || config.quorum.voters.iter().filter(|voter| Some(voter.id) != config.node_id);
-    let told = config.join.as_ref().or(config.quorum.bootstrap_servers.first());
-    let told = told.or_else(|| others().map(|voter| &voter.endpoint).next());
+    let reported = config.join.as_ref().or(config.quorum.bootstrap_servers.first());
+    let reported = reported.or_else(|| others().map(|voter| &voter.endpoint).next());
     // An error in the file is reported when the node joins.
     let kept = || {
         let found = BootstrapRecord::read(&config.metadata_log_dir).ok().flatten()?;
         found.towards.or(found.servers.into_iter().next())
     };
-    told.cloned().or_else(kept)
+    reported.cloned().or_else(kept)
 }
 
 /// Completes a configuration with what the directory and the cluster know. Returns the incarnation
@@ -128,8 +128,8 @@ pub async fn resolve_cluster(
 /// `controller.quorum.bootstrap.servers`, which may all be new.
 fn may_begin(config: &Config) -> bool {
     let quorum = &config.quorum;
-    let is_told = quorum.voters.is_empty() && !quorum.bootstrap_servers.is_empty();
-    config.join.is_none() && config.process_roles.controller && is_told
+    let is_notified = quorum.voters.is_empty() && !quorum.bootstrap_servers.is_empty();
+    config.join.is_none() && config.process_roles.controller && is_notified
 }
 
 /// Agrees with other new nodes on one to bootstrap the cluster.
@@ -280,7 +280,7 @@ fn keep(
 struct ServerSearch<'a> {
     servers: &'a [HostPort],
     dialer: NodeDialer,
-    asked_count: usize,
+    requested_count: usize,
     deadline: Instant,
     log_at: Instant,
 }
@@ -288,14 +288,14 @@ struct ServerSearch<'a> {
 impl<'a> ServerSearch<'a> {
     fn new(servers: &'a [HostPort], config: &Config) -> Self {
         let now = Instant::now();
-        let patience = config.get(broker_keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
+        let timeout = config.get(broker_keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS);
         let dialer = NodeDialer::new(PeerPurpose::Join, config);
-        Self { servers, dialer, asked_count: 0, deadline: now + patience, log_at: now }
+        Self { servers, dialer, requested_count: 0, deadline: now + timeout, log_at: now }
     }
 
     /// The server to query next.
     fn server(&self) -> &HostPort {
-        let place = self.asked_count % self.servers.len().max(1);
+        let place = self.requested_count % self.servers.len().max(1);
         self.servers.get(place).expect("a search has servers")
     }
 
@@ -318,7 +318,7 @@ impl<'a> ServerSearch<'a> {
             tracing::warn!(server = %self.server(), why, "cannot join yet; retrying");
             self.log_at = now + LOG_INTERVAL;
         }
-        self.asked_count += 1;
+        self.requested_count += 1;
         discovery::rest().await;
         Ok(())
     }

@@ -90,7 +90,7 @@ struct CandidacyProgress {
     named_at: Option<Offset>,
     /// Whether this node may have requested its vote itself, now or before a restart. A voter that
     /// an operator adds stays, regardless of the number of voters.
-    has_asked: bool,
+    has_requested: bool,
     /// Whether it has since requested its own removal.
     has_left: bool,
 }
@@ -98,7 +98,7 @@ struct CandidacyProgress {
 impl CandidacyProgress {
     fn new(silence: Duration) -> Self {
         let duplicate = DuplicateIdWatch::new(silence);
-        Self { duplicate, named_at: None, has_asked: true, has_left: false }
+        Self { duplicate, named_at: None, has_requested: true, has_left: false }
     }
 }
 
@@ -162,21 +162,21 @@ impl VoterCandidacy {
             return self.remove(old.key).await.map(|()| false);
         }
         if let Some(limit) = self.limit {
-            if !progress.has_asked && view.members.len() >= limit {
+            if !progress.has_requested && view.members.len() >= limit {
                 return Ok(false);
             }
             // The metadata on this node may be old, and the node may have its vote already.
             let voters = self.voters().await?.voters;
             let votes = voters.contains(&self.me.key.id);
-            progress.has_asked &= votes;
+            progress.has_requested &= votes;
             if votes || voters.len() >= limit {
                 return Ok(false);
             }
         }
-        (progress.has_asked, progress.has_left) = (true, false);
+        (progress.has_requested, progress.has_left) = (true, false);
         let request = AddVoterRequest { voter: self.me.clone(), ack_when_committed: true };
-        let answer = self.channel.ask(&request.to_api_request(&self.link)).await?;
-        checked(answer.error_code).map(|()| true)
+        let response = self.channel.ask(&request.to_api_request(&self.link)).await?;
+        checked(response.error_code).map(|()| true)
     }
 
     /// Whether this node remains a voter. Several nodes may have applied at once, and the leader
@@ -191,7 +191,7 @@ impl VoterCandidacy {
                 // If this node did not request its removal, an operator removed it deliberately.
                 return Ok(!progress.has_left);
             }
-            if !progress.has_asked {
+            if !progress.has_requested {
                 return Ok(true);
             }
             match policy.decide(snapshot, clock.now()) {
@@ -230,7 +230,7 @@ impl VoterCandidacy {
     /// The quorum, as the leader sees it.
     async fn status(&self) -> Result<QuorumStatus, ErrorCode> {
         let described = self.channel.ask(&QuorumStatus::request()).await?;
-        QuorumStatus::read(&described).map_err(|refused| refused.code)
+        QuorumStatus::read(&described).map_err(|rejected| rejected.code)
     }
 
     /// Whether a voter with this node's id has been silent for long enough to count as lost.

@@ -107,7 +107,7 @@ impl fmt::Display for AdmissionError {
                  newer one"
             ),
             Self::BadFrame(frame) => write!(f, "a request has an invalid length: {frame}"),
-            Self::BadRequest(refusal) => refusal.fmt(f),
+            Self::BadRequest(rejection) => rejection.fmt(f),
             Self::NoRoom => f.write_str("too many other clients are authenticating"),
             Self::Failed(error) => error.fmt(f),
         }
@@ -178,7 +178,7 @@ impl LoginHost for Arc<Broker> {
         request: IncomingRequest,
     ) -> Result<ResponseAction, AdmissionError> {
         match dispatch::start(self, request).map_err(AdmissionError::BadRequest)? {
-            StartedRequest::Done(answer) => Ok(answer),
+            StartedRequest::Done(response) => Ok(response),
             StartedRequest::Produce(later) | StartedRequest::Other(later) => Ok(later.await),
         }
     }
@@ -218,10 +218,10 @@ pub async fn admit(
     if let Ok(admitted) = timeout(SLOW_AFTER, &mut admitted).await {
         return admitted;
     }
-    let idle = permit.mark_idle(ConnectionPriority::Stranger);
+    let idle = permit.mark_idle(ConnectionPriority::Unidentified);
     tokio::select! {
         biased;
-        () = idle.told() => Err(AdmissionError::Closed),
+        () = idle.reported() => Err(AdmissionError::Closed),
         admitted = timeout(TIME_LIMIT - SLOW_AFTER, admitted) => {
             admitted.unwrap_or(Err(AdmissionError::TimedOut))
         }
@@ -343,14 +343,14 @@ impl<H: LoginHost> Admission<'_, H> {
                 login.take(guard, &image, request).await.map_err(AdmissionError::BadRequest)?
             };
             match step {
-                LoginStep::Continue(answer) => client.write(answer).await?,
-                LoginStep::Done(answer, user) => {
-                    client.write(answer).await?;
+                LoginStep::Continue(response) => client.write(response).await?,
+                LoginStep::Done(response, user) => {
+                    client.write(response).await?;
                     return Ok(user);
                 }
-                LoginStep::Failed(answer, error) => {
+                LoginStep::Failed(response, error) => {
                     sleep(pause_after_failure(self.host.config())).await;
-                    client.write(answer).await?;
+                    client.write(response).await?;
                     // kafka-python drops a response that arrives together with the connection's
                     // close, which would hide the cause from its user.
                     let _ = timeout(READING_TIME, client.read_frame(max_bytes)).await;
@@ -411,11 +411,11 @@ impl<'a> UnauthenticatedConnection<'a> {
     ///
     /// # Errors
     /// When the socket fails, or there is no response to send.
-    pub async fn write(&mut self, answer: ResponseAction) -> Result<(), AdmissionError> {
-        let chunks = match answer {
+    pub async fn write(&mut self, response: ResponseAction) -> Result<(), AdmissionError> {
+        let chunks = match response {
             ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => chunks,
             ResponseAction::Nothing => return Ok(()),
-            ResponseAction::Close(refusal) => return Err(AdmissionError::BadRequest(refusal)),
+            ResponseAction::Close(rejection) => return Err(AdmissionError::BadRequest(rejection)),
         };
         let mut chunks = VecDeque::from(chunks);
         loop {

@@ -27,8 +27,8 @@ fn reachable(config: &Config, ip: IpAddr) -> IpAddr {
     }
     let quorum = &config.quorum;
     // If this node bootstrapped the cluster, the first bootstrap server may be the node itself.
-    let told = quorum.bootstrap_servers.first().filter(|_| !quorum.has_begun);
-    let server = config.join.as_ref().or(told);
+    let reported = quorum.bootstrap_servers.first().filter(|_| !quorum.has_begun);
+    let server = config.join.as_ref().or(reported);
     let server = server.and_then(|server| server.bind_addresses().ok());
     let towards = server.and_then(|places| places.first().copied()).unwrap_or(UNROUTABLE_ADDRESS);
     local_address(towards)

@@ -88,10 +88,10 @@ impl SaslLogin {
         message: &[u8],
     ) -> Result<LoginStep, LoginError> {
         let reply = self.reply(guard, image, message).await?;
-        let answer = bare_frame(&reply.message);
+        let response = bare_frame(&reply.message);
         Ok(match reply.user {
-            Some(user) => LoginStep::Done(answer, user),
-            None => LoginStep::Continue(answer),
+            Some(user) => LoginStep::Done(response, user),
+            None => LoginStep::Continue(response),
         })
     }
 
@@ -110,30 +110,30 @@ impl SaslLogin {
             ApiKey::SaslHandshake => {
                 let request = context.decode::<SaslHandshakeRequest>(body)?;
                 let response = self.choose(&request);
-                let answer = context.answer::<SaslHandshakeRequest>(&response);
+                let outcome = context.respond::<SaslHandshakeRequest>(&response);
                 if response.error_code == ErrorCode::NONE {
                     self.is_bare = context.version == 0;
-                    return Ok(LoginStep::Continue(answer));
+                    return Ok(LoginStep::Continue(outcome));
                 }
                 guard.failed(UNKNOWN_MECHANISM, None, &LoginError::Mechanism);
-                Ok(LoginStep::Failed(answer, LoginError::Mechanism))
+                Ok(LoginStep::Failed(outcome, LoginError::Mechanism))
             }
             ApiKey::SaslAuthenticate => {
                 let request = context.decode::<SaslAuthenticateRequest>(body)?;
                 let mechanism = self.exchange.as_ref().map_or("", |one| one.mechanism().name());
                 let reply = self.reply(guard, image, &request.auth_bytes).await;
-                let answer = |response| context.answer::<SaslAuthenticateRequest>(&response);
+                let outcome = |response| context.respond::<SaslAuthenticateRequest>(&response);
                 Ok(match reply {
                     Ok(SaslReply { message, user }) => {
                         let response = accepted(message, user.as_ref());
                         match user {
-                            Some(user) => LoginStep::Done(answer(response), user),
-                            None => LoginStep::Continue(answer(response)),
+                            Some(user) => LoginStep::Done(outcome(response), user),
+                            None => LoginStep::Continue(outcome(response)),
                         }
                     }
                     Err(LoginError::Exchange(error)) => {
                         let response = failed(error.for_client(mechanism));
-                        LoginStep::Failed(answer(response), LoginError::Exchange(error))
+                        LoginStep::Failed(outcome(response), LoginError::Exchange(error))
                     }
                     // Clients retry after a disconnect, and give up after an authentication error.
                     Err(error) => LoginStep::Failed(ResponseAction::Nothing, error),
@@ -243,7 +243,7 @@ impl SaslSession {
         let context = request.context.clone();
         let renewal = self.renewal.get_or_insert_with(|| SaslLogin::new(self.settings.clone()));
         let step = renewal.take(guard, image, request).await?;
-        let LoginStep::Done(answer, user) = step else { return Ok(step) };
+        let LoginStep::Done(reply, user) = step else { return Ok(step) };
         self.renewal = None;
         if (&user.principal, user.mechanism) != (&self.user.principal, self.user.mechanism) {
             guard.failed(user.mechanism.name(), Some(&user.principal.name), &LoginError::OtherUser);
@@ -252,15 +252,15 @@ impl SaslSession {
                  with the same mechanism"
                     .to_owned(),
             );
-            let answer = context.answer::<SaslAuthenticateRequest>(&response);
-            return Ok(LoginStep::Failed(answer, LoginError::OtherUser));
+            let reply = context.respond::<SaslAuthenticateRequest>(&response);
+            return Ok(LoginStep::Failed(reply, LoginError::OtherUser));
         }
         if let (Some(session), Some(credential)) = (&context.peer.session, &user.credential) {
             session.reauthenticate(credential.clone());
         }
         self.user = user.clone();
         self.logged_in_at = Instant::now();
-        Ok(LoginStep::Done(answer, user))
+        Ok(LoginStep::Done(reply, user))
     }
 }
 

@@ -116,7 +116,7 @@ impl TlsServerStream {
         let hello = first_message(&mut socket).await?;
         let config = choose(&hello.client_hello());
         let tls = hello.into_connection(config);
-        let mut tls = tls.map_err(|refused| refuse(&mut socket, refused))?;
+        let mut tls = tls.map_err(|rejected| reject(&mut socket, rejected))?;
         tls.set_buffer_limit(Some(MAX_UNENCRYPTED_BYTES));
         let mut stream = Self { socket, tls };
         loop {
@@ -301,13 +301,13 @@ async fn first_message(socket: &mut TcpStream) -> io::Result<Accepted> {
         match acceptor.accept() {
             Ok(Some(hello)) => return Ok(hello),
             Ok(None) => {}
-            Err(refused) => return Err(refuse(socket, refused)),
+            Err(rejected) => return Err(reject(socket, rejected)),
         }
     }
 }
 
 /// Sends the client an alert about its invalid ClientHello.
-fn refuse(socket: &mut TcpStream, (error, mut alert): (TlsError, AcceptedAlert)) -> io::Error {
+fn reject(socket: &mut TcpStream, (error, mut alert): (TlsError, AcceptedAlert)) -> io::Error {
     let _ = alert.write_all(&mut NonBlocking(socket));
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

@@ -46,7 +46,7 @@ const SEND_AT_BYTES: usize = 64 * 1024;
 /// How long a frame may take to arrive, plus time for its bytes.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client may take to receive its responses, plus time for their bytes.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The minimum transfer rate, averaged over a frame or a response.
 const SLOWEST_BYTES_PER_SECOND: usize = 1024;
 /// The maximum extra time granted for bytes, because a partial frame holds memory.
@@ -93,7 +93,7 @@ pub async fn serve(
     broker: Arc<Broker>,
     admitted: AdmittedConnection,
     permit: ConnectionPermit,
-    refused: &RejectedClients,
+    rejected: &RejectedClients,
 ) {
     let AdmittedConnection { stream, mut peer, buffer, session, credentials } = admitted;
     peer.session = broker.security.sessions.open(credentials);
@@ -117,7 +117,7 @@ pub async fn serve(
         let (controller, metadata) = (broker.controllers.local.clone(), broker.metadata.clone());
         tasks::spawn(broker_liveness::fence_if_ended(controller, metadata, node, epoch));
     }
-    log_closed(&closed, address, &listener, refused);
+    log_closed(&closed, address, &listener, rejected);
 }
 
 /// Logs why a connection ended, so that the operator notices misconfigured clients.
@@ -125,7 +125,7 @@ fn log_closed(
     closed: &DisconnectReason,
     address: SocketAddr,
     listener: &str,
-    refused: &RejectedClients,
+    rejected: &RejectedClients,
 ) {
     match closed {
         DisconnectReason::ByPeer => {
@@ -145,12 +145,12 @@ fn log_closed(
             );
         }
         DisconnectReason::BadFrame(frame) if frame.is_tls() => {
-            refused.log(address, listener, frame);
+            rejected.log(address, listener, frame);
         }
-        DisconnectReason::Evicted => refused.log(address, listener, &EVICTED),
-        DisconnectReason::BadLogin(error) => refused.log(address, listener, error),
+        DisconnectReason::Evicted => rejected.log(address, listener, &EVICTED),
+        DisconnectReason::BadLogin(error) => rejected.log(address, listener, error),
         DisconnectReason::BadRequest(error @ RequestRejection::TooLarge(_)) => {
-            refused.log(address, listener, error);
+            rejected.log(address, listener, error);
         }
         DisconnectReason::BadFrame(frame) => {
             tracing::debug!(
@@ -181,7 +181,7 @@ type PendingResponse = Pin<Box<dyn Future<Output = ResponseAction> + Send>>;
 /// A produce that has started and awaits its response.
 struct PendingProduce {
     mark: RequestMark,
-    answer: PendingResponse,
+    response: PendingResponse,
 }
 
 struct ClientConnection<'a> {
@@ -194,7 +194,7 @@ struct ClientConnection<'a> {
     /// Reports the revocation of the client's credentials.
     revocation: SessionWatch,
     /// Whether a valid request has been received.
-    has_asked: bool,
+    has_requested: bool,
     buffer: FrameBuffer,
     memory: MemoryReservation<'a>,
     /// Produces that wait for their acknowledgement, oldest first.
@@ -228,7 +228,7 @@ impl<'a> ClientConnection<'a> {
             peer,
             permit,
             session: None,
-            has_asked: false,
+            has_requested: false,
             buffer: FrameBuffer::default(),
             memory: MemoryReservation::new(broker.limits.requests()),
             pending: VecDeque::new(),
@@ -299,7 +299,7 @@ impl<'a> ClientConnection<'a> {
     async fn begin(&mut self, frame: Bytes) -> Result<(), DisconnectReason> {
         let request =
             dispatch::read_header(&self.peer, frame).map_err(DisconnectReason::BadRequest)?;
-        self.has_asked = true;
+        self.has_requested = true;
         if self.peer.scope == ListenerScope::All && !self.broker.readiness.is_ready() {
             dispatch::wait_until_ready(self.broker, &request).await;
         }
@@ -329,14 +329,14 @@ impl<'a> ClientConnection<'a> {
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
         match begun.map_err(DisconnectReason::BadRequest)? {
-            StartedRequest::Done(answer) if self.pending.is_empty() => self.take(answer),
-            StartedRequest::Done(answer) => {
-                let answer = Box::pin(std::future::ready(answer));
-                self.pending.push_back(PendingProduce { mark, answer });
+            StartedRequest::Done(response) if self.pending.is_empty() => self.take(response),
+            StartedRequest::Done(response) => {
+                let response = Box::pin(std::future::ready(response));
+                self.pending.push_back(PendingProduce { mark, response });
                 Ok(())
             }
             StartedRequest::Produce(later) => {
-                self.pending.push_back(PendingProduce { mark, answer: later });
+                self.pending.push_back(PendingProduce { mark, response: later });
                 Ok(())
             }
             StartedRequest::Other(later) => {
@@ -346,8 +346,8 @@ impl<'a> ClientConnection<'a> {
                     self.settle_one().await?;
                 }
                 self.send().await?;
-                let answer = self.unless_closed(later, ends_with_session).await?;
-                self.take(answer)
+                let response = self.unless_closed(later, ends_with_session).await?;
+                self.take(response)
             }
         }
     }
@@ -357,11 +357,11 @@ impl<'a> ClientConnection<'a> {
         let image = self.broker.metadata.image_owned();
         let guard = self.broker.guard(&self.peer.listener, self.peer.remote.ip());
         match session.renew(guard, &image, request).await.map_err(DisconnectReason::BadRequest)? {
-            LoginStep::Continue(answer) | LoginStep::Done(answer, _) => self.take(answer),
-            LoginStep::Failed(answer, error) => {
+            LoginStep::Continue(response) | LoginStep::Done(response, _) => self.take(response),
+            LoginStep::Failed(response, error) => {
                 self.send().await?;
                 tokio::time::sleep(admission::pause_after_failure(&self.broker.config)).await;
-                self.take(answer)?;
+                self.take(response)?;
                 self.send().await?;
                 // As after a failed initial authentication.
                 let _ = timeout(admission::READING_TIME, self.stream.closed_or_readable()).await;
@@ -384,7 +384,7 @@ impl<'a> ClientConnection<'a> {
                 end = self.revocation.ended(), if ends_with_session => {
                     return Err(DisconnectReason::SessionEnded(end));
                 }
-                answer = self.activity.follow(self.latest, &mut later) => return Ok(answer),
+                response = self.activity.follow(self.latest, &mut later) => return Ok(response),
                 closed = self.stream.closed_or_readable(), if watch => match closed {
                     Ok(true) | Err(_) => return Err(DisconnectReason::ByPeer),
                     // The next request has come, and waits for its turn.
@@ -394,8 +394,8 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    fn take(&mut self, answer: ResponseAction) -> Result<(), DisconnectReason> {
-        match answer {
+    fn take(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
+        match response {
             ResponseAction::Send(chunks) => {
                 self.ready_bytes += chunks.iter().map(Bytes::len).sum::<usize>();
                 self.ready.extend(chunks);
@@ -406,7 +406,7 @@ impl<'a> ClientConnection<'a> {
                 self.take(ResponseAction::Send(chunks))
             }
             ResponseAction::Nothing => Ok(()),
-            ResponseAction::Close(refusal) => Err(DisconnectReason::BadRequest(refusal)),
+            ResponseAction::Close(rejection) => Err(DisconnectReason::BadRequest(rejection)),
         }
     }
 
@@ -420,10 +420,10 @@ impl<'a> ClientConnection<'a> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
         };
-        let answer = (&mut oldest.answer).await;
+        let response = (&mut oldest.response).await;
         self.pending.pop_front();
         self.note_oldest();
-        self.take(answer)
+        self.take(response)
     }
 
     /// Waits for more requests or for the oldest pending response, whichever comes first.
@@ -433,17 +433,17 @@ impl<'a> ClientConnection<'a> {
         };
         let settled = tokio::select! {
             biased;
-            answer = &mut oldest.answer => Some(answer),
+            response = &mut oldest.response => Some(response),
             readable = self.stream.readable() => {
                 readable.map_err(DisconnectReason::Failed)?;
                 None
             }
         };
         match settled {
-            Some(answer) => {
+            Some(response) => {
                 self.pending.pop_front();
                 self.note_oldest();
-                self.take(answer)
+                self.take(response)
             }
             // Readiness may be spurious; the loop then waits for the response again.
             None => self.read_once().await.map(|_| ()),
@@ -478,14 +478,14 @@ impl<'a> ClientConnection<'a> {
     async fn wait_readable(&mut self) -> Result<(), DisconnectReason> {
         let idle = self.broker.limits.idle_timeout();
         let is_between_frames = self.buffer.is_empty();
-        let patience = if is_between_frames {
+        let time_limit = if is_between_frames {
             self.frame_began_at = None;
             idle
         } else {
             let began_at = *self.frame_began_at.get_or_insert_with(Instant::now);
             left_of(FRAME_TIMEOUT, began_at, self.buffer.len()).min(idle)
         };
-        let soon = patience.min(IDLE_AFTER);
+        let soon = time_limit.min(IDLE_AFTER);
         let ready = tokio::select! {
             biased;
             ready = timeout(soon, self.stream.readable()) => ready,
@@ -503,15 +503,15 @@ impl<'a> ClientConnection<'a> {
         let silence = self.permit.mark_idle(self.priority());
         let ready = tokio::select! {
             biased;
-            () = silence.told() => return Err(DisconnectReason::Displaced),
+            () = silence.reported() => return Err(DisconnectReason::Displaced),
             end = self.revocation.ended_finally() => {
                 return Err(DisconnectReason::SessionEnded(end));
             }
-            ready = timeout(patience - soon, self.stream.readable()) => ready,
+            ready = timeout(time_limit - soon, self.stream.readable()) => ready,
         };
         match ready {
             // The slot already belongs to the new client.
-            _ if silence.is_told() => Err(DisconnectReason::Displaced),
+            _ if silence.is_notified() => Err(DisconnectReason::Displaced),
             Ok(ready) => ready.map_err(DisconnectReason::Failed),
             Err(_) if is_between_frames => Err(DisconnectReason::Idle),
             Err(_) => Err(DisconnectReason::PartialFrame),
@@ -521,20 +521,20 @@ impl<'a> ClientConnection<'a> {
     fn priority(&self) -> ConnectionPriority {
         if self.peer.heartbeats_for.get().is_some() {
             ConnectionPriority::Node
-        } else if self.has_asked {
+        } else if self.has_requested {
             ConnectionPriority::Client
         } else {
-            ConnectionPriority::Stranger
+            ConnectionPriority::Unidentified
         }
     }
 
-    async fn wait_writable(&mut self, patience: Duration) -> Result<(), DisconnectReason> {
-        let patience = patience.min(self.broker.limits.idle_timeout());
+    async fn wait_writable(&mut self, time_limit: Duration) -> Result<(), DisconnectReason> {
+        let time_limit = time_limit.min(self.broker.limits.idle_timeout());
         self.activity.set(self.latest.map(|latest| latest.at(Stage::Sending)));
         let ready = tokio::select! {
             biased;
             end = self.revocation.ended() => return Err(DisconnectReason::SessionEnded(end)),
-            ready = timeout(patience, self.stream.writable()) => ready,
+            ready = timeout(time_limit, self.stream.writable()) => ready,
         };
         self.note_oldest();
         match ready {
@@ -567,7 +567,7 @@ impl<'a> ClientConnection<'a> {
                         let evicted = Arc::new(Notify::new());
                         (self.broker.limits.responses().hold(bytes, &evicted), evicted)
                     });
-                    let time_left = left_of(ANSWER_TIMEOUT, began_at, sent_bytes);
+                    let time_left = left_of(RESPONSE_TIMEOUT, began_at, sent_bytes);
                     tokio::select! {
                         biased;
                         () = evicted.notified() => return Err(DisconnectReason::Evicted),
@@ -575,7 +575,7 @@ impl<'a> ClientConnection<'a> {
                     }
                 }
                 Err(error) if is_temporary(&error) => {
-                    self.wait_writable(left_of(ANSWER_TIMEOUT, began_at, sent_bytes)).await?;
+                    self.wait_writable(left_of(RESPONSE_TIMEOUT, began_at, sent_bytes)).await?;
                 }
                 Err(error) => return Err(DisconnectReason::Failed(error)),
             }
@@ -583,7 +583,7 @@ impl<'a> ClientConnection<'a> {
         while self.stream.has_unsent() {
             match self.stream.try_flush() {
                 Err(error) if is_temporary(&error) => {
-                    self.wait_writable(left_of(ANSWER_TIMEOUT, began_at, sent_bytes)).await?;
+                    self.wait_writable(left_of(RESPONSE_TIMEOUT, began_at, sent_bytes)).await?;
                 }
                 flushed => flushed.map_err(DisconnectReason::Failed)?,
             }

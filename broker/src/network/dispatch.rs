@@ -103,12 +103,12 @@ pub fn start(
 fn with_span(started: StartedRequest, span: OpenSpan) -> StartedRequest {
     let traced = |later: ResponseFuture, span: OpenSpan| -> ResponseFuture {
         Box::pin(async move {
-            let answer = stages::drive(Some(span.clone()), later).await;
-            answer.traced(Some(span))
+            let response = stages::drive(Some(span.clone()), later).await;
+            response.traced(Some(span))
         })
     };
     match started {
-        StartedRequest::Done(answer) => StartedRequest::Done(answer.traced(Some(span))),
+        StartedRequest::Done(response) => StartedRequest::Done(response.traced(Some(span))),
         StartedRequest::Produce(later) => StartedRequest::Produce(traced(later, span)),
         StartedRequest::Other(later) => StartedRequest::Other(traced(later, span)),
     }
@@ -218,25 +218,25 @@ fn finish_parts<R: Request>(
     error_of_part: ErrorCode,
 ) -> ResponseAction {
     throttle::settle::<R>(broker, context, response, time);
-    let answer = context.answer::<R>(response);
+    let reply = context.respond::<R>(response);
     let has_failed = response.error_code().is_some_and(|code| !code.is_none());
-    if has_failed || matches!(answer, ResponseAction::Close(_)) {
+    if has_failed || matches!(reply, ResponseAction::Close(_)) {
         broker.metrics.request_failed(R::KEY);
         stages::fail(|| response.error_code().unwrap_or_default().to_string());
     }
     let error = response.error_code().filter(|code| !code.is_none()).unwrap_or(error_of_part);
-    count(broker, R::KEY, context, &answer, error);
-    answer
+    count(broker, R::KEY, context, &reply, error);
+    reply
 }
 
 fn count(
     broker: &Broker,
     key: ApiKey,
     context: &RequestContext,
-    answer: &ResponseAction,
+    response: &ResponseAction,
     error: ErrorCode,
 ) {
-    let sent_bytes = match answer {
+    let sent_bytes = match response {
         ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
             chunks.iter().map(Bytes::len).sum()
         }
@@ -244,7 +244,7 @@ fn count(
     };
     let took = context.received_at.elapsed();
     broker.metrics.request(key, took, context.frame_bytes, sent_bytes);
-    broker.diagnostics.requests.answered(context, took, error);
+    broker.diagnostics.requests.on_response(context, took, error);
 }
 
 fn start_api_versions(
@@ -256,11 +256,11 @@ fn start_api_versions(
         return respond_now(broker, request, api_versions::handle);
     }
     let response = api_versions::unsupported_version();
-    let answer = request.context.frame(ApiKey::ApiVersions, &response, 0, 0);
+    let reply = request.context.frame(ApiKey::ApiVersions, &response, 0, 0);
     broker.metrics.request_failed(ApiKey::ApiVersions);
     let error = ErrorCode::UNSUPPORTED_VERSION;
-    count(broker, ApiKey::ApiVersions, &request.context, &answer, error);
-    Ok(StartedRequest::Done(answer))
+    count(broker, ApiKey::ApiVersions, &request.context, &reply, error);
+    Ok(StartedRequest::Done(reply))
 }
 
 fn start_envelope(
@@ -303,7 +303,7 @@ fn start_forwarded(
 ) -> Result<StartedRequest, ErrorCode> {
     let request = read_header(client, frame).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?;
     let is_forwarded = api_table::find(request.key)
-        .is_some_and(|api| api.answered_by == RespondingNode::ActiveController);
+        .is_some_and(|api| api.handled_by == RespondingNode::ActiveController);
     if !is_forwarded {
         return Err(ErrorCode::INVALID_REQUEST);
     }
@@ -396,10 +396,10 @@ fn begin_produce(
                 finish_parts::<ProduceRequest>(&broker, &context, &mut response, &time, error)
             }))
         }
-        ProduceOutcome::Asking(asking) => {
+        ProduceOutcome::Requesting(requesting) => {
             let broker = broker.clone();
             StartedRequest::Other(Box::pin(async move {
-                let response = time.drive(asking.answered()).await;
+                let response = time.drive(requesting.on_response()).await;
                 let response = ProduceResponse { throttle_time_ms, ..response };
                 finish_produce(&broker, &context, acks, response, &time)
             }))
@@ -419,12 +419,12 @@ fn finish_produce(
         return finish_parts::<ProduceRequest>(broker, context, &mut response, time, error);
     }
     // acks=0 has no response: the client learns of an error only when the connection closes.
-    let answer = if !error.is_none() {
+    let reply = if !error.is_none() {
         broker.metrics.request_failed(ApiKey::Produce);
         ResponseAction::Close(RequestRejection::UnacknowledgedFailure)
     } else {
         ResponseAction::Nothing
     };
-    count(broker, ApiKey::Produce, context, &answer, error);
-    answer
+    count(broker, ApiKey::Produce, context, &reply, error);
+    reply
 }

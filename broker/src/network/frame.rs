@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_lengths_are_refused() {
+    fn impossible_lengths_are_rejected() {
         let mut buffer = FrameBuffer::default();
         buffer.incoming().extend_from_slice(&(-5i32).to_be_bytes());
         assert_eq!(buffer.next_frame(10), Err(BadFrame::Negative(-5)));

@@ -194,14 +194,14 @@ async fn start(
     remote: SocketAddr,
 ) {
     if !context.is_for_nodes
-        && let Err(refused) = broker.limits.quotas().connect(remote.ip())
+        && let Err(rejected) = broker.limits.quotas().connect(remote.ip())
     {
         broker.metrics.connection_refused();
         tracing::debug!(
             %remote,
             "connection rejected: the address has exceeded connection_creation_rate"
         );
-        tasks::spawn(refused.hold(stream));
+        tasks::spawn(rejected.hold(stream));
         return;
     }
     let connections = broker.limits.connections();

@@ -85,25 +85,25 @@ mod tests {
 
     /// A client that guesses passwords for hours must keep appearing in the log.
     #[tokio::test(start_paused = true)]
-    async fn a_cause_that_goes_on_is_told_again_with_its_count() {
-        let refused = RejectedClients::default();
-        let mut told = Vec::new();
+    async fn a_persistent_cause_is_logged_again_with_its_count() {
+        let rejected = RejectedClients::default();
+        let mut reported = Vec::new();
         for _ in 0..13 {
-            told.extend(refused.news(Ipv4Addr::LOCALHOST.into(), "wrong password"));
+            reported.extend(rejected.news(Ipv4Addr::LOCALHOST.into(), "wrong password"));
             tokio::time::advance(INTERVAL / 6).await;
         }
-        assert_eq!(told, [0, 5, 5]);
+        assert_eq!(reported, [0, 5, 5]);
     }
 
     /// One failing client neither hides another at the same address nor floods the log.
     #[tokio::test]
-    async fn each_cause_is_told_once() {
-        let refused = RejectedClients::default();
-        let is_news = |error: &str| refused.news(Ipv4Addr::LOCALHOST.into(), error).is_some();
+    async fn each_cause_is_logged_once() {
+        let rejected = RejectedClients::default();
+        let is_news = |error: &str| rejected.news(Ipv4Addr::LOCALHOST.into(), error).is_some();
         assert!(is_news("expired at 1700000000"));
         assert!(!is_news("expired at 99"));
         assert!(is_news("no certificate"));
-        let told = ('a'..='z').filter(|letter| is_news(&letter.to_string())).count();
-        assert_eq!(told, MAX_CAUSES - 2);
+        let reported = ('a'..='z').filter(|letter| is_news(&letter.to_string())).count();
+        assert_eq!(reported, MAX_CAUSES - 2);
     }
 }

@@ -54,7 +54,7 @@ struct AuditTopicWriter {
     producer: Option<Producer>,
     failures: LogSuppressor,
     /// The number of lost events that have already been logged.
-    told_losses: u64,
+    reported_losses: u64,
 }
 
 impl AuditTopicWriter {
@@ -67,7 +67,7 @@ impl AuditTopicWriter {
             network: BrokerConnector::new(PeerPurpose::Audit, config, broker.metadata.clone()),
             producer: None,
             failures: LogSuppressor::default(),
-            told_losses: 0,
+            reported_losses: 0,
             broker,
         }
     }
@@ -123,13 +123,13 @@ impl AuditTopicWriter {
 
     fn log_lost_events(&mut self) {
         let lost = self.broker.metrics.lost_audit_events();
-        if lost > self.told_losses {
-            let events = lost - self.told_losses;
+        if lost > self.reported_losses {
+            let events = lost - self.reported_losses;
             tracing::warn!(
                 target: LOGGER, topic = %self.topic, events, "events are missing from the audit \
                     topic"
             );
-            self.told_losses = lost;
+            self.reported_losses = lost;
         }
     }
 }

@@ -21,24 +21,24 @@ pub(super) fn check_not_removed(config: &Config) -> Result<(), StartError> {
 
 /// Checks that the roles of the node fit the configured quorum.
 pub(super) fn check_roles(config: &Config) -> Result<(), StartError> {
-    let refuse = |what: &str| Err(StartError::Unsupported(what.to_owned()));
+    let reject = |what: &str| Err(StartError::Unsupported(what.to_owned()));
     let roles = config.process_roles;
     let voters = &config.quorum.voters;
     let is_voter = voters.iter().any(|voter| Some(voter.id) == config.node_id);
     if !roles.controller && voters.is_empty() && config.quorum.bootstrap_servers.is_empty() {
-        return refuse(
+        return reject(
             "a broker-only node must be able to find the controllers: set controller.quorum.voters \
              or controller.quorum.bootstrap.servers",
         );
     }
     if !voters.is_empty() && roles.controller && !is_voter {
-        return refuse(
+        return reject(
             "process.roles includes controller, but controller.quorum.voters does not list this \
              node: add ID@HOST:PORT with its node.id, or remove the role",
         );
     }
     if is_voter && !roles.controller {
-        return refuse(
+        return reject(
             "controller.quorum.voters lists this node, but process.roles does not include \
              controller: add the role, or remove the node from the voters",
         );

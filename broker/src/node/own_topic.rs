@@ -30,8 +30,8 @@ pub(super) async fn ensure(
     };
     match controller.create_topic(topic).await {
         Ok(()) => tracing::info!(target: LOGGER, topic = name, "topic created"),
-        Err(refused) => {
-            let (code, error) = (refused.code, refused.message);
+        Err(rejected) => {
+            let (code, error) = (rejected.code, rejected.message);
             tracing::debug!(target: LOGGER, topic = name, %code, error, "topic not created");
         }
     }

@@ -65,14 +65,14 @@ fn bind_all(config: &Config) -> Result<Vec<BoundListener>, StartError> {
         .map(|listener| {
             let scope = scope(config, &listener.name);
             let endpoint = listener.endpoint();
-            let shown = format!("{}://{}", listener.name, endpoint);
+            let displayed = format!("{}://{}", listener.name, endpoint);
             let bound = bind_first(&endpoint, |address| {
                 listener::bind(&listener.name, scope, address, backlog)
             });
             if let (Ok(bound), Some(bytes)) = (&bound, receive_buffer_bytes) {
                 bound.size_receive_buffer(bytes);
             }
-            bound.map_err(|error| StartError::Bind { key: "listeners", listener: shown, error })
+            bound.map_err(|error| StartError::Bind { key: "listeners", listener: displayed, error })
         })
         .collect()
 }

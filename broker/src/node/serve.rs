@@ -244,7 +244,7 @@ fn start_replication(broker: &Arc<Broker>) {
         "fetchers",
         fetcher::run(lanes, shared.clone(), Arc::new(leaders), rules, broker.tracer.clone()),
     );
-    tasks.spawn("partition event digest", async move { shared.digest().tell().await });
+    tasks.spawn("partition event digest", async move { shared.digest().notify().await });
     let controller = ActiveController::new(
         broker.controllers.local.clone(),
         &broker.controllers.link.listener,

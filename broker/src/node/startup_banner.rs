@@ -64,14 +64,14 @@ impl fmt::Display for StartupBanner {
         writeln!(f, "  node     {} of cluster {}", self.node_id, self.cluster_id)?;
         for (index, (name, endpoint)) in self.listeners.iter().enumerate() {
             let title = if index == 0 { "kafka" } else { "" };
-            writeln!(f, "  {title:<8} {name}://{}", shown(endpoint))?;
+            writeln!(f, "  {title:<8} {name}://{}", display(endpoint))?;
         }
         if self.http.is_empty() {
             writeln!(f, "  http     off (http.listeners is empty)")?;
         }
         for (index, listener) in self.http.iter().enumerate() {
             let title = if index == 0 { "http" } else { "" };
-            writeln!(f, "  {title:<8} {}://{}", listener.scheme(), shown(&listener.endpoint))?;
+            writeln!(f, "  {title:<8} {}://{}", listener.scheme(), display(&listener.endpoint))?;
         }
         for (index, path) in self.log_dirs.iter().enumerate() {
             let title = if index == 0 { "data" } else { "" };
@@ -152,7 +152,7 @@ impl StartupBanner {
 }
 
 /// Returns a bound endpoint for display, with `0.0.0.0` for all interfaces.
-fn shown(endpoint: &HostPort) -> HostPort {
+fn display(endpoint: &HostPort) -> HostPort {
     let host = if endpoint.host.is_empty() { "0.0.0.0" } else { &endpoint.host };
     HostPort { host: host.to_owned(), port: endpoint.port }
 }

@@ -11,7 +11,7 @@ pub trait BatchedRequest: Send + Sync + 'static {
     /// Identifies an item within a request, where each key occurs once.
     type Key: Ord + Send + 'static;
     /// The result for one item.
-    type Answer: Send + 'static;
+    type Reply: Send + 'static;
     /// The request that holds the items.
     type Request: Request + Send + Sync;
 
@@ -25,5 +25,5 @@ pub trait BatchedRequest: Send + Sync + 'static {
     fn split_response(
         request: &Self::Request,
         response: <Self::Request as Request>::Response,
-    ) -> BTreeMap<Self::Key, Self::Answer>;
+    ) -> BTreeMap<Self::Key, Self::Reply>;
 }

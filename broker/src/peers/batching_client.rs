@@ -27,7 +27,7 @@ const MAX_QUEUED_ITEMS: usize = 10_000;
 /// The items of one request, and the callers that await their results.
 type PendingBatch<J> =
     (Vec<<J as BatchedRequest>::Item>, BTreeMap<<J as BatchedRequest>::Key, BatchReplySender<J>>);
-type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Answer, MissingResponse>>;
+type BatchReplySender<J> = oneshot::Sender<Result<<J as BatchedRequest>::Reply, MissingResponse>>;
 
 /// Why there is no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +61,12 @@ impl<J: BatchedRequest> BatchingClient<J> {
     ///
     /// # Errors
     /// [`MissingResponse`].
-    pub async fn ask(&self, broker: NodeId, item: J::Item) -> Result<J::Answer, MissingResponse> {
-        let (reply, answer) = oneshot::channel();
+    pub async fn ask(&self, broker: NodeId, item: J::Item) -> Result<J::Reply, MissingResponse> {
+        let (reply, response) = oneshot::channel();
         if self.queue(broker).try_send(QueuedItem { item, reply }).is_err() {
             return Err(MissingResponse::NotSent);
         }
-        answer.await.unwrap_or(Err(MissingResponse::NoResponse))
+        response.await.unwrap_or(Err(MissingResponse::NoResponse))
     }
 
     fn queue(&self, broker: NodeId) -> Sender<QueuedItem<J>> {
@@ -101,13 +101,13 @@ async fn send_batches<J: BatchedRequest>(
         if items.is_empty() {
             continue;
         }
-        let mut answers = BTreeMap::new();
-        let asked = ask::<J>(&network, broker, &mut connection, items, &mut answers).await;
-        let missing = asked.err().unwrap_or(MissingResponse::NoResponse);
-        for (key, answer) in answers {
+        let mut responses = BTreeMap::new();
+        let requested = ask::<J>(&network, broker, &mut connection, items, &mut responses).await;
+        let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
+        for (key, response) in responses {
             if let Some(reply) = replies.remove(&key) {
                 // The caller may have stopped waiting.
-                let _ = reply.send(Ok(answer));
+                let _ = reply.send(Ok(response));
             }
         }
         for reply in replies.into_values() {
@@ -140,7 +140,7 @@ async fn ask<J: BatchedRequest>(
     broker: NodeId,
     known: &mut Option<Connection>,
     items: Vec<J::Item>,
-    answers: &mut BTreeMap<J::Key, J::Answer>,
+    responses: &mut BTreeMap<J::Key, J::Reply>,
 ) -> Result<(), MissingResponse> {
     let connection = match known.take().filter(|known| !known.is_lost()) {
         Some(connection) => connection,
@@ -151,16 +151,16 @@ async fn ask<J: BatchedRequest>(
             MissingResponse::NotSent
         })?,
     };
-    let unanswered = |error: ClientError| {
+    let pending = |error: ClientError| {
         tracing::debug!(target: LOGGER, broker = broker.0, %error, "a broker did not respond");
         MissingResponse::NoResponse
     };
-    let version = connection.version_of::<J::Request>().map_err(unanswered)?;
+    let version = connection.version_of::<J::Request>().map_err(pending)?;
     let requests = J::merge_items(items);
     let sent: Vec<_> = requests.iter().map(|request| connection.submit(request, version)).collect();
-    for (request, answer) in requests.iter().zip(sent) {
-        let response = answer.map_err(unanswered)?.wait().await.map_err(unanswered)?;
-        answers.extend(J::split_response(request, response));
+    for (request, reply) in requests.iter().zip(sent) {
+        let response = reply.map_err(pending)?.wait().await.map_err(pending)?;
+        responses.extend(J::split_response(request, response));
     }
     *known = Some(connection);
     Ok(())
@@ -174,22 +174,22 @@ mod tests {
     use milena_protocol::ids::ProducerId;
 
     fn queued(producer: i64) -> (QueuedItem<TxnMarkerBatch>, oneshot::Receiver<impl Sized>) {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let producer_id = ProducerId(producer);
         let item = WriteTxnMarkersMarker { producer_id, ..Default::default() };
-        (QueuedItem { item, reply }, answer)
+        (QueuedItem { item, reply }, response)
     }
 
     /// A caller must not get another caller's result, and abandoned items must not be sent.
     #[test]
     fn items_with_the_same_key_go_in_separate_requests() {
-        let (mut waiting, mut answers) = (Vec::new(), Vec::new());
+        let (mut waiting, mut responses) = (Vec::new(), Vec::new());
         for producer in [1, 2, 1, 3] {
-            let (item, answer) = queued(producer);
+            let (item, response) = queued(producer);
             waiting.push(item);
-            answers.push(answer);
+            responses.push(response);
         }
-        drop(answers.pop());
+        drop(responses.pop());
         let mut requests = Vec::new();
         while !waiting.is_empty() {
             let (items, replies) = take_batch(&mut waiting);

@@ -43,11 +43,11 @@ impl BrokerConnectionPool {
     ) -> Option<R::Response> {
         let connection = self.connection(broker).await?;
         let version = version.min(connection.version_of::<R>().ok()?);
-        let answer = match connection.submit(request, version) {
-            Ok(answer) => answer.wait().await,
+        let response = match connection.submit(request, version) {
+            Ok(response) => response.wait().await,
             Err(error) => Err(error),
         };
-        answer
+        response
             .inspect_err(|error| {
                 tracing::debug!(
                     target: LOGGER, broker = broker.0, %error, "a broker did not respond"

@@ -90,7 +90,7 @@ impl PeerPurpose {
     }
 
     pub(super) fn connection_options(self, config: &Config) -> ConnectionOptions {
-        let timeout = self.answer_timeout(config);
+        let timeout = self.response_timeout(config);
         let mut options = ConnectionOptions {
             client_id: self.client_id(config.node_id.unwrap_or(NodeId::NONE)),
             connect_timeout: timeout,
@@ -150,7 +150,7 @@ impl PeerPurpose {
         }
     }
 
-    fn answer_timeout(self, config: &Config) -> Duration {
+    fn response_timeout(self, config: &Config) -> Duration {
         match self {
             Self::Quorum => config.get(broker_keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS),
             Self::ActiveController => config.get(broker_keys::REQUEST_TIMEOUT_MS),

@@ -25,7 +25,7 @@ pub enum PartitionEvent {
     Truncated,
     /// The leader does not have the offset that this follower would fetch next, so the follower's
     /// log was reset.
-    BegunAnew,
+    Reset,
     /// This broker is not a replica any more, and has deleted its log.
     Deleted,
     /// This broker does not coordinate the groups or transactions of a partition any more.
@@ -48,7 +48,7 @@ impl PartitionEventDigest {
     }
 
     /// Logs one line per kind of event, until the runtime shuts down.
-    pub async fn tell(&self) {
+    pub async fn notify(&self) {
         loop {
             self.noted.notified().await;
             tokio::time::sleep(MOMENT).await;
@@ -71,7 +71,7 @@ impl fmt::Display for PartitionEvent {
                 write!(f, "out of sync: the replicas on {noun} {}", TruncatedList(missing))
             }
             Self::Truncated => f.write_str("truncated logs to match their leaders"),
-            Self::BegunAnew => f.write_str("reset logs to their leaders' log start offsets"),
+            Self::Reset => f.write_str("reset logs to their leaders' log start offsets"),
             Self::Deleted => f.write_str("no longer a replica: the logs are deleted"),
             Self::CoordinatorEnded => f.write_str(
                 "another broker now coordinates the groups and transactions of these partitions",
@@ -102,7 +102,7 @@ mod tests {
             digest.note(event, &format!("orders-{partition:03}"));
         }
         digest.note(PartitionEvent::Deleted, &"orders-7");
-        assert!(tokio::time::timeout(MOMENT * 3, digest.tell()).await.is_err(), "it goes on");
+        assert!(tokio::time::timeout(MOMENT * 3, digest.notify()).await.is_err(), "it goes on");
         file.rewind().unwrap();
         let said = std::io::read_to_string(file).unwrap();
         let [in_sync, deleted] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };

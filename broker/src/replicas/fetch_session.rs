@@ -378,12 +378,12 @@ impl FetchSessionCache {
     /// The top-level error code for the response.
     pub fn resolve(
         &self,
-        asked: FetchSessionRequest,
+        requested: FetchSessionRequest,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
-        match asked.epoch {
-            ..=0 => Ok(self.full(asked, now)),
-            epoch => self.incremental(asked, epoch, now),
+        match requested.epoch {
+            ..=0 => Ok(self.full(requested, now)),
+            epoch => self.incremental(requested, epoch, now),
         }
     }
 
@@ -392,35 +392,35 @@ impl FetchSessionCache {
         self.state.lock().remove(id);
     }
 
-    fn full(&self, asked: FetchSessionRequest, now: Instant) -> FetchContext {
+    fn full(&self, requested: FetchSessionRequest, now: Instant) -> FetchContext {
         let mut state = self.state.lock();
-        if asked.id != 0 {
-            state.remove(asked.id);
+        if requested.id != 0 {
+            state.remove(requested.id);
         }
-        let partitions = asked.wanted.len();
-        if asked.epoch < 0 || partitions == 0 || !state.has_room(self.slots, partitions, now) {
-            return FetchContext::Sessionless(asked.wanted);
+        let partitions = requested.wanted.len();
+        if requested.epoch < 0 || partitions == 0 || !state.has_room(self.slots, partitions, now) {
+            return FetchContext::Sessionless(requested.wanted);
         }
         let id = state.fresh_id();
-        let mut session = FetchSession::new(id, &asked, now);
-        session.want_all(&asked.wanted);
+        let mut session = FetchSession::new(id, &requested, now);
+        session.want_all(&requested.wanted);
         let session = Arc::new(Mutex::new(session));
         state.partitions += partitions;
         state.sessions.insert(id, CachedFetchSession { session: session.clone(), partitions });
-        FetchContext::Full(session, asked.wanted)
+        FetchContext::Full(session, requested.wanted)
     }
 
     fn incremental(
         &self,
-        asked: FetchSessionRequest,
+        requested: FetchSessionRequest,
         epoch: i32,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let mut state = self.state.lock();
-        let known = state.sessions.get(&asked.id).map(|entry| entry.session.clone());
+        let known = state.sessions.get(&requested.id).map(|entry| entry.session.clone());
         let shared = known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let mut session = shared.lock();
-        if session.by_id != asked.by_id {
+        if session.by_id != requested.by_id {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
         if session.next_epoch != epoch {
@@ -428,11 +428,11 @@ impl FetchSessionCache {
         }
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         session.used_at = now;
-        session.want_all(&asked.wanted);
-        asked.forgotten.iter().for_each(|key| session.forget(key));
+        session.want_all(&requested.wanted);
+        requested.forgotten.iter().for_each(|key| session.forget(key));
         session.activate_changed();
         let partitions = session.order.len();
-        let is_sweep = session.begin_sweep(&asked, now);
+        let is_sweep = session.begin_sweep(&requested, now);
         let wanted = if is_sweep { session.wanted() } else { session.active_partitions() };
         let idle = (wanted.len() < partitions).then(|| IdlePartitions {
             session: Arc::clone(&shared),
@@ -440,12 +440,12 @@ impl FetchSessionCache {
         });
         drop(session);
         if partitions == 0 {
-            state.remove(asked.id);
+            state.remove(requested.id);
             return Ok(FetchContext::Sessionless(wanted));
         }
-        if !state.count(asked.id, partitions) {
+        if !state.count(requested.id, partitions) {
             // The client continues without a session.
-            state.remove(asked.id);
+            state.remove(requested.id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         Ok(FetchContext::Incremental(shared, wanted, idle))

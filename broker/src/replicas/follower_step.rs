@@ -32,13 +32,13 @@ pub struct FetchFollowUp {
 
 /// Whether applying a response may take long: truncating a log rewrites files.
 #[must_use]
-pub fn is_costly(answered: &FetchPartitionResponse) -> bool {
-    !answered.error_code.is_none() || answered.diverging_epoch.end_offset != Offset::NONE
+pub fn is_costly(responded: &FetchPartitionResponse) -> bool {
+    !responded.error_code.is_none() || responded.diverging_epoch.end_offset != Offset::NONE
 }
 
 /// Returns the bytes of a response's batches.
-pub(super) fn records_of(answered: &FetchPartitionResponse) -> &[u8] {
-    answered.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
+pub(super) fn records_of(responded: &FetchPartitionResponse) -> &[u8] {
+    responded.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
 }
 
 /// A run of consecutive batches.
@@ -64,29 +64,32 @@ fn span(mut records: &[u8]) -> Option<BatchSpan> {
 }
 
 /// Converts a response to the input of the follower's state machine.
-fn fetch_result(answered: &FetchPartitionResponse, asked: &ReplicaFetch) -> ReplicaFetchResult {
-    if !answered.error_code.is_none() {
-        let (code, log_start_offset) = (answered.error_code, answered.log_start_offset);
+fn fetch_result(
+    responded: &FetchPartitionResponse,
+    requested: &ReplicaFetch,
+) -> ReplicaFetchResult {
+    if !responded.error_code.is_none() {
+        let (code, log_start_offset) = (responded.error_code, responded.log_start_offset);
         return ReplicaFetchResult::Error { code, log_start_offset };
     }
-    let diverging = &answered.diverging_epoch;
+    let diverging = &responded.diverging_epoch;
     if diverging.end_offset != Offset::NONE {
         let (epoch, end_offset) = (diverging.epoch, diverging.end_offset);
         return ReplicaFetchResult::Diverging(EpochEnd { epoch, end_offset });
     }
     let nothing = BatchSpan {
-        base_offset: asked.fetch_offset,
-        end_offset: asked.fetch_offset,
+        base_offset: requested.fetch_offset,
+        end_offset: requested.fetch_offset,
         last_epoch: LeaderEpoch::NONE,
     };
     let BatchSpan { base_offset, end_offset, last_epoch } =
-        span(records_of(answered)).unwrap_or(nothing);
+        span(records_of(responded)).unwrap_or(nothing);
     ReplicaFetchResult::Records {
         base_offset,
         end_offset,
         last_epoch,
-        high_watermark: answered.high_watermark,
-        log_start_offset: answered.log_start_offset,
+        high_watermark: responded.high_watermark,
+        log_start_offset: responded.log_start_offset,
     }
 }
 
@@ -127,22 +130,22 @@ impl<'a> FollowerStep<'a> {
     pub(super) fn take(
         log: &'a mut Log,
         following: &'a mut FollowerState,
-        (fetch, answered): (&ReplicaFetch, &'a FetchPartitionResponse),
+        (fetch, responded): (&ReplicaFetch, &'a FetchPartitionResponse),
         time: FetchResponseTiming,
     ) -> Option<(FetchFollowUp, Option<PartitionEvent>)> {
-        let asked = following.ask.filter(|_| following.machine.is_some())?;
+        let requested = following.ask.filter(|_| following.machine.is_some())?;
         let question = |ask: &ReplicaFetch| (ask.leadership, ask.fetch_offset);
-        if question(&asked) != question(fetch) {
+        if question(&requested) != question(fetch) {
             return None;
         }
-        let answer = fetch_result(answered, &asked);
-        if let ReplicaFetchResult::Records { high_watermark, log_start_offset, .. } = answer {
+        let response = fetch_result(responded, &requested);
+        if let ReplicaFetchResult::Records { high_watermark, log_start_offset, .. } = response {
             following.leader_log_start = Some(log_start_offset);
             following.leader_high_watermark = Some(high_watermark);
         }
-        let (records, follow_up) = (records_of(answered), FetchFollowUp::default());
+        let (records, follow_up) = (records_of(responded), FetchFollowUp::default());
         let mut step = Self { log, following, records, time, follow_up, event: None };
-        step.run(FollowerInput::Fetched { epoch: fetch.leadership.epoch, answer });
+        step.run(FollowerInput::Fetched { epoch: fetch.leadership.epoch, response });
         let Self { following, follow_up, event, .. } = step;
         following.failed = follow_up.failed.or(following.failed);
         Some((follow_up, event))
@@ -184,7 +187,7 @@ impl<'a> FollowerStep<'a> {
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));
             }
             FollowerOutput::StartAt(start) => {
-                self.event = Some(PartitionEvent::BegunAnew);
+                self.event = Some(PartitionEvent::Reset);
                 self.quarantine_from(*start)?;
                 self.restart_log_at(*start)?;
                 return Ok(Some(FollowerInput::Truncated(position(self.log))));

@@ -36,10 +36,10 @@ impl FullDisks {
     async fn wait_for_free_space(&self, directory: &LogDirectory) {
         loop {
             tokio::time::sleep(FULL_DISK_RECHECK_INTERVAL).await;
-            let has_refused = self.0.lock().insert(directory.id(), false).unwrap_or(false);
+            let has_rejected = self.0.lock().insert(directory.id(), false).unwrap_or(false);
             // A batch rejected since the last check may be larger than the free space, or a disk
             // quota may be exhausted.
-            if !has_refused && directory.usage().space.is_some_and(|space| !space.is_full()) {
+            if !has_rejected && directory.usage().space.is_some_and(|space| !space.is_full()) {
                 let path = directory.path().display();
                 tracing::warn!(%path, "a disk has free space again: accepting produced records");
                 self.0.lock().remove(&directory.id());
@@ -62,7 +62,7 @@ mod tests {
     use crate::telemetry::logging::{self, LogFormat};
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_disk_is_told_once() {
+    async fn a_full_disk_is_logged_once() {
         let place = tempfile::tempdir().unwrap();
         let lines = place.path().join("lines");
         let writer = BoxMakeWriter::new(Arc::new(File::create(&lines).unwrap()));
@@ -82,10 +82,10 @@ mod tests {
             .await
             .expect("there is room")
             .unwrap();
-        let told = fs::read_to_string(&lines).unwrap();
-        let told: Vec<&str> = told.lines().collect();
-        assert!(told.len() == 2 && told[0].contains("is full"), "{told:?}");
-        assert!(told[1].contains("has free space again"), "{told:?}");
+        let reported = fs::read_to_string(&lines).unwrap();
+        let reported: Vec<&str> = reported.lines().collect();
+        assert!(reported.len() == 2 && reported[0].contains("is full"), "{reported:?}");
+        assert!(reported[1].contains("has free space again"), "{reported:?}");
         assert!(full_disks.note(&directory).is_some(), "it is told anew");
     }
 }

@@ -41,13 +41,13 @@ async fn carry<C: ControllerChannel>(replicas: &ReplicaManager, controller: &C) 
         let proposals = shared.proposals().await;
         let broker_epoch = shared.broker_epoch().await;
         let request = request(shared, broker_epoch, &proposals);
-        let answer = controller.alter_partition(request).await;
-        let answer = answer.and_then(|response| answers(&response));
-        if let Err(code) = &answer {
+        let reply = controller.alter_partition(request).await;
+        let reply = reply.and_then(|response| responses(&response));
+        if let Err(code) = &reply {
             tracing::debug!(%code, proposals = proposals.len(), "no response from the controller");
         }
         for proposed in &proposals {
-            tell(replicas, proposed, verdict(proposed, &answer));
+            notify(replicas, proposed, verdict(proposed, &reply));
         }
         // Some leaders may want to retry after a backoff.
         shared.retry();
@@ -98,7 +98,7 @@ fn change(proposed: &PartitionProposal) -> IsrChange {
 /// partitions at once.
 type AlterPartitionResults = BTreeMap<(Uuid, PartitionIndex), Result<LeaderAndIsr, ErrorCode>>;
 
-fn answers(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, ErrorCode> {
+fn responses(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, ErrorCode> {
     let by_partition = |(topic_id, index, outcome)| ((topic_id, index), outcome);
     Ok(altered(response)?.into_iter().map(by_partition).collect())
 }
@@ -106,10 +106,10 @@ fn answers(response: &AlterPartitionResponse) -> Result<AlterPartitionResults, E
 /// Returns the result of one proposal.
 fn verdict(
     proposed: &PartitionProposal,
-    answer: &Result<AlterPartitionResults, ErrorCode>,
+    response: &Result<AlterPartitionResults, ErrorCode>,
 ) -> Result<CommittedIsr, ErrorCode> {
-    let answered = answer.as_ref().map_err(|code| *code)?;
-    let found = answered.get(&(proposed.topic_id, proposed.index));
+    let responded = response.as_ref().map_err(|code| *code)?;
+    let found = responded.get(&(proposed.topic_id, proposed.index));
     let found = found.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     let altered = found.as_ref().map_err(|code| *code)?;
     Ok(CommittedIsr {
@@ -120,7 +120,7 @@ fn verdict(
     })
 }
 
-fn tell(
+fn notify(
     replicas: &ReplicaManager,
     proposed: &PartitionProposal,
     verdict: Result<CommittedIsr, ErrorCode>,
@@ -131,5 +131,5 @@ fn tell(
         tracing::debug!(%partition, %code, "the controller rejected an ISR change");
         replicas.shared().count_failed_isr_change();
     }
-    partition.answered(proposed.proposal.id, verdict);
+    partition.on_response(proposed.proposal.id, verdict);
 }

@@ -149,7 +149,7 @@ mod tests {
 
     /// A client must not wait for thousands of other logs to be opened.
     #[test]
-    fn what_clients_ask_for_is_opened_first() {
+    fn logs_that_clients_request_are_opened_first() {
         let queue = OpeningQueue::default();
         queue.want(partition(1, 9));
         queue.lock().wait((0..10).map(|index| partition(1, index)));

@@ -146,7 +146,7 @@ impl Partition {
     }
 
     /// Logs a partition event, in one line with other partitions that have the same event.
-    pub fn tell(&self, event: PartitionEvent) {
+    pub fn notify(&self, event: PartitionEvent) {
         self.context.digest().note(event, self);
     }
 
@@ -340,7 +340,7 @@ mod tests {
     /// Markers are synced on durable topics only: elsewhere a sync would slow down every
     /// transaction.
     #[tokio::test]
-    async fn a_marker_is_synced_where_the_topic_asks_for_it() {
+    async fn a_marker_is_synced_if_the_topic_requires_it() {
         let marker = TxnMarker {
             producer: ProducerIdentity { id: ProducerId(4), epoch: ProducerEpoch(0) },
             is_commit: true,

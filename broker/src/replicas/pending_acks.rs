@@ -94,7 +94,7 @@ impl PendingAcks {
     }
 
     /// Fails all waiting requests.
-    pub(super) fn refuse(&mut self, code: ErrorCode) {
+    pub(super) fn reject(&mut self, code: ErrorCode) {
         for (_, waiter) in std::mem::take(&mut self.queue) {
             // The request may have been cancelled.
             let _ = waiter.send(Err(code));
@@ -107,13 +107,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_told_when_its_own_end_is_reached() {
+    fn each_waiter_is_notified_when_its_own_end_is_reached() {
         let mut waits = PendingAcks::default();
         let (mut late, mut early) = (waits.join(Offset(9)), waits.join(Offset(5)));
         waits.reached(Offset(8));
         assert_eq!(early.try_recv(), Ok(Ok(())));
         assert!(late.try_recv().is_err());
-        waits.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        waits.reject(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         assert_eq!(late.try_recv(), Ok(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
     }
 

@@ -49,7 +49,7 @@ pub struct ReplicaManager {
     configs: TopicConfigs,
     directories: DataDirectories,
     moves: ActiveMoves,
-    wishes: RequestedDirectories,
+    requests: RequestedDirectories,
     /// The targets of the moves, persisted for the next start.
     move_targets: RequestedDirectories,
     registry: PartitionRegistry,
@@ -100,7 +100,7 @@ impl ReplicaManager {
         Self {
             node,
             moves: ActiveMoves::default(),
-            wishes: RequestedDirectories::of_new_replicas(&directories),
+            requests: RequestedDirectories::of_new_replicas(&directories),
             move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
             registry: PartitionRegistry::default(),
@@ -248,7 +248,7 @@ impl ReplicaManager {
                 self.directories.delete_unopened_log(name, key.partition);
             }
             self.failed.write().retain(|key| key.topic_id != *topic_id);
-            self.wishes.forget(|key| key.topic_id == *topic_id);
+            self.requests.forget(|key| key.topic_id == *topic_id);
             self.move_targets.forget(|key| key.topic_id == *topic_id);
             self.configs.forget_topic(name);
             for hosted in self.registry.remove_topic(*topic_id) {
@@ -272,9 +272,10 @@ impl ReplicaManager {
         }
         for partition in self.registry.all().iter().filter(|partition| partition.is_leading()) {
             let (topic_id, index) = (partition.topic_id(), partition.index());
-            let is_told = changes.partitions.get(&topic_id).is_some_and(|it| it.contains(&index));
+            let is_notified =
+                changes.partitions.get(&topic_id).is_some_and(|it| it.contains(&index));
             let standing = PartitionEpochState::of(image, topic_id, index).filter(|standing| {
-                !is_told && standing.replicas.iter().any(|id| changes.brokers.contains(id))
+                !is_notified && standing.replicas.iter().any(|id| changes.brokers.contains(id))
             });
             if let Some(standing) = standing {
                 partition.learn(standing);

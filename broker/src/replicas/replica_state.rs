@@ -89,7 +89,7 @@ impl ReplicaState {
     /// records at their offsets.
     pub(super) fn step_down(&mut self, role: ReplicaRole) {
         self.role = role;
-        self.acks.refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        self.acks.reject(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         self.transactions = TransactionGate::default();
     }
 

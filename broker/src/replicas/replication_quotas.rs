@@ -140,7 +140,7 @@ mod tests {
 
     /// An unchanged list is not parsed again, and a changed one takes effect.
     #[test]
-    fn a_list_is_read_anew_only_if_it_is_another() {
+    fn a_list_is_reloaded_only_if_it_has_changed() {
         let lists = ThrottledReplicaCache::default();
         let read = |text: &str| lists.read(NodeId(1), ("t", "key"), text.to_owned());
         let first = read("0:1,1:2");

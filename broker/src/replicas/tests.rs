@@ -72,7 +72,7 @@ async fn a_stuck_lock_holds_up_only_its_partition() {
         move || {
             stuck.hold_lock(|| {
                 holds.send(()).unwrap();
-                released.recv_timeout(PATIENCE).expect("the other partition waited for the lock");
+                released.recv_timeout(TIMEOUT).expect("the other partition waited for the lock");
             });
         }
     });
@@ -85,7 +85,7 @@ async fn a_stuck_lock_holds_up_only_its_partition() {
     holder.join().unwrap();
 
     let placed = stuck.append_as_leader(parsed(&batch("later")), -1, Timestamp(1)).unwrap();
-    let acknowledged = tokio::time::timeout(PATIENCE, stuck.acknowledged(placed.acknowledgement));
+    let acknowledged = tokio::time::timeout(TIMEOUT, stuck.acknowledged(placed.acknowledgement));
     acknowledged.await.expect("its followers count again").unwrap();
 }
 
@@ -134,7 +134,7 @@ async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
 
 /// Producers must not wait for a former leader until they time out.
 #[tokio::test(start_paused = true)]
-async fn requests_to_a_deposed_leader_are_refused() {
+async fn requests_to_a_deposed_leader_are_rejected() {
     let cluster = ReplicationCluster::new(&[]);
     cluster.produce(1, "first").await;
     cluster.cut_off(2);
@@ -148,9 +148,9 @@ async fn requests_to_a_deposed_leader_are_refused() {
     tokio::task::yield_now().await;
     let before = tokio::time::Instant::now();
     cluster.elect(2, &[2, 3]);
-    let refused = tokio::time::timeout(PATIENCE, waiting).await.expect("told").unwrap();
+    let rejected = tokio::time::timeout(TIMEOUT, waiting).await.expect("told").unwrap();
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(refused, Err(NotAcknowledged::Refused(it)) if it == code), "{refused:?}");
+    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
     assert_eq!(before.elapsed(), Duration::ZERO);
     let appended = partition.append_as_leader(parsed(&batch("third")), 1, Timestamp(1));
     assert!(matches!(appended, Err(ProduceError::Refused(it)) if it == code), "{appended:?}");
@@ -171,12 +171,12 @@ async fn what_was_cut_off_is_not_acknowledged_by_what_took_its_place() {
     cluster.heal(3);
     cluster.produce(2, "another").await;
     eventually("the first leader has it", || cluster.ends(1) == (Offset(2), Offset(2))).await;
-    let refused = cluster.partition(1).acknowledged(placed.acknowledgement).await;
+    let rejected = cluster.partition(1).acknowledged(placed.acknowledgement).await;
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(refused, Err(NotAcknowledged::Refused(it)) if it == code), "{refused:?}");
+    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
     cluster.elect(1, &[1, 2, 3]);
-    let refused = cluster.partition(1).acknowledged(placed.acknowledgement).await;
-    assert!(matches!(refused, Err(NotAcknowledged::Refused(it)) if it == code), "{refused:?}");
+    let rejected = cluster.partition(1).acknowledged(placed.acknowledgement).await;
+    assert!(matches!(rejected, Err(NotAcknowledged::Refused(it)) if it == code), "{rejected:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,16 +200,16 @@ async fn a_replica_that_lags_leaves_and_comes_back() {
 
 /// No write is acknowledged with fewer replicas than `min.insync.replicas`.
 #[tokio::test(start_paused = true)]
-async fn too_few_in_sync_refuse_writes() {
+async fn too_few_in_sync_reject_writes() {
     let cluster = ReplicationCluster::new(&[MIN_TWO]);
     cluster.produce(1, "first").await;
     cluster.cut_off(2);
     cluster.cut_off(3);
     cluster.append(1, "second", 1);
     eventually("only the leader is in sync", || cluster.isr() == [1]).await;
-    let refused = cluster.partition(1).append_as_leader(parsed(&batch("third")), -1, Timestamp(1));
+    let rejected = cluster.partition(1).append_as_leader(parsed(&batch("third")), -1, Timestamp(1));
     let code = ErrorCode::NOT_ENOUGH_REPLICAS;
-    assert!(matches!(refused, Err(ProduceError::Refused(it)) if it == code), "{refused:?}");
+    assert!(matches!(rejected, Err(ProduceError::Refused(it)) if it == code), "{rejected:?}");
     assert_eq!(cluster.ends(1), (Offset(2), Offset(1)), "nothing more is acknowledged");
     cluster.heal(2);
     eventually("it is acknowledged after all", || cluster.ends(1).1 == Offset(2)).await;
@@ -292,8 +292,8 @@ async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
     cluster.damage(1);
     cluster.start(1);
     assert!(!cluster.partition(1).is_leading());
-    let told = cluster.broker(1).replicas.shared().next_directory_reports(1).await;
-    assert_eq!(told[0].directory, Uuid::LOST_DIRECTORY);
+    let reported = cluster.broker(1).replicas.shared().next_directory_reports(1).await;
+    assert_eq!(reported[0].directory, Uuid::LOST_DIRECTORY);
     cluster.elect(2, &[2, 3]);
     is_copied(&cluster, &[2, 1, 3]).await;
     cluster.elect(1, &[1, 2, 3]);
@@ -302,7 +302,7 @@ async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
 
 /// A bit flipped in transit is neither stored nor stops the replica.
 #[tokio::test(start_paused = true)]
-async fn a_damaged_answer_is_asked_for_again() {
+async fn a_corrupt_response_is_fetched_again() {
     let cluster = ReplicationCluster::new(&[]);
     *cluster.world.damaged.lock() = 2;
     cluster.produce(1, "first").await;
@@ -374,7 +374,7 @@ async fn consumers_read_from_the_replica_in_their_rack() {
 
 /// KIP-951: clients need no Metadata request to find the leader.
 #[tokio::test(start_paused = true)]
-async fn clients_of_the_wrong_broker_are_told_the_leader() {
+async fn clients_of_the_wrong_broker_are_sent_the_leader() {
     let cluster = ReplicationCluster::new(&[]);
     let mut request = consume("", 0);
     request.replica_state.replica_id = NodeId(3);
@@ -418,7 +418,7 @@ async fn followers_fetch_over_the_wire() {
 /// A follower does not wait a full backoff for a leader that has just returned or learned of its
 /// election.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_there_again_is_asked_at_once() {
+async fn a_leader_that_returns_is_fetched_from_immediately() {
     let cluster = ReplicationCluster::new(&[]);
     cluster.produce(1, "first").await;
     // Broker 2 learns of the election before the new leader does.
@@ -440,9 +440,9 @@ async fn what_was_read_in_an_earlier_epoch_writes_nothing() {
     cluster.elect(2, &[1, 2, 3]);
     cluster.elect(1, &[1, 2, 3]);
     assert!(partition.is_leading());
-    let refused = partition.append_as_coordinator(&batch("second"), epoch, Timestamp(1));
+    let rejected = partition.append_as_coordinator(&batch("second"), epoch, Timestamp(1));
     let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    assert!(matches!(refused, Err(ProduceError::Refused(it)) if it == code), "{refused:?}");
+    assert!(matches!(rejected, Err(ProduceError::Refused(it)) if it == code), "{rejected:?}");
 }
 
 /// Further appends must not keep the space of deleted records in use.

@@ -24,7 +24,7 @@ pub struct UnreachableLeaders {
     lost: RwLock<BTreeMap<NodeId, LeaderOutage>>,
     found: Notify,
     /// Leaders whose loss has been logged.
-    told: Mutex<BTreeSet<NodeId>>,
+    reported: Mutex<BTreeSet<NodeId>>,
 }
 
 /// When a leader was first and last unreachable.
@@ -44,13 +44,13 @@ impl UnreachableLeaders {
 
     /// Whether a leader's loss has not been logged yet. Many lanes lose it at the same time.
     pub fn is_news(&self, leader: NodeId) -> bool {
-        self.told.lock().insert(leader)
+        self.reported.lock().insert(leader)
     }
 
     /// Records that a leader responds again or is no longer fetched from. Returns whether its loss
     /// was logged.
     pub fn settle(&self, leader: NodeId) -> bool {
-        self.told.lock().remove(&leader)
+        self.reported.lock().remove(&leader)
     }
 
     /// Records that a leader is reachable or is no longer fetched from.

@@ -13,7 +13,7 @@ use crate::security::{AclOperation, AclResourceType};
 /// `dispatch`.
 ///
 /// A row names the request, its versions, the node that responds ([`RespondingNode`]), the
-/// permissions ([`ServedApi::rights`]), and the handler:
+/// permissions ([`ServedApi::permissions`]), and the handler:
 ///
 /// - `respond_later(module::function)`: an async function in a module of `handlers`.
 /// - `respond_now(module::function)`: a function that never waits.
@@ -264,11 +264,11 @@ pub struct ServedApi {
     /// The versions advertised in ApiVersions.
     pub advertised: Versions,
     /// The node that responds.
-    pub answered_by: RespondingNode,
+    pub handled_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
     /// the request. The handler checks them, because it knows the resource names and how to report
-    /// a denial. The `rights` test verifies this and generates `docs/permissions.md`.
-    pub rights: &'static [(AclOperation, AclResourceType)],
+    /// a denial. The `permissions` test verifies this and generates `docs/permissions.md`.
+    pub permissions: &'static [(AclOperation, AclResourceType)],
 }
 
 /// The node that responds to an API's requests.
@@ -290,8 +290,8 @@ impl ServedApi {
     pub fn is_served_on(&self, scope: ListenerScope) -> bool {
         match scope {
             ListenerScope::All => true,
-            ListenerScope::Brokers => self.answered_by != RespondingNode::Controller,
-            ListenerScope::Controllers => self.answered_by != RespondingNode::Broker,
+            ListenerScope::Brokers => self.handled_by != RespondingNode::Controller,
+            ListenerScope::Controllers => self.handled_by != RespondingNode::Broker,
         }
     }
 }
@@ -316,8 +316,8 @@ macro_rules! find {
                         key: <api::$module::$request as Request>::KEY,
                         versions: Versions { min: $min, max: $max },
                         advertised: Versions { min: [$($advertised_min,)? $min][0], max: $max },
-                        answered_by: RespondingNode::$node,
-                        rights: &[$((AclOperation::$operation, AclResourceType::$resource)),*],
+                        handled_by: RespondingNode::$node,
+                        permissions: &[$((AclOperation::$operation, AclResourceType::$resource)),*],
                     }
                 }),)*
                 $(ApiKey::$other)|* => None,
@@ -349,17 +349,20 @@ mod tests {
         | --- | --- | --- | --- | --- | --- |\n";
 
     fn row(api: &ServedApi) -> String {
-        let shown = |versions: Versions| format!("{}–{}", versions.min, versions.max);
-        let answered_by = match api.answered_by {
+        let displayed = |versions: Versions| format!("{}–{}", versions.min, versions.max);
+        let handled_by = match api.handled_by {
             RespondingNode::Broker => "broker",
             RespondingNode::Controller => "controller",
             RespondingNode::BrokerOrController => "broker or controller",
             RespondingNode::ActiveController => "active controller",
         };
-        let rights = api.rights.iter().map(|right| format!("{:?} {:?}", right.0, right.1));
-        let rights = rights.collect::<Vec<_>>().join(", ");
-        let (advertised, served) = (shown(api.advertised), shown(api.versions));
-        format!("{advertised} | {served} | {answered_by} | {rights}")
+        let permissions = api
+            .permissions
+            .iter()
+            .map(|permission| format!("{:?} {:?}", permission.0, permission.1));
+        let permissions = permissions.collect::<Vec<_>>().join(", ");
+        let (advertised, served) = (displayed(api.advertised), displayed(api.versions));
+        format!("{advertised} | {served} | {handled_by} | {permissions}")
     }
 
     /// The documented versions match those that the broker serves.

@@ -50,7 +50,7 @@ pub struct ConnectionPeer {
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
     /// The batches that the client must retry.
-    pub refused_batches: RejectedBatches,
+    pub rejected_batches: RejectedBatches,
 }
 
 /// The library of a client (KIP-511).
@@ -107,7 +107,7 @@ impl ConnectionPeer {
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
             muted: Arc::default(),
-            refused_batches: RejectedBatches::default(),
+            rejected_batches: RejectedBatches::default(),
         }
     }
 
@@ -261,10 +261,10 @@ impl ResponseAction {
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
         match (self, span) {
             (Self::Send(chunks), Some(span)) => {
-                span.answered();
+                span.on_response();
                 Self::SendTraced(chunks, span)
             }
-            (answer, _) => answer,
+            (response, _) => response,
         }
     }
 }
@@ -302,7 +302,7 @@ impl RequestContext {
 
     /// Frames a response in the request's version.
     #[must_use]
-    pub fn answer<R: Request>(&self, response: &R::Response) -> ResponseAction {
+    pub fn respond<R: Request>(&self, response: &R::Response) -> ResponseAction {
         self.frame(R::KEY, response, self.version, response_header_version::<R>(self.version))
     }
 

@@ -107,34 +107,34 @@ mod tests {
     /// Only the following batch gets the error, and only once, so that a producer eventually learns
     /// of a real gap.
     #[test]
-    fn a_refusal_covers_the_following_batch_once() {
-        let (refused, code) = (RejectedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
-        refused.note(PARTITION, batch(0, 0), code);
+    fn a_rejection_covers_the_following_batch_once() {
+        let (rejected, code) = (RejectedBatches::default(), ErrorCode::NOT_ENOUGH_REPLICAS);
+        rejected.note(PARTITION, batch(0, 0), code);
         let other = NamedPartition { index: PartitionIndex(1), ..PARTITION };
-        assert_eq!(refused.take_error_before(other, batch(0, 10)), None);
-        assert_eq!(refused.take_error_before(PARTITION, batch(1, 10)), None);
-        assert_eq!(refused.take_error_before(PARTITION, batch(0, 20)), None);
-        assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), Some(code));
-        assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None);
+        assert_eq!(rejected.take_error_before(other, batch(0, 10)), None);
+        assert_eq!(rejected.take_error_before(PARTITION, batch(1, 10)), None);
+        assert_eq!(rejected.take_error_before(PARTITION, batch(0, 20)), None);
+        assert_eq!(rejected.take_error_before(PARTITION, batch(0, 10)), Some(code));
+        assert_eq!(rejected.take_error_before(PARTITION, batch(0, 10)), None);
     }
 
     /// A valid batch must not be abandoned for the fault of its predecessor.
     #[test]
     fn final_errors_are_not_passed_on() {
-        let refused = RejectedBatches::default();
+        let rejected = RejectedBatches::default();
         for code in [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::CORRUPT_MESSAGE, ErrorCode::NONE] {
-            refused.note(PARTITION, batch(0, 0), code);
-            assert_eq!(refused.take_error_before(PARTITION, batch(0, 10)), None, "{code}");
+            rejected.note(PARTITION, batch(0, 0), code);
+            assert_eq!(rejected.take_error_before(PARTITION, batch(0, 10)), None, "{code}");
         }
     }
 
     /// A client must not be able to exhaust memory with batches for nonexistent topics.
     #[test]
-    fn refusals_are_bounded() {
-        let refused = RejectedBatches::default();
+    fn rejections_are_bounded() {
+        let rejected = RejectedBatches::default();
         for first in 0..10_000 {
-            refused.note(PARTITION, batch(0, first), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            rejected.note(PARTITION, batch(0, first), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        assert_eq!(refused.errors.get().unwrap().lock().len(), MAX_REJECTIONS);
+        assert_eq!(rejected.errors.get().unwrap().lock().len(), MAX_REJECTIONS);
     }
 }

@@ -116,8 +116,9 @@ mod tests {
     #[test]
     fn users_are_read_by_line() {
         let read = users("# first users\n\nadmin:a:b#c \nbob:x\n").unwrap();
-        let shown: Vec<_> = read.iter().map(|it| (&*it.name, &**it.password.reveal())).collect();
-        assert_eq!(shown, [("admin", "a:b#c "), ("bob", "x")]);
+        let displayed: Vec<_> =
+            read.iter().map(|it| (&*it.name, &**it.password.reveal())).collect();
+        assert_eq!(displayed, [("admin", "a:b#c "), ("bob", "x")]);
         assert_eq!(records(&read).unwrap().len(), 4, "one credential for each mechanism");
         for (bad, why) in [
             ("", "no user"),
@@ -126,8 +127,8 @@ mod tests {
             ("a:", "line 1 is not"),
             ("a:x\na:y", "line 2 repeats"),
         ] {
-            let refusal = users(bad).unwrap_err();
-            assert!(refusal.contains(why), "{bad:?}: {refusal}");
+            let error = users(bad).unwrap_err();
+            assert!(error.contains(why), "{bad:?}: {error}");
         }
     }
 
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_others_may_read_is_refused() {
+    fn a_file_that_others_may_read_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "admin:secret\n").unwrap();
         let with_mode = |mode| {

@@ -146,7 +146,7 @@ mod tests {
     /// Otherwise the active controller would let a client authenticated by token request more
     /// tokens.
     #[test]
-    fn a_log_in_by_token_is_told_to_the_controller() {
+    fn token_authentication_is_reported_to_the_controller() {
         let alice = Principal::user("alice");
         let sent = |principal: &Principal| Principal::from_bytes(&principal.to_bytes()).unwrap();
         assert!(sent(&alice).may_use_tokens());

@@ -105,7 +105,7 @@ enum ExchangeStage {
     /// The client's proof comes next.
     Challenged(Box<ScramServer>, AuthenticatedUser),
     /// The client must acknowledge that its token was rejected.
-    TokenRefused(TokenError),
+    TokenRejected(TokenError),
     /// The exchange has ended.
     Over,
 }
@@ -128,7 +128,7 @@ impl SaslExchange {
     #[must_use]
     pub fn rejected_token(&self) -> Option<&TokenError> {
         match &self.stage {
-            ExchangeStage::TokenRefused(error) => Some(error),
+            ExchangeStage::TokenRejected(error) => Some(error),
             _ => None,
         }
     }
@@ -160,7 +160,7 @@ impl SaslExchange {
                 Ok(SaslReply { message, user: None })
             }
             (ExchangeStage::Begun, SaslMechanism::OAuthBearer) => self.check_token(message).await,
-            (ExchangeStage::TokenRefused(why), _) => Err(SaslError::InvalidToken(why)),
+            (ExchangeStage::TokenRejected(why), _) => Err(SaslError::InvalidToken(why)),
             (ExchangeStage::Challenged(server, user), _) => {
                 let signature = server.finish(message)?;
                 succeed(user, signature)
@@ -184,8 +184,8 @@ impl SaslExchange {
                 succeed(self.until(user, Timestamp(owner.valid_until_ms)), Vec::new())
             }
             Err(error) => {
-                self.stage = ExchangeStage::TokenRefused(error);
-                Ok(SaslReply { message: oauthbearer::REFUSAL.into(), user: None })
+                self.stage = ExchangeStage::TokenRejected(error);
+                Ok(SaslReply { message: oauthbearer::REJECTION.into(), user: None })
             }
         }
     }

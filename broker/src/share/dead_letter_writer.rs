@@ -91,8 +91,8 @@ impl DeadLetterWriter {
             ],
         };
         match self.controller.create_topic(topic).await {
-            Err(refused) if refused.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                Err(format!("topic {} cannot be created: {}", route.topic, refused.message))
+            Err(error) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
+                Err(format!("topic {} cannot be created: {}", route.topic, error.message))
             }
             _ => Ok(()),
         }

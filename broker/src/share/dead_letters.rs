@@ -20,7 +20,7 @@ use super::partition::LiveSharePartition;
 
 /// How long to wait for a usable dead-letter topic. The share partition then checks whether the
 /// group still exists, and starts over.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of bytes per log read.
 const READ_BYTES: usize = 1 << 20;
 
@@ -66,7 +66,7 @@ impl LiveSharePartition {
     /// Returns the dead-letter route, or `None` if the group no longer uses dead letters. Waits for
     /// a while if the topic is unusable, and creates it if allowed.
     async fn usable_route(&self) -> Result<Option<DeadLetterRoute>, String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let metadata = &self.context().metadata;
         loop {
             let found = self.route(&metadata.image());

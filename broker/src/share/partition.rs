@@ -148,14 +148,14 @@ impl LiveSharePartition {
     /// NOT_LEADER_OR_FOLLOWER, or why the log cannot be read.
     pub async fn acquire(
         self: &Arc<Self>,
-        wish: &AcquireRequest,
+        request: &AcquireRequest,
         limits: ShareFetchLimits,
     ) -> Result<AcquiredRecords, ErrorCode> {
         loop {
             self.check()?;
             let upper = self.upper();
             let now = self.context.clock.now();
-            let range = self.state.lock().machine.next_range(now, upper, wish);
+            let range = self.state.lock().machine.next_range(now, upper, request);
             let Some(range) = range else { return Ok(AcquiredRecords::default()) };
             let from = range.offsets.start;
             let read = async {
@@ -183,7 +183,7 @@ impl LiveSharePartition {
             }
             self.record_bytes.store(batches.record_bytes(), Ordering::Relaxed);
             let ranges = self.step(ShareInput::Acquire(Acquisition {
-                wish: wish.clone(),
+                request: request.clone(),
                 range,
                 batches: batches.list().to_vec(),
                 batch_size: limits.batch_size,

@@ -25,7 +25,7 @@ use crate::peers::BatchingClient;
 
 /// How long a call waits for a coordinator: longer than it takes to fence a stopped broker, and
 /// shorter than clients' request timeout.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The initial backoff for a coordinator that the metadata names but that is not ready.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The maximum backoff.
@@ -124,17 +124,17 @@ impl SharePersister {
         others: &BatchingClient<ShareStateBatch<A>>,
         key: &SharePartitionKey,
         ask: A::Ask,
-    ) -> Result<A::Answer, ErrorCode> {
+    ) -> Result<A::Reply, ErrorCode> {
         let name = key.to_string();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut pause = FIRST_PAUSE;
         loop {
             let leader = self.coordinators.leader_of(&name);
-            let asked = self.ask_once(others, leader, (&name, key), ask.clone());
-            let answer = timeout_at(deadline, asked).await;
-            let code = match answer.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
+            let requested = self.ask_once(others, leader, (&name, key), ask.clone());
+            let response = timeout_at(deadline, requested).await;
+            let code = match response.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
                 Err(code) if self.is_passing(code, key) => code,
-                answer => return answer,
+                response => return response,
             };
             if Instant::now() >= deadline {
                 tracing::warn!(share_partition = %name, %code, "no share coordinator responds");
@@ -153,18 +153,18 @@ impl SharePersister {
         leader: Option<NodeId>,
         (name, key): (&str, &SharePartitionKey),
         ask: A::Ask,
-    ) -> Result<A::Answer, ErrorCode> {
+    ) -> Result<A::Reply, ErrorCode> {
         match leader {
             None => Err(self.create_topic().await),
             Some(NodeId::NONE) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
             Some(leader) if leader == self.node => {
                 let coordinator = self.coordinators.of_key(name).await?;
                 let request = ShareStateRequest { key: key.clone(), ask: A::ask(ask) };
-                coordinator.ask(request).await?.map(A::answer)
+                coordinator.ask(request).await?.map(A::respond)
             }
             Some(other) => tokio::select! {
-                answer = others.ask(other, (key.clone(), ask)) => {
-                    answer.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+                response = others.ask(other, (key.clone(), ask)) => {
+                    response.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
                 }
                 () = self.moved(name, leader) => Err(ErrorCode::NOT_COORDINATOR),
             },

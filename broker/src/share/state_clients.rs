@@ -26,7 +26,7 @@ pub struct ShareStateBatch<A>(PhantomData<fn() -> A>);
 impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
     type Item = (SharePartitionKey, A::Ask);
     type Key = SharePartitionKey;
-    type Answer = Result<A::Answer, ErrorCode>;
+    type Reply = Result<A::Reply, ErrorCode>;
     type Request = A;
 
     fn key((key, _): &Self::Item) -> SharePartitionKey {
@@ -44,7 +44,7 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
         requests
     }
 
-    fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Answer> {
+    fn split_response(request: &A, response: A::Response) -> BTreeMap<Self::Key, Self::Reply> {
         A::results(request.group(), response).into_iter().collect()
     }
 }

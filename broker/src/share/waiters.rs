@@ -25,7 +25,7 @@ struct ShareWaiterQueue {
 struct ShareWaiter {
     waiter: Arc<Notify>,
     /// The latest notification that it was woken for.
-    told: u64,
+    reported: u64,
 }
 
 impl ShareWaiters {
@@ -33,8 +33,8 @@ impl ShareWaiters {
     /// waits.
     pub(super) fn join(&self, waiter: &Arc<Notify>) {
         let mut queue = self.0.lock();
-        let told = queue.news;
-        queue.waiters.push_back(ShareWaiter { waiter: Arc::clone(waiter), told });
+        let reported = queue.news;
+        queue.waiters.push_back(ShareWaiter { waiter: Arc::clone(waiter), reported });
     }
 
     /// Removes a fetch.
@@ -58,8 +58,8 @@ impl ShareWaiters {
     pub(super) fn wake_next(&self) {
         let mut queue = self.0.lock();
         let news = queue.news;
-        if let Some(next) = queue.waiters.iter_mut().find(|waiter| waiter.told < news) {
-            next.told = news;
+        if let Some(next) = queue.waiters.iter_mut().find(|waiter| waiter.reported < news) {
+            next.reported = news;
             next.waiter.notify_one();
         }
     }

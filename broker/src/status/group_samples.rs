@@ -10,7 +10,7 @@ use std::time::Duration;
 use milena_admin::groups::lag::PartitionLag;
 use milena_client::admin::TopicPartition;
 use milena_cluster::group::{
-    Answer, GroupProgress, GroupProgressPage, GroupRequest, SharePartitions,
+    GroupProgress, GroupProgressPage, GroupRequest, Reply, SharePartitions,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::Offset;
@@ -65,7 +65,7 @@ impl Sampling {
             let mut last_row = None;
             loop {
                 let request = GroupRequest::Progress { behind: last_row, max_rows: PAGE_ROWS };
-                let Answer::Progress(GroupProgressPage { rows, left }) =
+                let Reply::Progress(GroupProgressPage { rows, left }) =
                     shard.ask(request).await.ok()?
                 else {
                     return None;

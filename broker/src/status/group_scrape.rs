@@ -13,7 +13,7 @@ use milena_admin::offsets::OffsetRange;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_cluster::group::{
-    Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest,
+    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, Reply,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -73,8 +73,8 @@ impl ScrapeRows {
 pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     let deadline = tokio::time::Instant::now() + COORDINATOR_TIMEOUT;
     // Continues after a timeout, so that the next scrape finds the coordinators loaded.
-    let asked = Arc::clone(broker);
-    let loading = tasks::spawn(async move { asked.coordinators.groups.all().await.missing });
+    let requested = Arc::clone(broker);
+    let loading = tasks::spawn(async move { requested.coordinators.groups.all().await.missing });
     if let Ok(Ok(Some(code))) = tokio::time::timeout_at(deadline, loading).await {
         tracing::debug!(%code, "a coordinator cannot be loaded for a scrape");
     }
@@ -85,13 +85,13 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
     };
     let mut rows = ScrapeRows::default();
     for shard in &shards {
-        let asking = async {
+        let requesting = async {
             let mut behind = None;
             loop {
                 let max_rows = PAGE_ROWS.min(MAX_ROWS.saturating_sub(rows.rows.len()));
-                let asked = GroupRequest::Progress { behind, max_rows };
-                let Answer::Progress(GroupProgressPage { rows: page, left }) =
-                    shard.ask(asked).await?
+                let requested = GroupRequest::Progress { behind, max_rows };
+                let Reply::Progress(GroupProgressPage { rows: page, left }) =
+                    shard.ask(requested).await?
                 else {
                     return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
                 };
@@ -102,7 +102,7 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
                 }
             }
         };
-        match tokio::time::timeout_at(deadline, asking).await {
+        match tokio::time::timeout_at(deadline, requesting).await {
             Ok(Ok(left)) => state.rows_left_out += left,
             Ok(Err(_)) | Err(_) => state.coordinators_left_out += 1,
         }

@@ -35,8 +35,8 @@ pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState
 
 /// Returns the progress of each replica of the metadata quorum, if this node is its leader.
 async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
-    let answer = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await;
-    let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = answer else {
+    let response = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await;
+    let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = response else {
         return Vec::new();
     };
     let all = || described.voters.iter().chain(&described.observers);

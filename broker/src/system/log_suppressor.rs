@@ -29,7 +29,7 @@ mod tests {
 
     /// A condition is logged once per episode, and again when it comes back.
     #[tokio::test(start_paused = true)]
-    async fn an_episode_is_told_once() {
+    async fn an_episode_is_reported_once() {
         let mut episode = LogSuppressor::default();
         assert!(episode.is_news());
         for _ in 0..100 {

@@ -45,7 +45,7 @@ pub fn describe(wanted: Option<&[Text]>) -> Vec<DescribeConfigsConfig> {
         .collect()
 }
 
-/// Changes all named levels, or none if one is rejected. `tell` is called before each change,
+/// Changes all named levels, or none if one is rejected. `report` is called before each change,
 /// because the new level might suppress the log line.
 ///
 /// # Errors
@@ -56,7 +56,7 @@ pub fn alter(
     resource_name: &str,
     changes: &[IncrementalAlterConfigsConfig],
     validate_only: bool,
-    tell: impl Fn(String),
+    report: impl Fn(String),
 ) -> Result<(), LoggerChangeError> {
     check_node(node, resource_name)?;
     let changes = changes.iter().map(change).collect::<Result<Vec<_>, _>>()?;
@@ -66,7 +66,7 @@ pub fn alter(
     for (logger, level) in &changes {
         let level = level.map_or("startup level", LogLevel::name);
         tracing::warn!(target: LOGGER, logger, level, "log level changed");
-        tell(format!("{logger}={level}"));
+        report(format!("{logger}={level}"));
     }
     levels.change(&changes);
     Ok(())
@@ -83,14 +83,14 @@ fn check_node(node: NodeId, resource_name: &str) -> Result<(), LoggerChangeError
 
 /// Returns the logger to change and its new level; `None` restores its level at startup.
 fn change(
-    asked: &IncrementalAlterConfigsConfig,
+    requested: &IncrementalAlterConfigsConfig,
 ) -> Result<(&'static str, Option<LogLevel>), LoggerChangeError> {
     let invalid = |message: String| Err((ErrorCode::INVALID_REQUEST, message));
-    let name = &*asked.name;
-    match asked.config_operation {
+    let name = &*requested.name;
+    match requested.config_operation {
         SET => {
             let logger = find(name)?;
-            let value = asked.value.as_deref().unwrap_or_default();
+            let value = requested.value.as_deref().unwrap_or_default();
             let level = LogLevel::of_name(value).ok_or_else(|| {
                 let levels = LogLevel::ALL.map(|(name, _)| name).join(", ");
                 let message = format!(

@@ -192,7 +192,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(levels: &LoggerLevels, logger: &str) -> LogLevel {
+    fn display(levels: &LoggerLevels, logger: &str) -> LogLevel {
         levels.all().into_iter().find(|(name, _)| *name == logger).unwrap().1
     }
 
@@ -203,7 +203,7 @@ mod tests {
         let network = "milena_broker::network";
         let handlers = "milena_broker::handlers";
         let all = |levels: &LoggerLevels| {
-            [ROOT, network, handlers].map(|logger| shown(levels, logger).name())
+            [ROOT, network, handlers].map(|logger| display(levels, logger).name())
         };
         assert_eq!(all(&levels), ["WARN", "WARN", "DEBUG"]);
         levels.change(&[(ROOT, Some(LogLevel::Info))]);

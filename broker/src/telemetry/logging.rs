@@ -31,12 +31,12 @@ pub enum LogFormat {
 pub enum LoggingError {
     /// The filter is malformed.
     #[error(
-        "log level {asked:?} is not valid ({reason}); expected error, warn, info, debug, trace, or \
-         a filter such as info,milena_broker::handlers=debug"
+        "log level {requested:?} is not valid ({reason}); expected error, warn, info, debug, \
+         trace, or a filter such as info,milena_broker::handlers=debug"
     )]
     Filter {
         /// The filter.
-        asked: String,
+        requested: String,
         /// What is wrong with it.
         reason: String,
     },
@@ -115,7 +115,7 @@ fn changeable(
     writer: BoxMakeWriter,
 ) -> Result<(LogSubscriber, LoggerLevels), LoggingError> {
     let parsed = EnvFilter::try_new(filter).map_err(|error| LoggingError::Filter {
-        asked: filter.to_owned(),
+        requested: filter.to_owned(),
         reason: error.to_string(),
     })?;
     let (layer, handle) = reload::Layer::<EnvFilter, Registry>::new(parsed);
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(logged(LogFormat::Text, "debug").lines().count(), 2);
         assert_eq!(logged(LogFormat::Text, "warn"), "");
         let writer = BoxMakeWriter::new(io::sink);
-        let refused = subscriber(LogFormat::Text, "a=b=c", false, writer).err().unwrap();
-        assert!(refused.to_string().contains("expected error, warn, info"), "{refused}");
+        let rejected = subscriber(LogFormat::Text, "a=b=c", false, writer).err().unwrap();
+        assert!(rejected.to_string().contains("expected error, warn, info"), "{rejected}");
     }
 }

@@ -161,7 +161,7 @@ pub struct NodeCounters {
     pub security: SecurityCounts,
     connections: AtomicUsize,
     connections_opened: MonotonicCounter,
-    connections_refused: MonotonicCounter,
+    connections_rejected: MonotonicCounter,
     connections_displaced: MonotonicCounter,
     audit_events_lost: MonotonicCounter,
     idle: Mutex<IdleSample>,
@@ -194,7 +194,7 @@ impl Default for NodeCounters {
             security: SecurityCounts::default(),
             connections: AtomicUsize::new(0),
             connections_opened: MonotonicCounter::default(),
-            connections_refused: MonotonicCounter::default(),
+            connections_rejected: MonotonicCounter::default(),
             connections_displaced: MonotonicCounter::default(),
             audit_events_lost: MonotonicCounter::default(),
             idle: Mutex::new(IdleSample { at: Instant::now(), cpu: process::cpu_time() }),
@@ -308,7 +308,7 @@ impl NodeCounters {
 
     /// Counts a connection that was rejected.
     pub fn connection_refused(&self) {
-        self.connections_refused.add(1);
+        self.connections_rejected.add(1);
     }
 
     /// Counts an idle connection that was closed for a new client.
@@ -341,8 +341,8 @@ impl NodeCounters {
 
     /// The number of connections rejected since startup.
     #[must_use]
-    pub fn connections_refused(&self) -> u64 {
-        self.connections_refused.now()
+    pub fn connections_rejected(&self) -> u64 {
+        self.connections_rejected.now()
     }
 
     /// Idle connections that were closed for new clients since the start.

@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn linux_has_all_figures() {
-        let figures = ProcessMetrics::read();
-        assert!(figures.resident_bytes.unwrap() > 100_000);
-        assert!(figures.virtual_bytes >= figures.resident_bytes);
-        assert!(figures.open_descriptors.unwrap() >= 3);
-        assert!(figures.threads.unwrap() >= 1);
-        assert!(figures.cpu > Duration::ZERO);
+    fn linux_has_all_metrics() {
+        let metrics = ProcessMetrics::read();
+        assert!(metrics.resident_bytes.unwrap() > 100_000);
+        assert!(metrics.virtual_bytes >= metrics.resident_bytes);
+        assert!(metrics.open_descriptors.unwrap() >= 3);
+        assert!(metrics.threads.unwrap() >= 1);
+        assert!(metrics.cpu > Duration::ZERO);
     }
 }

@@ -128,7 +128,7 @@ impl MetricsCollector {
     fn replicas(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let led = || self.state.partitions.iter().filter(|partition| partition.is_leader);
         let prefix = "kafka_server_replicamanager";
-        let figures = [
+        let metrics = [
             ("leadercount", "Partitions led by this node", led().count()),
             ("partitioncount", "Partitions on this node", self.state.partitions.len()),
             (
@@ -152,7 +152,7 @@ impl MetricsCollector {
                 led().filter(|partition| partition.standing.is_moving).count(),
             ),
         ];
-        for (name, help, value) in figures {
+        for (name, help, value) in metrics {
             page.gauge(&format!("{prefix}_{name}"), help, value)?;
         }
         let state = &self.state;
@@ -223,7 +223,7 @@ impl MetricsCollector {
         page.counter(
             "milena_connections_refused",
             "Connections rejected",
-            metrics.connections_refused(),
+            metrics.connections_rejected(),
         )?;
         page.counter(
             "milena_connections_displaced",
@@ -398,7 +398,7 @@ impl MetricsCollector {
             "Start time of the process, as a Unix timestamp",
             self.metrics.started_at_unix_seconds(),
         )?;
-        let figures = [
+        let metrics = [
             ("process_resident_memory_bytes", "Resident memory", self.process.resident_bytes),
             ("process_virtual_memory_bytes", "Virtual memory", self.process.virtual_bytes),
             ("process_open_fds", "Open file descriptors", self.process.open_descriptors),
@@ -415,7 +415,7 @@ impl MetricsCollector {
                 self.process.disk_written_bytes,
             ),
         ];
-        for (name, help, value) in figures {
+        for (name, help, value) in metrics {
             if let Some(value) = value {
                 page.gauge(name, help, value)?;
             }

@@ -10,7 +10,7 @@ const MAX_PAST: usize = 30;
 /// The maximum number of current stalls to report.
 const MAX_REPORTED_STALLS: usize = 20;
 /// The timeout for acquiring the list's lock.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// An ongoing stall, or a recent one-off event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Stall {
 impl Stall {
     /// The marked sentence, with how long it has lasted.
     #[must_use]
-    pub fn told(&self, lasted: Duration) -> String {
+    pub fn reported(&self, lasted: Duration) -> String {
         if self.lasts {
             format!("{}, for {}", self.what, format_seconds(lasted.as_secs()))
         } else {
@@ -77,15 +77,15 @@ impl StallBoard {
     /// Returns the current stalls and their durations, as marked sentences.
     #[must_use]
     pub fn now(&self) -> Vec<String> {
-        let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Vec::new() };
+        let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Vec::new() };
         let now = stalls.now.iter().take(MAX_REPORTED_STALLS);
-        now.map(|stall| stall.told(stall.since.elapsed())).collect()
+        now.map(|stall| stall.reported(stall.since.elapsed())).collect()
     }
 
     /// Returns the duration of the oldest current stall, or zero if there is none.
     #[must_use]
     pub fn longest(&self) -> Duration {
-        let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Duration::ZERO };
+        let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Duration::ZERO };
         let lasting = stalls.now.iter().filter(|stall| stall.lasts);
         lasting.map(|stall| stall.since.elapsed()).max().unwrap_or_default()
     }
@@ -94,9 +94,9 @@ impl StallBoard {
     /// ended.
     #[must_use]
     pub fn past(&self) -> Vec<(String, Duration)> {
-        let Some(stalls) = self.0.try_lock_for(PATIENCE) else { return Vec::new() };
+        let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Vec::new() };
         let past = stalls.past.iter().rev();
-        past.map(|(stall, lasted, ended)| (stall.told(*lasted), ended.elapsed())).collect()
+        past.map(|(stall, lasted, ended)| (stall.reported(*lasted), ended.elapsed())).collect()
     }
 }
 

@@ -203,7 +203,7 @@ mod tests {
 
     /// The anomaly does not disappear after a minute while nothing is being written.
     #[test]
-    fn what_lasts_stays_unusual() {
+    fn a_lasting_anomaly_stays_reported() {
         let mut trend = Trend::default();
         load(1, 100).into_iter().for_each(|value| trend.push(value));
         (0..60).for_each(|_| trend.push(0.0));

@@ -68,8 +68,8 @@ impl Fixture {
 async fn ask(admin: &Admin, topic: &str, path: &Path) -> ErrorCode {
     let path = path.display().to_string();
     let one = DirectoryMove { topic: topic.to_owned(), partition: PartitionIndex(0), path };
-    let answer = admin.move_between_log_dirs(NODE, &[one]).await.unwrap();
-    answer[0].1.as_ref().err().map_or(ErrorCode::NONE, |refused| refused.code)
+    let response = admin.move_between_log_dirs(NODE, &[one]).await.unwrap();
+    response[0].1.as_ref().err().map_or(ErrorCode::NONE, |rejected| rejected.code)
 }
 
 /// The directory that has a replica, and the one to which it moves.

@@ -87,8 +87,8 @@ async fn sessions_end_with_their_own_password_only() {
 
 /// A program that misspells a setting would run with another configuration than it asked for.
 #[test]
-fn a_wrong_setting_is_refused() {
+fn a_wrong_setting_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
-    let refused = EmbeddedNode::start(directory.path(), &["num.partitions=none"]).unwrap_err();
-    assert!(refused.to_string().contains("num.partitions"), "{refused}");
+    let error = EmbeddedNode::start(directory.path(), &["num.partitions=none"]).unwrap_err();
+    assert!(error.to_string().contains("num.partitions"), "{error}");
 }

@@ -24,7 +24,7 @@ const NODES: usize = 3;
 const PARTITIONS: i32 = 12;
 const STATE_EPOCH: i32 = 1;
 /// The timeout for an expected event.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a node is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ fn config(node: usize, ports: &[u16], directory: &std::path::Path) -> Config {
 }
 
 fn start(config: Config) -> RunningNode {
-    let (end, told) = watch::channel(NodeEnd::None);
+    let (end, reported) = watch::channel(NodeEnd::None);
     let (started, is_started) = std::sync::mpsc::channel();
     let thread = std::thread::spawn(move || {
         let runtime = Runtime::new().unwrap();
@@ -84,7 +84,7 @@ fn start(config: Config) -> RunningNode {
         let controller = node.broker().controllers.local.clone();
         started.send(Arc::clone(node.broker())).unwrap();
         let stopped = || {
-            let stopped = ends(told.clone(), NodeEnd::Stop);
+            let stopped = ends(reported.clone(), NodeEnd::Stop);
             async move {
                 stopped.await;
                 Ok(())
@@ -93,7 +93,7 @@ fn start(config: Config) -> RunningNode {
         runtime.block_on(async {
             tokio::select! {
                 served = node.serve_until(stopped, |_| {}) => served.unwrap(),
-                () = ends(told.clone(), NodeEnd::Death) => {}
+                () = ends(reported.clone(), NodeEnd::Death) => {}
             }
         });
         runtime.shutdown_timeout(Duration::from_secs(10));
@@ -103,7 +103,7 @@ fn start(config: Config) -> RunningNode {
 }
 
 async fn until(broker: &Broker, what: &str, holds: impl Fn(&MetadataImage) -> bool) {
-    let reached = tokio::time::timeout(PATIENCE, broker.metadata.until(holds)).await;
+    let reached = tokio::time::timeout(TIMEOUT, broker.metadata.until(holds)).await;
     reached.unwrap_or_else(|_| panic!("{what} never came"));
 }
 

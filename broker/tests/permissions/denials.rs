@@ -78,13 +78,13 @@ fn a_forged_vote_changes_no_epoch() {
             }],
         }],
     };
-    let answer = node.user("mallory").ask(2, &request);
-    assert_eq!(answer.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    let response = node.user("mallory").ask(2, &request);
+    assert_eq!(response.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     let after = node.broker.controllers.local.quorum();
     assert_eq!((after.epoch, after.leader), (before.epoch, before.leader));
     // The request itself is well formed: from a node it advances the epoch.
-    let answer = node.admin().ask(2, &request);
-    assert!(answer.error_code.is_none(), "{answer:?}");
+    let response = node.admin().ask(2, &request);
+    assert!(response.error_code.is_none(), "{response:?}");
 }
 
 /// A consumer must not read unacknowledged records, as in CVE-2018-1288.
@@ -97,14 +97,16 @@ fn a_consumer_that_says_it_is_a_follower_gets_nothing() {
     assert!(produced.responses[0].partition_responses[0].error_code.is_none(), "{produced:?}");
     for follower in [node.broker.node_id, NodeId(7)] {
         let request = fetch(&topic, topic.topic_id, follower);
-        let answer = node.user("reader").ask(12, &request);
-        let partition = &answer.responses[0].partitions[0];
+        let response = node.user("reader").ask(12, &request);
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         assert!(partition.records.as_ref().is_none_or(|records| records.0.is_empty()));
     }
     let request = fetch(&topic, topic.topic_id, NodeId::NONE);
-    let answer = node.user("reader").ask(12, &request);
-    assert!(answer.responses[0].partitions[0].records.as_ref().is_some_and(|it| !it.0.is_empty()));
+    let response = node.user("reader").ask(12, &request);
+    assert!(
+        response.responses[0].partitions[0].records.as_ref().is_some_and(|it| !it.0.is_empty())
+    );
 }
 
 /// Registers a broker that consists of a port alone. It follows nothing by itself.
@@ -197,9 +199,9 @@ fn each_batch_says_whether_it_is_transactional() {
     request.topic_data[0].partition_data.push(second);
     for transactional_id in [None, Some(Text::from("theirs"))] {
         request.transactional_id = transactional_id;
-        let answer = node.user("writer").ask(12, &request);
+        let response = node.user("writer").ask(12, &request);
         let codes: Vec<ErrorCode> =
-            answer.responses[0].partition_responses.iter().map(|it| it.error_code).collect();
+            response.responses[0].partition_responses.iter().map(|it| it.error_code).collect();
         assert_eq!(codes, [ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED; 2]);
     }
     for partition in node.broker.replicas.all().iter().filter(|it| **it.topic() == *topic.name) {
@@ -210,7 +212,7 @@ fn each_batch_says_whether_it_is_transactional() {
 /// An unauthorized client must not read the node's files and variables through the response to a
 /// config change, as in CVE-2026-112375.
 #[test]
-fn a_refused_change_of_configurations_says_nothing_else() {
+fn a_rejected_change_of_configurations_says_nothing_else() {
     let node = RunningNode::start();
     let config = |name: &str, value: &str| AlterConfigsConfig {
         name: name.into(),
@@ -227,31 +229,31 @@ fn a_refused_change_of_configurations_says_nothing_else() {
         }],
         validate_only: false,
     };
-    let answer = node.user("mallory").ask(2, &request);
-    let [refused] = &answer.responses[..] else { panic!("{answer:?}") };
-    assert_eq!(refused.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    assert_eq!(refused.error_message.as_deref(), ErrorCode::CLUSTER_AUTHORIZATION_FAILED.text());
+    let response = node.user("mallory").ask(2, &request);
+    let [rejected] = &response.responses[..] else { panic!("{response:?}") };
+    assert_eq!(rejected.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    assert_eq!(rejected.error_message.as_deref(), ErrorCode::CLUSTER_AUTHORIZATION_FAILED.text());
 }
 
 /// Without permission, a client can neither resolve a topic id to its name nor delete the topic by
 /// id.
 #[test]
-fn a_topic_without_the_right_stays_and_keeps_its_name() {
+fn a_topic_without_the_permission_stays_and_keeps_its_name() {
     let node = RunningNode::start();
     let topic = create(&node, &["ledger"]).remove(0);
     node.allow("describer", &[(AclOperation::Describe, AclResourceType::Topic)]);
     let delete = |user: &str, topic_id| {
-        let asked = DeleteTopicsTopic { name: None, topic_id };
-        let request = DeleteTopicsRequest { topics: vec![asked], ..Default::default() };
+        let requested = DeleteTopicsTopic { name: None, topic_id };
+        let request = DeleteTopicsRequest { topics: vec![requested], ..Default::default() };
         node.user(user).ask(6, &request).responses.remove(0)
     };
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    let refused = delete("mallory", topic.topic_id);
-    assert_eq!((refused.error_code, refused.name), (denied, None));
-    let refused = delete("describer", topic.topic_id);
-    assert_eq!((refused.error_code, refused.name), (denied, Some(topic.name.clone())));
-    let refused = delete("mallory", Uuid::from_u128(99));
-    assert_eq!((refused.error_code, refused.name), (ErrorCode::UNKNOWN_TOPIC_ID, None));
+    let rejected = delete("mallory", topic.topic_id);
+    assert_eq!((rejected.error_code, rejected.name), (denied, None));
+    let rejected = delete("describer", topic.topic_id);
+    assert_eq!((rejected.error_code, rejected.name), (denied, Some(topic.name.clone())));
+    let rejected = delete("mallory", Uuid::from_u128(99));
+    assert_eq!((rejected.error_code, rejected.name), (ErrorCode::UNKNOWN_TOPIC_ID, None));
     assert!(node.broker.metadata.image().topic(&topic.name).is_some());
 }
 
@@ -270,10 +272,10 @@ fn regular_expressions_match_no_hidden_topics() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let answer = node.user("reader").ask(1, &request);
-    let assigned = answer.assignment.as_ref().expect("an assignment").topic_partitions.iter();
+    let response = node.user("reader").ask(1, &request);
+    let assigned = response.assignment.as_ref().expect("an assignment").topic_partitions.iter();
     let assigned: BTreeSet<Uuid> = assigned.map(|topic| topic.topic_id).collect();
-    assert_eq!(assigned, BTreeSet::from([topics[1].topic_id]), "{answer:?}");
+    assert_eq!(assigned, BTreeSet::from([topics[1].topic_id]), "{response:?}");
 }
 
 /// A forwarded request is authorized for its client, not the forwarding broker, and clients cannot
@@ -301,11 +303,11 @@ fn forwarded_requests_are_decided_for_their_clients() {
     for (client, expected) in
         [("creator", ErrorCode::NONE), ("mallory", ErrorCode::TOPIC_AUTHORIZATION_FAILED)]
     {
-        let answer = send(&envelope(client, local, create.clone()));
-        let mut reader = Reader::new(answer.response_data.expect("an answer"));
+        let response = send(&envelope(client, local, create.clone()));
+        let mut reader = Reader::new(response.response_data.expect("an answer"));
         ResponseHeader::read(&mut reader, 1).unwrap();
-        let answer = CreateTopicsResponse::read(&mut reader, 7).unwrap();
-        assert_eq!(answer.topics[0].error_code, expected, "{client}");
+        let response = CreateTopicsResponse::read(&mut reader, 7).unwrap();
+        assert_eq!(response.topics[0].error_code, expected, "{client}");
     }
     let forwarder = node.user("creator").ask(0, &envelope("admin", local, create.clone()));
     assert_eq!(forwarder.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
@@ -318,8 +320,8 @@ fn forwarded_requests_are_decided_for_their_clients() {
         (envelope("creator", local, heartbeat), ErrorCode::INVALID_REQUEST),
         (envelope("creator", local, create.slice(..20)), ErrorCode::UNSUPPORTED_VERSION),
     ] {
-        let answer = send(&request);
-        assert_eq!(answer.error_code, expected, "{}", text(&request));
-        assert_eq!(answer.response_data, None);
+        let response = send(&request);
+        assert_eq!(response.error_code, expected, "{}", text(&request));
+        assert_eq!(response.response_data, None);
     }
 }

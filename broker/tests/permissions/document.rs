@@ -2,7 +2,7 @@
 
 use milena_broker::api::api_table;
 
-use crate::cases::{Case, Need, Refusal, cases};
+use crate::cases::{Case, Need, Rejection, cases};
 
 const HEAD: &str = "# Permissions required by each API
 
@@ -39,19 +39,20 @@ pub fn page() -> String {
 }
 
 fn row(case: &Case, need: &Need) -> String {
-    let rights = need.any_of.iter().map(|right| format!("{:?} {:?}", right.0, right.1));
+    let permissions =
+        need.any_of.iter().map(|permission| format!("{:?} {:?}", permission.0, permission.1));
     let code = |error: &str| error.rsplit(' ').next().unwrap_or_default().to_owned();
-    let refusal = match &need.refusal {
-        Refusal::Errors(errors) => errors.first().map(|error| code(error)).unwrap_or_default(),
-        Refusal::IfExists(error) => format!("{} if it exists", code(error)),
-        Refusal::IfMissing(error) => format!("{} if it is new", code(error)),
-        Refusal::Hidden(_) => "omitted from the response".to_owned(),
+    let rejection = match &need.rejection {
+        Rejection::Errors(errors) => errors.first().map(|error| code(error)).unwrap_or_default(),
+        Rejection::IfExists(error) => format!("{} if it exists", code(error)),
+        Rejection::IfMissing(error) => format!("{} if it is new", code(error)),
+        Rejection::Hidden(_) => "omitted from the response".to_owned(),
     };
-    format!("{} | {} | {refusal}", case.when, rights.collect::<Vec<_>>().join(", "))
+    format!("{} | {} | {rejection}", case.when, permissions.collect::<Vec<_>>().join(", "))
 }
 
 #[test]
-fn the_documented_rights_are_those_in_force() {
+fn the_documented_permissions_are_those_in_force() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md");
     let page = page();
     if std::env::var_os("UPDATE").is_some() {

@@ -28,8 +28,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_storage::LogOffsets;
 
-use cases::{Case, Names, OFFSET_TOPIC, Refusal, cases, share_groups};
-use node::{Right, RunningNode};
+use cases::{Case, Names, OFFSET_TOPIC, Rejection, cases, share_groups};
+use node::{Permission, RunningNode};
 use response::{errors, is_denial};
 
 /// A topic, a group and a transactional id that exist.
@@ -40,7 +40,7 @@ const READERS: &str = "readers";
 const SHARERS: &str = "sharers";
 
 /// The permissions that an ACL can grant.
-const RIGHTS: [(AclResourceType, &[AclOperation]); 6] = {
+const PERMISSIONS: [(AclResourceType, &[AclOperation]); 6] = {
     use AclOperation::{
         Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
         DescribeConfigs, DescribeTokens, IdempotentWrite, Read, Write,
@@ -70,19 +70,19 @@ const RIGHTS: [(AclResourceType, &[AclOperation]); 6] = {
     ]
 };
 
-fn all_permissions() -> impl Iterator<Item = Right> {
-    RIGHTS.into_iter().flat_map(|(resource, operations)| {
+fn all_permissions() -> impl Iterator<Item = Permission> {
+    PERMISSIONS.into_iter().flat_map(|(resource, operations)| {
         operations.iter().map(move |operation| (*operation, resource))
     })
 }
 
 /// Returns the name of the user that has only this permission.
-fn user_with((operation, resource): Right) -> String {
+fn user_with((operation, resource): Permission) -> String {
     format!("{operation:?}-{resource:?}")
 }
 
 /// Whether one permission implies another.
-fn includes(given: Right, needed: Right) -> bool {
+fn includes(given: Permission, needed: Permission) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let implied = match given.0 {
         Read | Write | Delete | Alter => Some(Describe),
@@ -147,9 +147,10 @@ fn prepare(node: &RunningNode) -> Names {
         ..Default::default()
     };
     let token = admin.ask(3, &token);
-    let answers = [&producer as &dyn Debug, &added, &committed, &token].map(|it| format!("{it:?}"));
-    for answer in answers {
-        assert_eq!(errors(&answer), BTreeSet::new(), "{answer}");
+    let responses =
+        [&producer as &dyn Debug, &added, &committed, &token].map(|it| format!("{it:?}"));
+    for response in responses {
+        assert_eq!(errors(&response), BTreeSet::new(), "{response}");
     }
     let names = existing(made.topics[0].topic_id);
     let altered = admin.ask(0, &share_groups::alteration(&names));
@@ -203,13 +204,13 @@ fn state(node: &RunningNode) -> String {
         .collect();
     let admin = node.admin();
     let names = existing(Uuid::ZERO);
-    let answers: Vec<String> = [ApiKey::OffsetFetch, ApiKey::DescribeTransactions]
+    let responses: Vec<String> = [ApiKey::OffsetFetch, ApiKey::DescribeTransactions]
         .into_iter()
         .filter_map(|api| cases(api).pop())
         .map(|case| (case.ask)(&admin, &names))
         .collect();
     format!(
-        "{image:?}\n{} {:?} {:?}\n{logs:?}\n{answers:?}",
+        "{image:?}\n{} {:?} {:?}\n{logs:?}\n{responses:?}",
         quorum.epoch, quorum.voted_for, quorum.members
     )
 }
@@ -234,63 +235,63 @@ impl Fixture {
 }
 
 /// Removes the names from a response, so that responses about different names can be compared.
-fn nameless(answer: &str, names: &Names) -> String {
-    let answer = answer.replace(names.name.as_str(), "NAME");
-    let answer = answer.replace(names.readers.as_str(), "READERS");
-    answer.replace(names.sharers.as_str(), "SHARERS")
+fn nameless(response: &str, names: &Names) -> String {
+    let response = response.replace(names.name.as_str(), "NAME");
+    let response = response.replace(names.readers.as_str(), "READERS");
+    response.replace(names.sharers.as_str(), "SHARERS")
 }
 
-/// Returns the faults in the responses to a user with the permissions `rights`, for both existing
-/// and missing names.
+/// Returns the faults in the responses to a user with the permissions `permissions`, for both
+/// existing and missing names.
 fn faults(
     node: &RunningNode,
     case: &Case,
     fixture: &mut Fixture,
-    (user, rights): (&str, &[Right]),
+    (user, permissions): (&str, &[Permission]),
 ) -> Vec<String> {
     let mut faults = Vec::new();
     let user = node.user(user);
-    let is_met = |any_of: &[Right]| {
-        any_of.iter().any(|needed| rights.iter().any(|given| includes(*given, *needed)))
+    let is_met = |any_of: &[Permission]| {
+        any_of.iter().any(|needed| permissions.iter().any(|given| includes(*given, *needed)))
     };
-    let mut refused_alike = Vec::new();
+    let mut rejected_alike = Vec::new();
     for exists in [true, false] {
         let names = if exists { fixture.existing.clone() } else { fixture.missing() };
         let missed = case.needs.iter().find(|need| {
-            let concerns = match need.refusal {
-                Refusal::Errors(_) => true,
-                Refusal::IfExists(_) | Refusal::Hidden(_) => exists,
-                Refusal::IfMissing(_) => !exists,
+            let concerns = match need.rejection {
+                Rejection::Errors(_) => true,
+                Rejection::IfExists(_) | Rejection::Hidden(_) => exists,
+                Rejection::IfMissing(_) => !exists,
             };
             concerns && !is_met(&need.any_of)
         });
         if missed.is_none() && exists && case.is_destructive {
             continue;
         }
-        let answer = (case.ask)(&user, &names);
+        let response = (case.ask)(&user, &names);
         let denials: BTreeSet<String> =
-            errors(&answer).into_iter().filter(|error| is_denial(error)).collect();
-        let expected: BTreeSet<String> = match missed.map(|need| &need.refusal) {
-            Some(Refusal::Errors(errors)) => {
-                refused_alike.push(nameless(&answer, &names));
+            errors(&response).into_iter().filter(|error| is_denial(error)).collect();
+        let expected: BTreeSet<String> = match missed.map(|need| &need.rejection) {
+            Some(Rejection::Errors(errors)) => {
+                rejected_alike.push(nameless(&response, &names));
                 errors.iter().cloned().collect()
             }
-            Some(Refusal::IfExists(error) | Refusal::IfMissing(error)) => {
+            Some(Rejection::IfExists(error) | Rejection::IfMissing(error)) => {
                 BTreeSet::from([error.clone()])
             }
-            Some(Refusal::Hidden(hidden)) => {
+            Some(Rejection::Hidden(hidden)) => {
                 let hidden = hidden(&names);
-                if answer.contains(hidden) {
-                    faults.push(format!("{rights:?} shows {hidden}: {answer}"));
+                if response.contains(hidden) {
+                    faults.push(format!("{permissions:?} shows {hidden}: {response}"));
                 }
                 BTreeSet::new()
             }
             None => {
                 for need in &case.needs {
-                    if let (Refusal::Hidden(shown), true) = (&need.refusal, exists) {
-                        let shown = shown(&names);
-                        if !answer.contains(shown) {
-                            faults.push(format!("{rights:?} hides {shown}: {answer}"));
+                    if let (Rejection::Hidden(displayed), true) = (&need.rejection, exists) {
+                        let displayed = displayed(&names);
+                        if !response.contains(displayed) {
+                            faults.push(format!("{permissions:?} hides {displayed}: {response}"));
                         }
                     }
                 }
@@ -298,13 +299,15 @@ fn faults(
             }
         };
         if denials != expected {
-            faults.push(format!("{rights:?}, names exist: {exists}: {expected:?}, not {answer}"));
+            faults.push(format!(
+                "{permissions:?}, names exist: {exists}: {expected:?}, not {response}"
+            ));
         }
     }
-    if let [existing, missing] = &refused_alike[..]
+    if let [existing, missing] = &rejected_alike[..]
         && existing != missing
     {
-        faults.push(format!("{rights:?} shows what exists: {existing}, {missing}"));
+        faults.push(format!("{permissions:?} shows what exists: {existing}, {missing}"));
     }
     faults
 }
@@ -312,10 +315,10 @@ fn faults(
 /// Clients can neither see nor change what ACLs deny, and the documented permission is always
 /// sufficient.
 #[test]
-fn each_api_needs_the_documented_rights_and_no_others() {
+fn each_api_needs_the_documented_permissions_and_no_others() {
     let node = RunningNode::start();
-    for right in all_permissions() {
-        node.allow(&user_with(right), &[right]);
+    for permission in all_permissions() {
+        node.allow(&user_with(permission), &[permission]);
     }
     let mut fixture = Fixture { existing: prepare(&node), unused: 0 };
     let mut all_faults = Vec::new();
@@ -327,25 +330,25 @@ fn each_api_needs_the_documented_rights_and_no_others() {
         }
         let needed = cases.iter().flat_map(|case| &case.needs).flat_map(|need| &need.any_of);
         let needed: BTreeSet<String> = needed.copied().map(user_with).collect();
-        let documented: BTreeSet<String> = api.rights.iter().copied().map(user_with).collect();
+        let documented: BTreeSet<String> = api.permissions.iter().copied().map(user_with).collect();
         if documented != needed {
             found.push(format!("needs {needed:?}, its row has {documented:?}"));
         }
         let everything = format!("all-for-{:?}", api.key);
-        node.allow(&everything, api.rights);
+        node.allow(&everything, api.permissions);
         join(&node);
         for case in &cases {
             let before = state(&node);
             found.extend(faults(&node, case, &mut fixture, ("nobody", &[])));
             let after = state(&node);
             if before != after {
-                found.push(format!("changes something without a right: {before} {after}"));
+                found.push(format!("changes something without a permission: {before} {after}"));
             }
-            for right in all_permissions() {
-                let user = user_with(right);
-                found.extend(faults(&node, case, &mut fixture, (&user, &[right])));
+            for permission in all_permissions() {
+                let user = user_with(permission);
+                found.extend(faults(&node, case, &mut fixture, (&user, &[permission])));
             }
-            found.extend(faults(&node, case, &mut fixture, (&everything, api.rights)));
+            found.extend(faults(&node, case, &mut fixture, (&everything, api.permissions)));
         }
         all_faults.extend(found.into_iter().map(|fault| format!("{:?} {fault}", api.key)));
     }

@@ -25,7 +25,7 @@ use milena_protocol::metadata_record::AccessControlEntryRecord;
 use tokio::runtime::{Builder, Runtime};
 
 /// A permission on all resources of a type.
-pub type Right = (AclOperation, AclResourceType);
+pub type Permission = (AclOperation, AclResourceType);
 
 const SETTINGS: [&str; 8] = [
     "delegation.token.secret.key=secret",
@@ -92,13 +92,13 @@ impl RunningNode {
     }
 
     /// Grants a user permissions, and waits until they are in force.
-    pub fn allow(&self, user: &str, rights: &[Right]) {
+    pub fn allow(&self, user: &str, permissions: &[Permission]) {
         let name = |resource_type| match resource_type {
             AclResourceType::Cluster => "kafka-cluster",
             _ => "*",
         };
-        let entry = |right: &Right| entry(user, *right, name(right.1));
-        self.create(rights.iter().map(entry).collect());
+        let entry = |permission: &Permission| entry(user, *permission, name(permission.1));
+        self.create(permissions.iter().map(entry).collect());
     }
 
     /// Grants a user a permission on one topic.
@@ -108,13 +108,17 @@ impl RunningNode {
 
     fn create(&self, entries: Vec<AccessControlEntryRecord>) {
         let records = entries.into_iter().map(Into::into).collect();
-        let add = move |_: &Controller, _| ControllerDecision { records, answer: () };
+        let add = move |_: &Controller, _| ControllerDecision { records, response: () };
         self.runtime.block_on(self.broker.controllers.local.call(add)).unwrap();
     }
 }
 
 /// Builds an ACL that allows an operation.
-fn entry(user: &str, (operation, resource_type): Right, name: &str) -> AccessControlEntryRecord {
+fn entry(
+    user: &str,
+    (operation, resource_type): Permission,
+    name: &str,
+) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id: new_uuid(),
         resource_type: resource_type.code(),
@@ -136,14 +140,14 @@ pub struct Client<'a> {
 impl Client<'_> {
     /// Sends a request along the same path as one from a socket, and returns the response.
     pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
-        let answer = self.try_ask(version, request);
-        answer.unwrap_or_else(|| panic!("{:?} closes the connection", R::KEY))
+        let response = self.try_ask(version, request);
+        response.unwrap_or_else(|| panic!("{:?} closes the connection", R::KEY))
     }
 
     /// As [`Client::ask`]; `None` if the connection closes or there is no response.
     pub fn try_ask<R: Request>(&self, version: i16, request: &R) -> Option<R::Response> {
-        let answer = self.send(frame(version, request))?;
-        let mut reader = Reader::new(answer);
+        let response = self.send(frame(version, request))?;
+        let mut reader = Reader::new(response);
         ResponseHeader::read(&mut reader, response_header_version::<R>(version)).unwrap();
         Some(R::Response::read(&mut reader, version).unwrap())
     }
@@ -152,17 +156,17 @@ impl Client<'_> {
     /// closes.
     pub fn send(&self, frame: Bytes) -> Option<Bytes> {
         let request = dispatch::read_header(&self.peer, frame).unwrap();
-        let answer = self.node.runtime.block_on(async {
+        let response = self.node.runtime.block_on(async {
             match dispatch::start(&self.node.broker, request) {
-                Ok(StartedRequest::Done(answer)) => answer,
+                Ok(StartedRequest::Done(response)) => response,
                 Ok(StartedRequest::Produce(later) | StartedRequest::Other(later)) => later.await,
-                Err(refused) => ResponseAction::Close(refused),
+                Err(error) => ResponseAction::Close(error),
             }
         });
-        let ResponseAction::Send(chunks) = answer else { return None };
-        let mut answer: Bytes = chunks.concat().into();
-        answer.advance(4);
-        Some(answer)
+        let ResponseAction::Send(chunks) = response else { return None };
+        let mut response: Bytes = chunks.concat().into();
+        response.advance(4);
+        Some(response)
     }
 }
 

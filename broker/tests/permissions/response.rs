@@ -6,10 +6,10 @@ use std::fmt::Debug;
 use milena_protocol::error_code::ErrorCode;
 
 /// Returns all errors in a response with their paths, as `topics.partitions.error_code TOPIC_…`.
-pub fn errors(answer: &str) -> BTreeSet<String> {
+pub fn errors(response: &str) -> BTreeSet<String> {
     let mut errors = BTreeSet::new();
     let mut fields: Vec<&str> = Vec::new();
-    let mut rest = answer;
+    let mut rest = response;
     // The field whose value follows.
     let mut field = "";
     while let Some(first) = rest.chars().next() {
@@ -66,8 +66,8 @@ pub fn error(place: &str, code: ErrorCode) -> String {
 }
 
 /// Formats a response as text.
-pub fn text(answer: &impl Debug) -> String {
-    format!("{answer:?}")
+pub fn text(response: &impl Debug) -> String {
+    format!("{response:?}")
 }
 
 /// If this parser missed errors, all denials would look like successes.

@@ -17,13 +17,13 @@ pub struct Add {
     #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: String,
     #[command(flatten)]
-    rights: Rights,
+    permissions: Rights,
     #[command(flatten)]
     connect: Connect,
 }
 
 pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
-    let acls = arguments.rights.entries(&arguments.principal)?;
+    let acls = arguments.permissions.entries(&arguments.principal)?;
     if acls.is_empty() {
         let message = "specify operations, such as `read`, or use --producer or --consumer";
         return Err(CliError::Usage(message.to_owned()));

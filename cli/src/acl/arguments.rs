@@ -168,13 +168,13 @@ mod tests {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
-        rights: Rights,
+        permissions: Rights,
     }
 
     fn entries(line: &str) -> Result<Vec<String>, String> {
         let words = std::iter::once("add").chain(line.split_whitespace());
         let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
-        let entries = line.rights.entries("User:a").map_err(|error| error.to_string())?;
+        let entries = line.permissions.entries("User:a").map_err(|error| error.to_string())?;
         Ok(entries.iter().map(ToString::to_string).collect())
     }
 

@@ -18,7 +18,7 @@ pub struct Remove {
     #[arg(value_name = "USER", value_parser = parse_principal)]
     principal: String,
     #[command(flatten)]
-    rights: Rights,
+    permissions: Rights,
     #[command(flatten)]
     connect: Connect,
 }
@@ -48,7 +48,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
 
 impl Remove {
     fn filters(&self) -> Result<Vec<AclFilter>, CliError> {
-        let Self { principal, rights, .. } = self;
+        let Self { principal, permissions: rights, .. } = self;
         if rights.producer || rights.consumer {
             return Ok(rights.entries(principal)?.iter().map(AclFilter::only).collect());
         }

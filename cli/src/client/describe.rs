@@ -68,12 +68,12 @@ fn write(client: &ClientDetails, out: &mut impl Write) -> Result<(), CliError> {
     let mut table = Table::new(&["METRIC", "ABOUT", ">VALUE"]);
     for ReportedValue { name, attributes, value, .. } in metrics {
         let about = attributes.iter().map(|(name, value)| format!("{name}={value}"));
-        table.row([name.clone(), about.collect::<Vec<_>>().join(" "), shown_value(*value)]);
+        table.row([name.clone(), about.collect::<Vec<_>>().join(" "), display_value(*value)]);
     }
     Ok(table.write("", out)?)
 }
 
 /// Formats a value with three decimals, or with none if it is an integer.
-fn shown_value(value: f64) -> String {
+fn display_value(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { format!("{value:.3}") }
 }

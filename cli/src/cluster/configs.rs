@@ -13,7 +13,7 @@ use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, ensure_complete, write_json};
-use crate::setting::{set_where, setting, shown_value};
+use crate::setting::{display_value, set_where, setting};
 use crate::table::Table;
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::format::node_ids::join_ids;
@@ -145,7 +145,7 @@ impl Configs {
         }
         let mut rows: BTreeMap<SettingRow, Vec<NodeId>> = BTreeMap::new();
         for (node_id, entry) in &told {
-            let row = (entry.name.clone(), shown_value(entry), set_where(entry.source));
+            let row = (entry.name.clone(), display_value(entry), set_where(entry.source));
             rows.entry(row).or_default().push(*node_id);
         }
         if !rows.is_empty() {
@@ -204,7 +204,7 @@ impl Configs {
                 entry.source == ConfigSource::Broker && keys.contains(&entry.name.as_str())
             };
             for entry in entries.iter().filter(is_own) {
-                let (name, value) = (&entry.name, shown_value(entry));
+                let (name, value) = (&entry.name, display_value(entry));
                 writeln!(
                     out,
                     "broker {node_id} keeps its override {name} = {value}; remove it with `milena \

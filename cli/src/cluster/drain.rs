@@ -96,7 +96,7 @@ impl<'a> ProgressReporter<'a> {
 }
 
 impl MigrationObserver for ProgressReporter<'_> {
-    fn tell(&mut self, line: &str) {
+    fn notify(&mut self, line: &str) {
         if let Some(out) = &mut self.out {
             // If nothing reads the output any more, the command continues silently.
             let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -106,7 +106,7 @@ impl MigrationObserver for ProgressReporter<'_> {
     /// Prints a warning, to standard error if the output is JSON.
     fn warn(&mut self, line: &str) {
         if self.out.is_some() {
-            self.tell(line);
+            self.notify(line);
         } else {
             print_failure(line);
         }
@@ -116,7 +116,7 @@ impl MigrationObserver for ProgressReporter<'_> {
     async fn report(&mut self, admin: &Admin, line: &str, under_way: &[Reassignment]) {
         if self.out.is_some() && self.told_at.elapsed() >= REPORT_INTERVAL {
             let bytes = format_bytes(admin.bytes_to_copy(under_way).await);
-            self.tell(&format!("{line}, {bytes} to copy"));
+            self.notify(&format!("{line}, {bytes} to copy"));
             self.told_at = Instant::now();
         }
     }

@@ -84,17 +84,17 @@ async fn remove(
     if done.was_broker {
         done.moved = drain(admin, leaving, progress).await?;
         let moved = counted(done.moved, "partition");
-        progress.tell(&format!("broker {node}: {moved} moved"));
+        progress.notify(&format!("broker {node}: {moved} moved"));
     }
     if let Some(vote) = vote {
         await_controller(admin, admin.remove_voter(node, vote.directory_id)).await?;
         done.had_vote = true;
         forget_controller(admin, node).await?;
-        progress.tell(&format!("node {node} is no longer a voter"));
+        progress.notify(&format!("node {node} is no longer a voter"));
     }
     if done.was_broker {
         await_controller(admin, admin.unregister_broker(node)).await?;
-        progress.tell(&format!("broker {node} is unregistered"));
+        progress.notify(&format!("broker {node} is unregistered"));
     } else if has_certificate {
         // A broker's certificate is revoked together with its registration.
         ca_client::execute(admin, &CaCommand::Revoke { node_id: node.0 }).await?;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, ensure_complete};
-use crate::setting::{set_where, shown_value};
+use crate::setting::{display_value, set_where};
 use crate::table::Table;
 
 /// The values of a key in a running cluster.
@@ -43,7 +43,7 @@ impl ClusterValues {
             let mut values: BTreeMap<(String, &'static str), Vec<i32>> = BTreeMap::new();
             for (node_id, entries) in &parts.responses {
                 for entry in entries.iter().filter(|entry| entry.name == key) {
-                    let value = (shown_value(entry), set_where(entry.source));
+                    let value = (display_value(entry), set_where(entry.source));
                     values.entry(value).or_default().push(node_id.0);
                 }
             }
@@ -56,7 +56,7 @@ impl ClusterValues {
                 let names: Vec<&str> = all.iter().map(|topic| &*topic.name).collect();
                 for (name, entry) in admin.topics_entry(&names, key).await? {
                     if entry.source == ConfigSource::Topic {
-                        topics.insert(name, shown_value(&entry));
+                        topics.insert(name, display_value(&entry));
                     }
                 }
             }

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use crate::setting::{setting, shown_value};
+use crate::setting::{display_value, setting};
 use crate::table::Table;
 
 /// The arguments of `milena group config`.
@@ -57,7 +57,7 @@ fn show(mut entries: Vec<ConfigEntry>, json: bool, out: &mut impl Write) -> Resu
     }
     let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
     for entry in &entries {
-        table.row([entry.name.clone(), shown_value(entry), source(entry).to_owned()]);
+        table.row([entry.name.clone(), display_value(entry), source(entry).to_owned()]);
     }
     Ok(table.write("", out)?)
 }

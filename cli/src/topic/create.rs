@@ -58,7 +58,7 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
     let mut told = Vec::new();
     for (name, result) in each {
         match &result {
-            Ok(created) => tell(arguments, &name, created, out)?,
+            Ok(created) => notify(arguments, &name, created, out)?,
             Err(refused)
                 if arguments.if_not_exists && refused.code == ErrorCode::TOPIC_ALREADY_EXISTS =>
             {
@@ -91,7 +91,7 @@ pub fn run(arguments: &Create, out: &mut impl Write) -> Result<(), CliError> {
     if failed { Err(CliError::PartialFailure) } else { Ok(()) }
 }
 
-fn tell(
+fn notify(
     arguments: &Create,
     name: &str,
     created: &CreatedTopic,

@@ -78,8 +78,8 @@ pub fn run(arguments: &DeadLetters, out: &mut impl Write) -> Result<(), CliError
             record.partition.to_string(),
             record.offset.to_string(),
             place,
-            shown(record.key.as_ref()),
-            shown(record.value.as_ref()),
+            display(record.key.as_ref()),
+            display(record.value.as_ref()),
             origin.reason.chars().take(2 * CELL_CHARACTERS).collect(),
         ]);
     }
@@ -126,7 +126,7 @@ fn text(bytes: Option<&Bytes>) -> Option<String> {
     bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
-fn shown(bytes: Option<&Bytes>) -> String {
+fn display(bytes: Option<&Bytes>) -> String {
     text(bytes).map_or_else(|| "–".to_owned(), |text| text.chars().take(CELL_CHARACTERS).collect())
 }
 

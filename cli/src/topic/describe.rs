@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, format_bytes, format_count, write_json};
-use crate::setting::shown_value;
+use crate::setting::display_value;
 use crate::table::Table;
 
 /// The arguments of `milena topic describe`.
@@ -92,7 +92,7 @@ impl TopicDescription {
         writeln!(out, "size      {}", format_bytes(self.sizes.values().sum()))?;
         for (index, entry) in self.configs.iter().enumerate() {
             let title = if index == 0 { "settings" } else { "" };
-            let value = shown_value(entry);
+            let value = display_value(entry);
             let source = match entry.source {
                 ConfigSource::Topic => String::new(),
                 other => format!("  [{}]", other.name()),

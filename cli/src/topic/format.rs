@@ -165,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(format: &str) -> Vec<u8> {
+    fn display(format: &str) -> Vec<u8> {
         let record = ConsumedRecord {
             topic: "orders".into(),
             partition: PartitionIndex(3),
@@ -185,10 +185,10 @@ mod tests {
     /// Scripts written for kcat get the same output.
     #[test]
     fn tokens_are_those_of_kcat() {
-        assert_eq!(shown("%t [%p] at %o: %k=%s%%\\n"), b"orders [3] at 42: k=NULL%\n");
-        assert_eq!(shown("%S %K %T %h"), b"-1 1 1700000000000 a=1,b=NULL");
-        assert_eq!(shown("%R\\x00\\t"), b"\xff\xff\xff\xff\0\t");
-        assert_eq!(shown("gr\u{fc}n"), "grün".as_bytes());
+        assert_eq!(display("%t [%p] at %o: %k=%s%%\\n"), b"orders [3] at 42: k=NULL%\n");
+        assert_eq!(display("%S %K %T %h"), b"-1 1 1700000000000 a=1,b=NULL");
+        assert_eq!(display("%R\\x00\\t"), b"\xff\xff\xff\xff\0\t");
+        assert_eq!(display("gr\u{fc}n"), "grün".as_bytes());
         for bad in ["%", "%z", "\\", "\\q", "\\xg0", "\\x1", "\\x+1", "\\x"] {
             assert!(bad.parse::<RecordFormat>().is_err(), "{bad}");
             assert!(bad.starts_with('%') || separator(bad).is_err(), "{bad}");

@@ -148,7 +148,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
     let options = ProducerOptions {
         acks: arguments.acks.into(),
         compression: arguments.compression,
-        delivery_timeout: arguments.connect.answer_timeout(),
+        delivery_timeout: arguments.connect.response_timeout(),
         ..Default::default()
     };
     // Read input on a separate thread, so that sending continues while the user types.
@@ -213,7 +213,7 @@ impl<W: Write> RecordWriter<'_, W> {
             let line = match line {
                 InputLine::Whole(line) => line,
                 InputLine::TooLong { bytes } => {
-                    self.refused(
+                    self.rejected(
                         self.number,
                         format!("it has {bytes} bytes, which exceeds the maximum request size"),
                     );
@@ -223,7 +223,7 @@ impl<W: Write> RecordWriter<'_, W> {
             let sending = self.producer.send(record(self.arguments, template, line));
             match await_replicas(&self.admin, "leaders of the topic", sending).await? {
                 Ok(delivery) => self.deliveries.push((self.number, delivery)),
-                Err(error @ ClientError::Unwritable { .. }) => self.refused(self.number, error),
+                Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
                 Err(error) => return Err(error.into()),
             }
             if self.deliveries.len() >= MAX_PENDING {
@@ -250,7 +250,7 @@ impl<W: Write> RecordWriter<'_, W> {
                     self.counts.refused += 1;
                     ended = ended.and(Err(CliError::Client(error)));
                 }
-                Err(error) => self.refused(number, &error),
+                Err(error) => self.rejected(number, &error),
             }
         }
         self.out.flush()?;
@@ -270,7 +270,7 @@ impl<W: Write> RecordWriter<'_, W> {
         Ok(())
     }
 
-    fn refused(&mut self, number: u64, why: impl std::fmt::Display) {
+    fn rejected(&mut self, number: u64, why: impl std::fmt::Display) {
         self.counts.refused += 1;
         match self.counts.refused {
             ..=MAX_REPORTED_FAILURES => print_failure(format_args!("record {number}: {why}")),

@@ -113,7 +113,7 @@ impl RecordDecoder {
             let reason = match self.schemas.decode(encoded, MAX_JSON_BYTES) {
                 Decoded::Plain => return Ok(None),
                 Decoded::Json(_, json) => return Ok(Some(json)),
-                Decoded::Misfit(reason) => reason,
+                Decoded::DecodeFailure(reason) => reason,
                 Decoded::Unready { schema, .. } if !self.unknown.contains(&schema) => {
                     self.load(schema, (&record.topic, is_key)).await?;
                     self.unknown.insert(schema);

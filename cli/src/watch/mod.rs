@@ -66,7 +66,7 @@ pub fn run(watch: &Watch) -> Result<(), CliError> {
     block_on(watch.supervise())
 }
 
-fn tell(what: impl std::fmt::Display) {
+fn notify(what: impl std::fmt::Display) {
     print_stderr(format_args!("milena watch: {what}"));
 }
 
@@ -79,7 +79,7 @@ impl Watch {
             let why = match run.end {
                 RunEnd::Stopped => return Ok(()),
                 RunEnd::Exited(status) if status.success() => {
-                    tell("the process exited normally");
+                    notify("the process exited normally");
                     return Ok(());
                 }
                 RunEnd::Exited(status) => format!("the process exited: {status}"),
@@ -93,9 +93,9 @@ impl Watch {
             let advice = policy.failed(run.served);
             match advice {
                 RestartAdvice::Again(pause) => {
-                    tell(format_args!("{why}; restarting it in {} s", pause.as_secs()));
+                    notify(format_args!("{why}; restarting it in {} s", pause.as_secs()));
                 }
-                RestartAdvice::CrashLoop { failures, pause } => tell(format_args!(
+                RestartAdvice::CrashLoop { failures, pause } => notify(format_args!(
                     "{why}; it has failed {failures} times in a row, so restarts do not help. \
                      Check its output above. The next attempt is in {} min",
                     pause.as_secs() / 60
@@ -138,7 +138,7 @@ impl Watch {
             match answer {
                 Ok(()) => {
                     if first_answer.is_none() && is_restart {
-                        tell(format_args!(
+                        notify(format_args!(
                             "it responds again, {} s after its start",
                             began.elapsed().as_secs()
                         ));
@@ -147,13 +147,13 @@ impl Watch {
                     first_answer.get_or_insert(last_answer);
                 }
                 Err(why) if first_answer.is_some() && last_answer.elapsed() >= patience => {
-                    tell(format_args!("no response: {why}"));
+                    notify(format_args!("no response: {why}"));
                     child.kill().await?;
                     break RunEnd::Silent;
                 }
                 Err(why) if !is_warned && began.elapsed() >= patience.max(SLOW_STARTUP) => {
                     is_warned = true;
-                    tell(format_args!(
+                    notify(format_args!(
                         "no response yet: {why}. Hang detection starts after the broker's first \
                          response. If it is already serving, check --bootstrap"
                     ));
@@ -174,7 +174,7 @@ async fn stop(child: &mut Child) -> Result<(), CliError> {
         let _ = kill_process(pid, Signal::TERM);
     }
     if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-        tell("it did not stop: killed");
+        notify("it did not stop: killed");
         child.kill().await?;
     }
     Ok(())

@@ -29,20 +29,20 @@ impl Fixture {
         let mut command = Command::new(milena());
         let command = command.args(line.split(' ')).args(["--bootstrap", &self.broker.address]);
         let output = command.output().unwrap();
-        let told = [output.stdout, output.stderr].concat();
-        (output.status.success(), String::from_utf8(told).unwrap())
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.success(), String::from_utf8(text).unwrap())
     }
 
     fn json(&self, line: &str) -> Value {
-        let (is_done, told) = self.run(&format!("{line} --json"));
-        assert!(is_done, "{line}: {told}");
-        serde_json::from_str(&told).unwrap()
+        let (is_done, reported) = self.run(&format!("{line} --json"));
+        assert!(is_done, "{line}: {reported}");
+        serde_json::from_str(&reported).unwrap()
     }
 
     /// Returns the number of replicas in a directory.
     fn replicas(&self, path: &Path) -> u64 {
-        let told = self.json("cluster disks");
-        let directories = told["brokers"][0]["directories"].as_array().unwrap();
+        let output = self.json("cluster disks");
+        let directories = output["brokers"][0]["directories"].as_array().unwrap();
         let path = path.to_str();
         let found = directories.iter().find(|one| one["path"].as_str() == path).unwrap();
         assert_eq!(found["state"], "in service");
@@ -54,13 +54,13 @@ impl Fixture {
 #[test]
 fn replicas_move_to_the_disk_that_is_named() {
     let fixture = Fixture::start();
-    let (is_done, told) = fixture.run("topic create orders --partitions 3");
-    assert!(is_done, "{told}");
+    let (is_done, reported) = fixture.run("topic create orders --partitions 3");
+    assert!(is_done, "{reported}");
     for path in &fixture.paths {
         let path = path.display();
         let line = format!("cluster disks move orders --broker 1 --to {path}");
-        let (is_done, told) = fixture.run(&line);
-        assert!(is_done && told.contains("3 replicas of orders"), "{told}");
+        let (is_done, reported) = fixture.run(&line);
+        assert!(is_done && reported.contains("3 replicas of orders"), "{reported}");
     }
     let [first, second] = &fixture.paths;
     until("all are on the second disk", || {
@@ -75,7 +75,7 @@ fn replicas_move_to_the_disk_that_is_named() {
         ("cluster disks move orders --broker 1 --to /x", "has no such directory"),
         ("cluster disks move missing --broker 1 --to /x", "has no such replicas"),
     ] {
-        let (is_done, told) = fixture.run(line);
-        assert!(!is_done && told.contains(expected), "{line}: {told}");
+        let (is_done, reported) = fixture.run(line);
+        assert!(!is_done && reported.contains(expected), "{line}: {reported}");
     }
 }

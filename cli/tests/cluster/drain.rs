@@ -249,7 +249,7 @@ fn a_broker_is_drained_while_another_one_is_dead() {
 /// Topics created on a single node, and new topics, can get more replicas and leaders once the
 /// cluster grows.
 #[test]
-fn a_topic_gets_as_many_replicas_as_it_is_told() {
+fn a_topic_gets_the_requested_replication_factor() {
     // Set on all nodes, because any of them may be the controller later.
     let soon = ["leader.imbalance.check.interval.seconds=1"];
     let mut cluster = Cluster::alone(&soon);
@@ -276,8 +276,8 @@ fn a_topic_gets_as_many_replicas_as_it_is_told() {
         partitions.len() == 3 && partitions.iter().all(|one| one.isr_nodes.len() == 3)
     });
     let (done, said) = run("topic alter early --replicas 1 --json", &address);
-    let told: serde_json::Value = serde_json::from_str(&said).expect("JSON");
-    assert!(done && told["replicas"] == 1, "{said}");
+    let output: serde_json::Value = serde_json::from_str(&said).expect("JSON");
+    assert!(done && output["replicas"] == 1, "{said}");
     for partition in topic(&mut cluster.connect(), "early").partitions {
         assert_eq!(partition.replica_nodes, [partition.leader_id]);
     }
@@ -288,7 +288,7 @@ fn a_topic_gets_as_many_replicas_as_it_is_told() {
 /// An operator can restore a restarted node's leaderships without waiting for the next automatic
 /// check.
 #[test]
-fn leaders_go_back_when_an_operator_asks() {
+fn leaders_go_back_on_an_operators_request() {
     let settings =
         ["auto.leader.rebalance.enable=false", "controller.quorum.auto.join.enable=false"];
     let mut cluster = Cluster::alone(&settings);
@@ -310,8 +310,8 @@ fn leaders_go_back_when_an_operator_asks() {
     });
     assert_eq!(leaders(&cluster), [1, 1]);
     // Sent to a broker that has to forward it.
-    let answer = cluster.node(2).connect().ask(&ElectLeadersRequest::default(), 2);
-    assert_eq!(answer.error_code, ErrorCode::NONE);
+    let response = cluster.node(2).connect().ask(&ElectLeadersRequest::default(), 2);
+    assert_eq!(response.error_code, ErrorCode::NONE);
     until("each leads one again", || leaders(&cluster) == [1, 2]);
 }
 
@@ -453,11 +453,11 @@ fn a_node_that_restarts_without_a_majority_says_so_within_seconds() {
     let began_at = std::time::Instant::now();
     let lines = ["cluster health", "topic list", "topic create new", "topic consume two -e"];
     let children = lines.map(|line| run_milena(line, &address).spawn().expect("it runs"));
-    let answers = children.map(end);
+    let responses = children.map(end);
     let took = began_at.elapsed();
     node.kill().expect("the process is ours");
     node.wait().expect("it ends");
-    for (line, (done, said)) in lines.into_iter().zip(answers) {
+    for (line, (done, said)) in lines.into_iter().zip(responses) {
         assert!(!done && said.contains("2 voters do not respond"), "{line}: {said}");
         assert!(said.contains("milena quorum recover"), "{line}: {said}");
     }

@@ -15,19 +15,19 @@ const TOPIC: &str = "read";
 
 /// Returns the group's committed offset, according to a node that coordinates it.
 fn committed(node: &Node) -> Option<i64> {
-    let asked = OffsetFetchRequestTopics {
+    let requested = OffsetFetchRequestTopics {
         name: TOPIC.into(),
         partition_indexes: vec![PartitionIndex(0)],
         ..Default::default()
     };
     let group = OffsetFetchRequestGroup {
         group_id: GROUP.into(),
-        topics: Some(vec![asked]),
+        topics: Some(vec![requested]),
         ..Default::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let answer = node.connect().ask(&request, 8).groups.remove(0);
-    let found = answer.topics.first().filter(|_| answer.error_code.is_none())?;
+    let response = node.connect().ask(&request, 8).groups.remove(0);
+    let found = response.topics.first().filter(|_| response.error_code.is_none())?;
     found.partitions.first().map(|partition| partition.committed_offset.0)
 }
 

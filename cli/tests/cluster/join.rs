@@ -56,9 +56,9 @@ fn acknowledged(cluster: &mut Cluster, name: &str) -> i64 {
     until("an acknowledgement", || {
         let leader = topic(&mut cluster.connect(), name).partitions[0].leader_id.0;
         let Some(node) = cluster.up().find(|node| node.id == leader) else { return false };
-        let answer = produce(&mut node.connect(), name, batch(&[1]), -1);
-        offset = answer.base_offset.0;
-        answer.error_code.is_none()
+        let response = produce(&mut node.connect(), name, batch(&[1]), -1);
+        offset = response.base_offset.0;
+        response.error_code.is_none()
     });
     offset
 }
@@ -94,8 +94,8 @@ fn nodes_that_join_vote_and_go_on_without_the_first() {
     let mut connection = cluster.node(1).connect();
     let mut records = bytes::Bytes::new();
     until("the first topic is back", || {
-        let answer = connection.ask(&fetch_request("early", 0, 0), 12);
-        records = records_of(&answer.responses[0].partitions[0]);
+        let response = connection.ask(&fetch_request("early", 0, 0), 12);
+        records = records_of(&response.responses[0].partitions[0]);
         !records.is_empty()
     });
 }
@@ -174,7 +174,7 @@ fn a_voter_is_listed_where_others_reach_it() {
 
 /// A voter that does not respond to vote requests could cost the quorum its majority.
 #[test]
-fn a_node_that_does_not_answer_vote_requests_is_not_added() {
+fn a_node_that_ignores_vote_requests_is_not_added() {
     let mut cluster = Cluster::alone(&[]);
     cluster.grow(1, &["process.roles=broker"]);
     let output = add_by(&cluster.nodes[1].address());
@@ -183,14 +183,14 @@ fn a_node_that_does_not_answer_vote_requests_is_not_added() {
     let mut connection = cluster.connect();
     let directory = directory_of(&mut connection, 2);
     let unused = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let refused = add_voter(&mut connection, 2, directory, &unused);
-    assert_eq!(refused, ErrorCode::REQUEST_TIMED_OUT);
+    let rejected = add_voter(&mut connection, 2, directory, &unused);
+    assert_eq!(rejected, ErrorCode::REQUEST_TIMED_OUT);
     cluster.until_voters(&[1]);
 }
 
 /// Tools that connect to a controller can describe the cluster (KIP-919).
 #[test]
-fn controllers_are_described_and_their_level_told() {
+fn controllers_are_described_with_their_level() {
     let mut cluster = Cluster::alone(&[]);
     let mut connection = cluster.connect();
     let level = |connection: &mut Connection| {
@@ -217,7 +217,7 @@ fn controllers_are_described_and_their_level_told() {
 
 /// One cluster's directory must not be filled with another cluster's data.
 #[test]
-fn a_directory_of_another_cluster_is_refused() {
+fn a_directory_of_another_cluster_is_rejected() {
     let (first, other) = (Cluster::alone(&[]), Cluster::alone(&[]));
     let mut other = other;
     let place = other.nodes[0].directory().display().to_string();
@@ -235,7 +235,7 @@ fn a_directory_of_another_cluster_is_refused() {
 
 /// A node must report what it is waiting for.
 #[test]
-fn a_server_that_does_not_answer_is_named() {
+fn an_unresponsive_server_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let output = std::process::Command::new(milena())
         .args(["serve", "--join", "127.0.0.1:1"])
@@ -266,7 +266,7 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
     };
     let settings = ["process.roles=broker", "broker.heartbeat.interval.ms=200"];
     let start = || Process::launch(command(), directory.path(), &settings);
-    let told = || {
+    let reported = || {
         let said = std::fs::read_to_string(said.path()).unwrap();
         said.lines().filter(|line| line.contains("was removed from its cluster")).count()
     };
@@ -287,9 +287,9 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
         broker.ended().unwrap().success(),
         "the exit code keeps a supervisor from restarting it"
     );
-    assert_eq!((told(), note.exists()), (1, true));
+    assert_eq!((reported(), note.exists()), (1, true));
     let mut again = Process::attempt(command(), directory.path(), &settings);
-    until("the message is logged again", || told() == 2);
+    until("the message is logged again", || reported() == 2);
     assert!(
         again.ended().is_none(),
         "it waits before it ends, so that a supervisor does not fill the log"
@@ -305,7 +305,7 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
     unregister();
     let mut again = Process::attempt(command(), directory.path(), &settings);
     until("it ends", || again.ended().is_some());
-    assert_eq!((told(), note.exists()), (3, true));
+    assert_eq!((reported(), note.exists()), (3, true));
     std::fs::remove_file(&note).unwrap();
     let _again = start();
     cluster.until_live(&[1, 2]);
@@ -346,8 +346,8 @@ fn a_voter_that_lives_is_not_replaced_by_its_namesake() {
     let settings = ["process.roles=controller", "node.id=2"];
     let mut namesake = Process::launch(command, directory.path(), &settings);
     until("it ends", || namesake.ended().is_some());
-    let told = std::fs::read_to_string(said.path()).unwrap();
-    assert!(told.contains("node.id=2") && told.contains("is a live voter"), "{told}");
+    let output = std::fs::read_to_string(said.path()).unwrap();
+    assert!(output.contains("node.id=2") && output.contains("is a live voter"), "{output}");
     cluster.until_voters(&[1, 2]);
     assert_eq!(directory_of(&mut cluster.connect(), 2), directory_id);
 }
@@ -398,7 +398,7 @@ fn a_broker_that_lost_its_disk_is_in_sync_again() {
 
 /// If all nodes get the same address to join, the first one must not wait for itself.
 #[test]
-fn a_node_that_is_told_to_join_itself_is_the_first() {
+fn a_node_that_joins_itself_is_the_first() {
     let mut cluster = Cluster::alone(&[]);
     let address = cluster.nodes[0].address();
     cluster.node(1).kill();
@@ -422,7 +422,7 @@ fn cluster_ids(cluster: &Cluster) -> Vec<String> {
 /// Kafka 4's default configuration file names the node itself as the bootstrap server, so the node
 /// must not wait for another.
 #[test]
-fn a_node_that_is_told_of_itself_is_a_cluster() {
+fn a_node_that_lists_only_itself_is_a_cluster() {
     let mut cluster = Cluster::listed(1, &[]);
     cluster.start_all();
     assert_eq!(voters(&mut cluster.connect()), [1]);
@@ -438,7 +438,7 @@ fn a_node_that_is_told_of_itself_is_a_cluster() {
 }
 
 #[test]
-fn nodes_that_are_told_of_each_other_form_one_cluster() {
+fn nodes_that_list_each_other_form_one_cluster() {
     let mut cluster = Cluster::listed(3, &[]);
     cluster.start_all();
     cluster.until_voters(&[1, 2, 3]);
@@ -516,7 +516,7 @@ fn a_kill_before_the_first_start_ends_keeps_the_vote() {
 
 /// Nodes with the same id, as in copies of one configuration file, must not replace each other.
 #[test]
-fn new_nodes_that_share_an_id_are_told_so() {
+fn new_nodes_that_share_an_id_get_an_error() {
     let cluster = Cluster::listed(2, &["node.id=1"]);
     let said = tempfile::NamedTempFile::new().unwrap();
     let attempt = |node: &process::cluster::Node| node.attempt(said.reopen().unwrap());

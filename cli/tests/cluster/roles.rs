@@ -40,9 +40,9 @@ fn acknowledged(cluster: &Cluster, name: &str) -> i64 {
         let mut connection = cluster.connect();
         let leader = topic(&mut connection, name).partitions[0].leader_id.0;
         let Some(node) = cluster.brokers().find(|node| node.id == leader) else { return false };
-        let answer = produce(&mut node.connect(), name, batch(&[1]), -1);
-        offset = answer.base_offset.0;
-        answer.error_code.is_none()
+        let response = produce(&mut node.connect(), name, batch(&[1]), -1);
+        offset = response.base_offset.0;
+        response.error_code.is_none()
     });
     offset
 }
@@ -53,8 +53,8 @@ fn records(cluster: &Cluster, name: &str) -> usize {
         let mut connection = cluster.connect();
         let leader = topic(&mut connection, name).partitions[0].leader_id.0;
         let Some(node) = cluster.brokers().find(|node| node.id == leader) else { return false };
-        let answer = node.connect().ask(&fetch_request(name, 0, 0), 12);
-        bytes = records_of(&answer.responses[0].partitions[0]).len();
+        let response = node.connect().ask(&fetch_request(name, 0, 0), 12);
+        bytes = records_of(&response.responses[0].partitions[0]).len();
         bytes > 0
     });
     bytes
@@ -112,13 +112,13 @@ fn controllers_apart_serve_brokers_that_know_the_voters() {
 }
 
 #[test]
-fn controllers_apart_serve_brokers_that_know_where_to_ask() {
+fn dedicated_controllers_serve_brokers_that_know_their_addresses() {
     controllers_apart(FindBy::BootstrapServers);
 }
 
 /// A health check must not take a controller out of service because it serves no clients.
 #[test]
-fn a_controller_alone_is_ready_and_tells_of_the_cluster() {
+fn a_lone_controller_is_ready_and_describes_the_cluster() {
     let cluster = Cluster::split(1, 1, FindBy::Voters, &[HTTP]);
     cluster.until_live(&[2]);
     make(&cluster, "t", 1);
@@ -179,8 +179,8 @@ fn a_cordoned_broker_gets_nothing_new() {
     let mut create = |name: &str, partitions, replicas| {
         create_replicated(&mut connection, name, partitions, replicas, &[])
     };
-    let refused = ErrorCode::INVALID_REPLICATION_FACTOR;
-    assert_eq!(create("early", 1, 2), refused, "the broker's own configuration cordons it");
+    let rejected = ErrorCode::INVALID_REPLICATION_FACTOR;
+    assert_eq!(create("early", 1, 2), rejected, "the broker's own configuration cordons it");
     assert_eq!(create("one", 6, 1), ErrorCode::NONE);
 
     let mut other = cluster.node(2).connect();
@@ -190,7 +190,7 @@ fn a_cordoned_broker_gets_nothing_new() {
     let mut count = 0;
     until("no new partitions are placed there", || {
         count += 1;
-        create(&format!("late-{count}"), 1, 2) == refused
+        create(&format!("late-{count}"), 1, 2) == rejected
     });
 
     let mut connection = cluster.node(1).connect();

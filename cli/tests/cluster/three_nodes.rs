@@ -12,7 +12,7 @@ const NAMES: [&str; 3] = ["one", "two", "three"];
 
 /// All nodes describe the same cluster, and none sends clients away to find the controller.
 #[test]
-fn every_node_takes_and_tells_the_same() {
+fn every_node_accepts_and_reports_the_same() {
     let cluster = Cluster::start(3, &[]);
     cluster.until_live(&[1, 2, 3]);
     for (node, name) in cluster.nodes.iter().zip(NAMES) {
@@ -46,7 +46,7 @@ fn every_node_takes_and_tells_the_same() {
 
 /// Automatic topic creation works through any node.
 #[test]
-fn every_node_makes_the_topics_that_are_asked_for() {
+fn every_node_creates_the_requested_topics() {
     let cluster = Cluster::start(3, &[]);
     cluster.until_live(&[1, 2, 3]);
     for (node, name) in cluster.nodes.iter().zip(NAMES) {
@@ -160,7 +160,7 @@ fn leaders(node: &Node, name: &str) -> Vec<i32> {
 
 /// Otherwise, clients would keep sending to a stopped broker until the others noticed.
 #[test]
-fn a_broker_that_is_told_to_stop_hands_over_before_it_ends() {
+fn a_stopping_broker_hands_over_before_it_exits() {
     const SETTINGS: [&str; 2] =
         ["http.listeners=http://127.0.0.1:0", "broker.heartbeat.interval.ms=100"];
     let mut cluster = Cluster::start(3, &SETTINGS);
@@ -179,16 +179,16 @@ fn a_broker_that_is_told_to_stop_hands_over_before_it_ends() {
         let is_led = leaders.iter().all(|id| *id > 0 && *id != stopped);
         assert!(leaders.len() == 3 && is_led, "{leaders:?}");
         let path = format!("{}/brokers/{stopped}", cluster_path(node));
-        let told = call(node, "GET", &path, "").json();
+        let output = call(node, "GET", &path, "").json();
         // A killed broker is only fenced, because it announces nothing.
-        assert_eq!(told["is_in_controlled_shutdown"], true, "{told}");
+        assert_eq!(output["is_in_controlled_shutdown"], true, "{output}");
     }
 }
 
 /// Otherwise, metadata changes would stall until the other voters noticed the loss and elected a
 /// new leader.
 #[test]
-fn a_leader_of_the_quorum_that_is_told_to_stop_has_a_successor_before_it_ends() {
+fn a_stopping_quorum_leader_has_a_successor_before_it_exits() {
     // With a timeout of ten hours, only the successor named by the old leader starts an election.
     const LONG: [&str; 1] = ["controller.quorum.election.timeout.ms=36000000"];
     let mut cluster = Cluster::alone(&LONG);
@@ -225,9 +225,9 @@ fn acknowledged(cluster: &mut Cluster, name: &str, count: i64) -> i64 {
     until("an acknowledgement", || {
         let leader = leader_of(cluster, name);
         let mut connection = cluster.node(leader).connect();
-        let answer = produce(&mut connection, name, batch(&vec![1; count as usize]), -1);
-        base = answer.base_offset.0;
-        answer.error_code.is_none()
+        let response = produce(&mut connection, name, batch(&vec![1; count as usize]), -1);
+        base = response.base_offset.0;
+        response.error_code.is_none()
     });
     base
 }

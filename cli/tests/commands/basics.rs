@@ -36,7 +36,7 @@ impl CliFixture {
 
     /// Runs a command that must succeed, and returns its stdout.
     fn out(&self, line: &str) -> String {
-        told(self.run(line), line)
+        reported(self.run(line), line)
     }
 
     fn json(&self, line: &str) -> Value {
@@ -52,7 +52,7 @@ impl CliFixture {
 
     /// Runs a command that must succeed with this input, and returns its stdout.
     fn fed(&self, line: &str, input: &str) -> String {
-        told(self.run_fed(line, input), line)
+        reported(self.run_fed(line, input), line)
     }
 
     fn run_fed(&self, line: &str, input: &str) -> Output {
@@ -68,7 +68,7 @@ impl CliFixture {
     }
 }
 
-fn told(output: Output, line: &str) -> String {
+fn reported(output: Output, line: &str) -> String {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{line}: {error}");
     String::from_utf8(output.stdout).unwrap()
@@ -103,9 +103,9 @@ fn topics_live_and_die() {
         shell.out("topic alter a b --set retention.ms=7200000"),
         "a: 1 setting changed\nb: 1 setting changed\n"
     );
-    let refused = shell.run("topic alter nowhere b --unset retention.ms");
-    assert!(!refused.status.success());
-    assert_eq!(String::from_utf8_lossy(&refused.stdout), "b: 1 setting changed\n");
+    let rejected = shell.run("topic alter nowhere b --unset retention.ms");
+    assert!(!rejected.status.success());
+    assert_eq!(String::from_utf8_lossy(&rejected.stdout), "b: 1 setting changed\n");
     assert_eq!(
         shell.out("topic create d --replicas 1 --dry-run"),
         "d could be created: 1 partition, 1 replica each\n"
@@ -152,7 +152,7 @@ fn records_go_in_and_come_out() {
 /// One oversized record must not fail the records after it, and the user must learn which were
 /// written.
 #[test]
-fn a_record_that_is_refused_stops_no_other() {
+fn a_record_that_is_rejected_stops_no_other() {
     let shell = CliFixture::start();
     shell.out("topic create t -c max.message.bytes=1000");
     let lines: Vec<String> =
@@ -161,10 +161,10 @@ fn a_record_that_is_refused_stops_no_other() {
     let input = format!("{}\n{endless}\nlast\n", lines.join("\n"));
     let output = shell.run_fed("topic produce t", &input);
     assert_eq!(output.status.code(), Some(1));
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert!(told.contains("milena: record 1: "), "{told}");
-    assert!(told.contains("41 written, 21 rejected"), "{told}");
-    assert!(told.lines().count() < 20, "{told}");
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(text.contains("milena: record 1: "), "{text}");
+    assert!(text.contains("41 written, 21 rejected"), "{text}");
+    assert!(text.lines().count() < 20, "{text}");
     let read = shell.out("topic consume t -e");
     assert_eq!(read.lines().count(), 41);
     assert!(read.ends_with("last\n"));
@@ -183,8 +183,8 @@ fn groups_are_moved_and_forgotten() {
     assert_eq!(group["partitions"][0]["lag"], 3);
     assert_eq!(group["partitions"][1]["lag"], 0);
     assert_eq!(group["partitions"][1]["lag_seconds"], 0.0);
-    let told = shell.out("group seek readers --topic t -p 0 --to 2 --dry-run");
-    assert!(told.contains("nothing was changed"), "{told}");
+    let output = shell.out("group seek readers --topic t -p 0 --to 2 --dry-run");
+    assert!(output.contains("nothing was changed"), "{output}");
     assert_eq!(shell.json("group describe readers --json")["partitions"][0]["lag"], 3);
     shell.out("group seek readers --topic t -p 0 --to 2");
     assert_eq!(shell.json("group describe readers --json")["partitions"][0]["lag"], 1);
@@ -196,8 +196,8 @@ fn groups_are_moved_and_forgotten() {
         let lags = [0, 1].map(|index| group["partitions"][index]["lag"].clone());
         assert_eq!(lags, [json!(lag), json!(0)], "{place}");
     }
-    let refused = shell.error("group seek others --topic t --by 1");
-    assert!(refused.contains("the group has no offset in t-0"), "{refused}");
+    let rejected = shell.error("group seek others --topic t --by 1");
+    assert!(rejected.contains("the group has no offset in t-0"), "{rejected}");
     assert!(shell.out("group list").contains("readers"));
     assert_eq!(shell.out("group delete readers"), "readers deleted\n");
     assert_eq!(shell.json("group list --json").as_array().unwrap().len(), 0);
@@ -245,7 +245,7 @@ fn options_count_before_the_command_too() {
 /// A stuck group must not look as if it lagged only slightly, and a group with only transaction
 /// markers left must not look stuck.
 #[test]
-fn groups_are_behind_in_time() {
+fn consumer_lag_is_reported_in_time() {
     const HOUR_MS: i64 = 3_600_000;
     let shell = CliFixture::start();
     let mut connection = shell.broker.connect();
@@ -270,9 +270,9 @@ fn groups_are_behind_in_time() {
         let seconds = lag["lag_seconds"].as_f64().expect("a number");
         assert!(bounds[0] <= seconds && seconds <= bounds[1], "{seconds} is not in {bounds:?}");
         assert_eq!(lag["lag"], 5 - offset);
-        let told = shell.out("group describe readers");
-        let shown = format!("{hours} h");
-        assert!(told.lines().next().is_some_and(|line| line.contains(&shown)), "{told}");
+        let output = shell.out("group describe readers");
+        let displayed = format!("{hours} h");
+        assert!(output.lines().next().is_some_and(|line| line.contains(&displayed)), "{output}");
     }
     shell.out("group seek readers --topic t --to 4");
     let (lag, ..) = behind();
@@ -328,7 +328,7 @@ fn every_command_has_an_example_and_fits_the_terminal() {
     for words in &all {
         let line = format!("{words} --help");
         let output = shell.command(&line).env("COLUMNS", "70").output().expect("the binary runs");
-        let help = told(output, &line);
+        let help = reported(output, &line);
         let is_family = help.contains("\nCommands:") && !words.is_empty();
         assert!(is_family || help.contains("\nExample"), "{words} has no example: {help}");
         let prose = help.lines().filter(|line| !line.contains("milena "));
@@ -339,7 +339,7 @@ fn every_command_has_an_example_and_fits_the_terminal() {
 
 /// Scripts can distinguish an error in their own arguments from a cluster problem.
 #[test]
-fn exit_codes_tell_what_failed() {
+fn exit_codes_indicate_what_failed() {
     let shell = CliFixture::start();
     shell.out("topic create a b");
     for (line, code) in [
@@ -414,15 +414,15 @@ fn settings_of_brokers_are_changed_while_they_run() {
         "all brokers: 2 settings changed\n"
     );
     until("the broker has it", || {
-        let told = shell.json(&format!("{threads} --json"));
-        told[0]["value"] == "2" && told[0]["source"] == "all brokers"
+        let output = shell.json(&format!("{threads} --json"));
+        output[0]["value"] == "2" && output[0]["source"] == "all brokers"
     });
     shell.out("cluster config set log.cleaner.threads=3 --broker 1");
     until("the broker has its own", || {
         shell.json(&format!("{threads} --json"))[0]["source"] == "broker"
     });
-    let told = shell.out("cluster config set log.cleaner.threads=4");
-    assert!(told.contains("broker 1 keeps its override log.cleaner.threads = 3"), "{told}");
+    let output = shell.out("cluster config set log.cleaner.threads=4");
+    assert!(output.contains("broker 1 keeps its override log.cleaner.threads = 3"), "{output}");
     shell.out("cluster config unset log.cleaner.threads --broker 1");
     until("the value for all brokers applies", || {
         shell.json(&format!("{threads} --json"))[0]["value"] == "4"
@@ -454,9 +454,9 @@ fn levels_of_loggers_are_changed_while_a_broker_runs() {
         loggers.iter().find(|one| one["name"] == REPLICAS).unwrap()["level"].clone()
     };
     let before = level();
-    let told = shell.out("cluster loggers set milena_broker::replicas=trace --broker 1");
+    let reported = shell.out("cluster loggers set milena_broker::replicas=trace --broker 1");
     assert_eq!(
-        told,
+        reported,
         "LOGGER                   LEVEL  BROKERS\nmilena_broker::replicas  TRACE  1\n"
     );
     assert_eq!(level(), "TRACE");
@@ -476,8 +476,8 @@ fn levels_of_loggers_are_changed_while_a_broker_runs() {
 fn feature_levels_go_up_and_down() {
     let shell = CliFixture::start();
     let level = |name: &str| {
-        let told = shell.json("cluster features --json");
-        let found = told.as_array().unwrap().iter().find(|one| one["name"] == name).cloned();
+        let reported = shell.json("cluster features --json");
+        let found = reported.as_array().unwrap().iter().find(|one| one["name"] == name).cloned();
         found.expect("a feature")["finalized"].as_i64()
     };
     assert_eq!(level("transaction.version"), Some(2));
@@ -487,28 +487,28 @@ fn feature_levels_go_up_and_down() {
     assert_eq!(level("transaction.version"), Some(2));
     assert_eq!(shell.out(lower), "transaction.version changed from level 2 to 1\n");
     until("it holds", || level("transaction.version") == Some(1));
-    let refused = shell.error("cluster features upgrade transaction.version=9");
-    assert!(refused.contains("milena cluster features"), "{refused}");
+    let rejected = shell.error("cluster features upgrade transaction.version=9");
+    assert!(rejected.contains("milena cluster features"), "{rejected}");
     assert!(shell.out("cluster features upgrade --all").contains("from level 1 to 2"));
     until("the level is back", || level("transaction.version") == Some(2));
 }
 
 /// The output lists the brokers and the leaders.
 #[test]
-fn the_cluster_is_told() {
+fn the_cluster_is_reported() {
     let shell = CliFixture::start();
     shell.out("topic create t -p 3");
-    let told = shell.json("cluster info --json");
-    assert_eq!(told["brokers"][0]["leaders"], 3);
-    assert_eq!(told["leaderless_partitions"], 0);
-    assert_eq!(told["quorum"]["voters"].as_array().unwrap().len(), 1);
+    let output = shell.json("cluster info --json");
+    assert_eq!(output["brokers"][0]["leaders"], 3);
+    assert_eq!(output["leaderless_partitions"], 0);
+    assert_eq!(output["quorum"]["voters"].as_array().unwrap().len(), 1);
     let text = shell.out("cluster info");
     assert!(text.contains("metadata.version") && text.contains(&shell.broker.address), "{text}");
 }
 
 /// Log files can be inspected without a broker, and damage is reported.
 #[test]
-fn files_of_logs_are_shown() {
+fn files_of_logs_are_displayed() {
     let shell = CliFixture::start();
     shell.out("topic create t");
     shell.fed("topic produce t -K =", "key=value\n");
@@ -542,8 +542,8 @@ fn two_brokers_are_compared() {
     let (one, two) = (&shell.broker.address, &other.broker.address);
     let options =
         "--only single,steady-100,records-1k,transactions --rounds 1 --seconds 0.2 --warm-up 0";
-    let told = shell.json(&format!("bench compare {one} {two} {options} --json"));
-    let loads = told.as_array().unwrap();
+    let reported = shell.json(&format!("bench compare {one} {two} {options} --json"));
+    let loads = reported.as_array().unwrap();
     let names: Vec<_> = loads.iter().map(|load| load["load"].as_str().unwrap()).collect();
     assert_eq!(names, ["steady-100", "single", "records-1k", "transactions"]);
     for broker in loads.iter().flat_map(|load| load["brokers"].as_array().unwrap()) {
@@ -557,8 +557,8 @@ fn two_brokers_are_compared() {
     let brief = "--only single --rounds 1 --seconds 0.1 --warm-up 0";
     let table = shell.out(&format!("bench compare {one} {two} {brief}"));
     assert!(table.contains("×") && table.contains("BETTER"), "{table}");
-    let refused = shell.error(&format!("bench compare {one} {one}"));
-    assert!(refused.contains("belong to one cluster"), "{refused}");
+    let rejected = shell.error(&format!("bench compare {one} {one}"));
+    assert!(rejected.contains("belong to one cluster"), "{rejected}");
 }
 
 #[test]
@@ -612,7 +612,7 @@ fn benchmarks_count_what_they_do() {
 /// An invalid number must not cause a panic or an endless run. An existing topic can be measured
 /// without a matching `--partitions`.
 #[test]
-fn numbers_that_make_no_sense_are_refused() {
+fn numbers_that_make_no_sense_are_rejected() {
     let shell = CliFixture::start();
     for (line, expected) in [
         ("bench produce --rate 0", "from 0.001 to 1000000000"),
@@ -630,11 +630,11 @@ fn numbers_that_make_no_sense_are_refused() {
         assert!(error.contains(expected) && !error.contains("panicked"), "{line}: {error}");
     }
     shell.out("topic create narrow -p 2");
-    let told = shell.json("bench produce -t narrow -p 8 --seconds 0.1 --rate 200 --json");
-    assert_eq!(told["failed"], 0);
+    let output = shell.json("bench produce -t narrow -p 8 --seconds 0.1 --rate 200 --json");
+    assert_eq!(output["failed"], 0);
     // The second record is due long after the end.
-    let told = shell.json("bench produce -t narrow --seconds 0.1 --rate 0.001 --json");
-    assert_eq!(told["count"], 1);
+    let output = shell.json("bench produce -t narrow --seconds 0.1 --rate 0.001 --json");
+    assert_eq!(output["count"], 1);
 }
 
 /// A group consumed from a terminal resumes from its offsets, and skips no record that was not

@@ -116,8 +116,11 @@ fn a_profile_names_the_cluster_and_the_login() {
     person.out("profile use --none");
     assert!(person.error("profile add prod -b kafka1", 1).contains("--replace"));
     person.out("profile add prod -b kafka1 --replace");
-    let told: Value = serde_json::from_str(&person.out("profile list --json")).unwrap();
-    assert_eq!((&told[0]["bootstrap"], &told[0]["in_use"]), (&json!("kafka1:9092"), &json!(false)));
+    let reported: Value = serde_json::from_str(&person.out("profile list --json")).unwrap();
+    assert_eq!(
+        (&reported[0]["bootstrap"], &reported[0]["in_use"]),
+        (&json!("kafka1:9092"), &json!(false))
+    );
     assert_eq!(person.out("profile remove prod"), "prod removed\n");
     assert!(person.error("topic list --profile prod", 2).contains("no profile prod"));
     assert!(person.error("--profile prod serve", 2).contains("does not connect to a cluster"));
@@ -134,8 +137,8 @@ fn profiles_keep_their_secrets() {
     assert!(std::fs::read_to_string(&file).unwrap().contains(PASSWORD));
     assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
     for line in ["profile show prod", "profile show prod --json", "profile list --json"] {
-        let shown = person.out(line);
-        assert!(shown.contains("alice") && !shown.contains(PASSWORD), "{line}: {shown}");
+        let output = person.out(line);
+        assert!(output.contains("alice") && !output.contains(PASSWORD), "{line}: {output}");
     }
 }
 
@@ -155,8 +158,8 @@ fn the_environment_has_client_properties() {
     ];
     assert!(person.out_with("topic list", &variables).contains("there are no topics"));
     variables.pop();
-    let refused = person.run("topic list", &variables);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("sasl.jaas.config is missing"));
+    let rejected = person.run("topic list", &variables);
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("sasl.jaas.config is missing"));
 }
 
 /// `config explain` must work against a secure cluster.
@@ -166,10 +169,10 @@ fn settings_are_explained_with_the_login_of_other_commands() {
     person.add_prod();
     let address = person.address();
     let explain = "config explain log.cleaner.threads";
-    let told = person.out(&format!("{explain} --profile prod"));
-    assert!(told.contains("in the cluster") && told.contains("broker 1"), "{told}");
-    let told = person.out(&format!("{explain} -b {address} --command-config client.properties"));
-    assert!(told.contains("in the cluster"), "{told}");
+    let output = person.out(&format!("{explain} --profile prod"));
+    assert!(output.contains("in the cluster") && output.contains("broker 1"), "{output}");
+    let output = person.out(&format!("{explain} -b {address} --command-config client.properties"));
+    assert!(output.contains("in the cluster"), "{output}");
     person.out("profile use prod");
     assert!(!person.out(explain).contains("in the cluster"), "only options name one");
     assert!(person.error(&format!("config explain -b {address}"), 2).contains("specify the key"));

@@ -10,7 +10,7 @@ use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch};
 
 /// Tries to start a broker. Returns its one line of output.
-fn refusal(mut command: Command, directory: &Path, settings: &[&str]) -> String {
+fn rejection_reason(mut command: Command, directory: &Path, settings: &[&str]) -> String {
     command
         .args(["serve", "--log-level", "error"])
         .args(["--set", &format!("log.dirs={}", directory.display())])
@@ -26,8 +26,8 @@ fn refusal(mut command: Command, directory: &Path, settings: &[&str]) -> String 
     said
 }
 
-fn refused(directory: &Path, settings: &[&str]) -> String {
-    refusal(Command::new(milena()), directory, settings)
+fn rejected(directory: &Path, settings: &[&str]) -> String {
+    rejection_reason(Command::new(milena()), directory, settings)
 }
 
 fn assert_says(said: &str, parts: &[&str]) {
@@ -38,10 +38,10 @@ fn assert_says(said: &str, parts: &[&str]) {
 
 /// Two processes must not write to the same directory.
 #[test]
-fn a_directory_in_use_is_refused() {
+fn a_directory_in_use_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let _first = Process::start(directory.path(), &[]);
-    let said = refused(directory.path(), &[]);
+    let said = rejected(directory.path(), &[]);
     assert_says(&said, &["in use", directory.path().to_str().unwrap(), "log.dirs"]);
 }
 
@@ -50,9 +50,9 @@ fn a_port_that_is_taken_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
-    let said = refused(directory.path(), &[&format!("listeners=PLAINTEXT://{address}")]);
+    let said = rejected(directory.path(), &[&format!("listeners=PLAINTEXT://{address}")]);
     assert_says(&said, &["already in use", &address.to_string(), "listeners"]);
-    let said = refused(directory.path(), &[&format!("http.listeners=http://{address}")]);
+    let said = rejected(directory.path(), &[&format!("http.listeners=http://{address}")]);
     assert_says(&said, &["already in use", &address.to_string(), "http.listeners"]);
     // A node that cannot listen does not touch its data.
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
@@ -60,14 +60,14 @@ fn a_port_that_is_taken_is_named() {
 
 /// A broker must not mix the records of two clusters or two nodes.
 #[test]
-fn a_directory_of_others_is_refused() {
+fn a_directory_of_others_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     Process::start(directory.path(), &["node.id=3"]).kill();
     let before = std::fs::read_to_string(directory.path().join("meta.properties")).unwrap();
     let path = directory.path().to_str().unwrap();
-    let said = refused(directory.path(), &["cluster.id=AAAAAAAAAAAAAAAAAAAAAQ"]);
+    let said = rejected(directory.path(), &["cluster.id=AAAAAAAAAAAAAAAAAAAAAQ"]);
     assert_says(&said, &["cluster", "AAAAAAAAAAAAAAAAAAAAAQ", path]);
-    let said = refused(directory.path(), &["node.id=4"]);
+    let said = rejected(directory.path(), &["node.id=4"]);
     assert_says(&said, &["node.id", "3", "4", path]);
     let after = std::fs::read_to_string(directory.path().join("meta.properties")).unwrap();
     assert_eq!(before, after);
@@ -76,7 +76,7 @@ fn a_directory_of_others_is_refused() {
 
 /// systemd must neither treat a recovering broker as ready nor wait for ever.
 #[test]
-fn a_service_manager_hears_that_the_broker_serves() {
+fn a_service_manager_is_notified_that_the_broker_is_ready() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
@@ -96,9 +96,9 @@ fn a_directory_that_cannot_be_written_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");
     std::fs::write(&file, "not a directory").unwrap();
-    assert_says(&refused(&file, &[]), &["data directory", file.to_str().unwrap()]);
+    assert_says(&rejected(&file, &[]), &["data directory", file.to_str().unwrap()]);
     let below = file.join("below");
-    assert_says(&refused(&below, &[]), &["data directory", below.to_str().unwrap()]);
+    assert_says(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
     // In a user namespace, the process has no privileges for this directory.
     if !Command::new("unshare").args(["--user", "true"]).status().is_ok_and(|s| s.success()) {
         eprintln!("NOT TESTED: no user namespace can be made here");
@@ -110,13 +110,13 @@ fn a_directory_that_cannot_be_written_is_named() {
     std::fs::set_permissions(&closed, mode).unwrap();
     let mut unprivileged = Command::new("unshare");
     unprivileged.args(["--user", milena()]);
-    let said = refusal(unprivileged, &closed, &[]);
+    let said = rejection_reason(unprivileged, &closed, &[]);
     assert_says(&said, &["data directory", closed.to_str().unwrap(), "ermission"]);
 }
 
 /// A mistyped setting is not ignored, and its error lists the valid values.
 #[test]
-fn a_wrong_value_is_named_with_the_right_ones() {
+fn an_invalid_value_is_named_with_the_valid_ones() {
     let directory = tempfile::tempdir().unwrap();
     let cases: [(&str, &[&str]); 6] = [
         ("num.partitions=many", &["num.partitions", "many", "integer"]),
@@ -127,7 +127,7 @@ fn a_wrong_value_is_named_with_the_right_ones() {
         ("listeners=PLAINTEXT//nowhere", &["listeners", "PLAINTEXT//nowhere"]),
     ];
     for (setting, parts) in cases {
-        assert_says(&refused(directory.path(), &[setting]), parts);
+        assert_says(&rejected(directory.path(), &[setting]), parts);
     }
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
 }

@@ -86,7 +86,7 @@ fn a_broker_that_ends_or_hangs_is_started_again() {
 
 /// If another broker responded for the watched one, a hang would never be detected.
 #[test]
-fn the_address_of_another_broker_is_refused() {
+fn the_address_of_another_broker_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let other = Process::start(directory.path(), &[]);
     let several = format!("{},127.0.0.1:{}", other.address, free_ports(1)[0]);
@@ -101,7 +101,7 @@ fn the_address_of_another_broker_is_refused() {
 
 /// systemd must not kill a working broker or keep a hanging one.
 #[test]
-fn the_service_manager_hears_that_the_broker_works() {
+fn the_service_manager_receives_keep_alives() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
@@ -121,7 +121,7 @@ fn the_service_manager_hears_that_the_broker_works() {
 
 /// A hanging broker must be diagnosable although it responds to nothing.
 #[test]
-fn a_broker_that_does_not_answer_is_described() {
+fn an_unresponsive_broker_is_described() {
     let directory = tempfile::tempdir().unwrap();
     let settings = ["ssl.keystore.password=canary"];
     let broker = Process::start(directory.path(), &settings);
@@ -139,7 +139,7 @@ fn a_broker_that_does_not_answer_is_described() {
 /// A report meant for outsiders contains no names, but still shows what a responsive broker is
 /// doing.
 #[test]
-fn a_report_for_strangers_has_no_names() {
+fn a_shareable_report_has_no_names() {
     let root = tempfile::tempdir().unwrap();
     let settings =
         ["ssl.keystore.password=canary", "super.users=User:canary", "canary.of.a.plugin=canary"];

@@ -46,8 +46,8 @@ fn kill_9_loses_nothing_that_was_acknowledged() {
         }
         assert_eq!(list(&mut connection, "kept", -1, 11).offset, Offset(expected));
         for _ in 0..20 {
-            let answer = produce(&mut connection, "kept", idempotent(7, 0, expected as i32), -1);
-            assert_eq!(answer.base_offset, Offset(expected), "{answer:?}");
+            let response = produce(&mut connection, "kept", idempotent(7, 0, expected as i32), -1);
+            assert_eq!(response.base_offset, Offset(expected), "{response:?}");
             expected += 1;
         }
         // A retry after the restart is recognised as a duplicate.
@@ -69,15 +69,15 @@ fn many_logs_are_opened_while_the_broker_serves() {
     assert_eq!(broker.produce("one", batch(&[1])).error_code, ErrorCode::NONE);
     let mut broker = broker.restart(SETTINGS);
     assert_eq!(broker.delete_topic("many"), ErrorCode::NONE);
-    let mut answer = broker.produce("one", batch(&[2]));
+    let mut response = broker.produce("one", batch(&[2]));
     until("the log is open", || {
-        let is_closed = answer.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        let is_closed = response.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         if is_closed {
-            answer = broker.produce("one", batch(&[2]));
+            response = broker.produce("one", batch(&[2]));
         }
         !is_closed
     });
-    assert_eq!((answer.error_code, answer.base_offset), (ErrorCode::NONE, Offset(1)));
+    assert_eq!((response.error_code, response.base_offset), (ErrorCode::NONE, Offset(1)));
     until("the deleted logs are gone", || {
         let entries = std::fs::read_dir(broker.directory.path()).unwrap();
         let mut names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -153,21 +153,21 @@ impl CrashHistory {
     fn receive(&mut self, connection: &mut Connection, step: ClientAction) {
         match step {
             ClientAction::Create(name) => {
-                let answer = connection.receive::<CreateTopicsRequest>(7);
-                assert!(answer.topics[0].error_code.is_none(), "{answer:?}");
+                let response = connection.receive::<CreateTopicsRequest>(7);
+                assert!(response.topics[0].error_code.is_none(), "{response:?}");
                 self.known(name).is_in_doubt = false;
             }
             ClientAction::Delete(name) => {
-                let answer = connection.receive::<DeleteTopicsRequest>(4);
-                assert!(answer.responses[0].error_code.is_none(), "{answer:?}");
+                let response = connection.receive::<DeleteTopicsRequest>(4);
+                assert!(response.responses[0].error_code.is_none(), "{response:?}");
                 self.topics.remove(name);
             }
             ClientAction::Produce(name) => {
-                let answer = connection.receive::<ProduceRequest>(12);
-                let answer = &answer.responses[0].partition_responses[0];
+                let response = connection.receive::<ProduceRequest>(12);
+                let response = &response.responses[0].partition_responses[0];
                 let known = self.known(name);
                 let expected = (ErrorCode::NONE, Offset(known.acknowledged));
-                assert_eq!((answer.error_code, answer.base_offset), expected, "{name}");
+                assert_eq!((response.error_code, response.base_offset), expected, "{name}");
                 known.acknowledged += 1;
             }
         }
@@ -229,11 +229,11 @@ fn numbered(offset: i64) -> Bytes {
 fn assert_holds(connection: &mut Connection, name: &str, end: i64) {
     let mut next = 0;
     while next < end {
-        let answer = connection.ask(&fetch_request(name, next, 0), 12);
-        let answer = &answer.responses[0].partitions[0];
-        assert!(answer.error_code.is_none(), "{name} at {next}: {}", answer.error_code);
+        let response = connection.ask(&fetch_request(name, next, 0), 12);
+        let response = &response.responses[0].partitions[0];
+        assert!(response.error_code.is_none(), "{name} at {next}: {}", response.error_code);
         let before = next;
-        for batch in Batches::new(&records_of(answer)) {
+        for batch in Batches::new(&records_of(response)) {
             let mut expected = numbered(next).to_vec();
             patch::place(&mut expected, Offset(next), batch.leader_epoch());
             assert!(batch.bytes() == expected, "{name} at {next}");

@@ -12,7 +12,7 @@ use milena_harness::process::broker::{
 };
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Answer;
+use milena_harness::rest_client::Reply;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;
 use serde_json::Value;
@@ -36,8 +36,8 @@ fn start(disk: &SmallDisk) -> (Process, Connection) {
 /// Produces until the disk is full. Returns the number of accepted batches.
 fn fill(connection: &mut Connection, topic: &str) -> i64 {
     for count in 0.. {
-        let answer = produce(connection, topic, large(BATCH_BYTES), -1);
-        match answer.error_code {
+        let response = produce(connection, topic, large(BATCH_BYTES), -1);
+        match response.error_code {
             ErrorCode::NONE => {}
             // Clients retry after this error.
             ErrorCode::KAFKA_STORAGE_ERROR => return count,
@@ -52,17 +52,17 @@ fn fill(connection: &mut Connection, topic: &str) -> i64 {
 fn is_reported_full(process: &Process) -> bool {
     let command = ["cluster", "health", "--json", "-b", &process.address];
     let output = std::process::Command::new(milena()).args(command).output().unwrap();
-    let is_full = |told: &Value| {
-        let findings = told["findings"].as_array().expect("a list");
+    let is_full = |reported: &Value| {
+        let findings = reported["findings"].as_array().expect("a list");
         findings.iter().any(|finding| finding["kind"] == "full disks")
     };
     let by_command = is_full(&serde_json::from_slice(&output.stdout).unwrap());
     let address = process.http.as_deref().unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    let answer = Answer::read(stream);
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    assert_eq!(is_full(&answer.json()), by_command);
+    let response = Reply::read(stream);
+    assert_eq!(response.status, 200, "{}", response.body);
+    assert_eq!(is_full(&response.json()), by_command);
     by_command
 }
 
@@ -72,9 +72,9 @@ fn read(connection: &mut Connection, topic: &str) -> i64 {
     let (start, end) = (next, list(connection, topic, -1, 11).offset.0);
     while next < end {
         let request = process::broker::fetch_request(topic, next, 0);
-        let answer = connection.ask(&request, 12).responses[0].partitions[0].clone();
-        assert!(answer.error_code.is_none(), "{}", answer.error_code);
-        let records = records_of(&answer);
+        let response = connection.ask(&request, 12).responses[0].partitions[0].clone();
+        assert!(response.error_code.is_none(), "{}", response.error_code);
+        let records = records_of(&response);
         let batches = milena_protocol::record::run::Batches::new(&records);
         next = batches.inspect(|batch| batch.verify_crc().unwrap()).last().unwrap().next_offset().0;
     }
@@ -95,8 +95,8 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
     for topic in ["kept", "trimmed", "dropped"] {
         assert!(create(&mut broker.connection, topic, 1, &segments).is_none());
         for _ in 0..50 {
-            let answer = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
-            assert!(answer.error_code.is_none());
+            let response = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
+            assert!(response.error_code.is_none());
         }
     }
     let mut kept = 50;
@@ -127,7 +127,7 @@ fn a_broker_that_filled_its_disk_goes_on_by_itself() {
 
 /// The operator's remedies for a full disk must be accepted and free space within seconds.
 #[test]
-fn every_remedy_makes_room_within_seconds() {
+fn every_remedy_frees_space_within_seconds() {
     let Some(disk) = SmallDisk::make(48) else { return };
     let directory = disk.path().join("data");
     // With the defaults of most brokers: deleted files stay for a minute, and retention runs every
@@ -140,8 +140,8 @@ fn every_remedy_makes_room_within_seconds() {
     for topic in ["kept", "trimmed", "shortened", "dropped"] {
         assert!(create(&mut broker.connection, topic, 1, &[("retention.ms", "-1")]).is_none());
         for _ in 0..40 {
-            let answer = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
-            assert!(answer.error_code.is_none());
+            let response = produce(&mut broker.connection, topic, large(BATCH_BYTES), -1);
+            assert!(response.error_code.is_none());
         }
     }
     let remedies: [fn(&mut Broker) -> ErrorCode; 3] = [
@@ -199,7 +199,7 @@ fn a_broker_survives_a_disk_filled_by_another_process() {
 /// An in-memory file system without a limit must not count as full, and a service without access to
 /// `/proc/sys` must start.
 #[test]
-fn a_system_that_tells_little_is_served_all_the_same() {
+fn a_system_that_reports_little_is_still_supported() {
     for mount in [
         "mount -t ramfs ramfs \"$1\"",
         "mount -t tmpfs -o size=0 tmpfs \"$1\"",
@@ -210,8 +210,8 @@ fn a_system_that_tells_little_is_served_all_the_same() {
         assert!(create(&mut broker.connection, "t", 1, &[]).is_none(), "{mount}");
         for round in 1..3 {
             for _ in 0..20 {
-                let answer = broker.produce("t", large(BATCH_BYTES));
-                assert!(answer.error_code.is_none(), "{mount}: {}", answer.error_code);
+                let response = broker.produce("t", large(BATCH_BYTES));
+                assert!(response.error_code.is_none(), "{mount}: {}", response.error_code);
             }
             assert_eq!(read(&mut broker.connection, "t"), round * 20, "{mount}");
             assert!(!is_reported_full(&broker.process), "{mount}");

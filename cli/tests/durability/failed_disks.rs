@@ -16,7 +16,7 @@ use milena_harness::process::broker::{
 use milena_harness::process::cluster::{Cluster, describe, topic};
 use milena_harness::process::small_disk::SmallDisk;
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Answer;
+use milena_harness::rest_client::Reply;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::record::run::Batches;
 use rustix::fs::FallocateFlags;
@@ -66,11 +66,11 @@ fn fetch_count(connection: &mut Connection, topic: &str) -> Result<usize, ErrorC
     Ok(Batches::new(&records_of(partition)).inspect(|it| it.verify_crc().unwrap()).count())
 }
 
-fn get(process: &Process, path: &str) -> Answer {
+fn get(process: &Process, path: &str) -> Reply {
     let address = process.http.as_deref().unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    Answer::read(stream)
+    Reply::read(stream)
 }
 
 /// Waits until `milena cluster health` and HTTP both report one item of this kind with all `words`.

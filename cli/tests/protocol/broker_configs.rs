@@ -58,8 +58,9 @@ fn loggers(broker: &mut Broker, wanted: &[&str]) -> Vec<(String, String)> {
         ..Default::default()
     };
     let configs = broker.connection.ask(&request, 4).results.remove(0).configs;
-    let shown = |it: DescribeConfigsConfig| (it.name.to_string(), it.value.unwrap().to_string());
-    configs.into_iter().map(shown).collect()
+    let displayed =
+        |it: DescribeConfigsConfig| (it.name.to_string(), it.value.unwrap().to_string());
+    configs.into_iter().map(displayed).collect()
 }
 
 /// A restart to get more detailed logs would destroy the state being investigated.
@@ -99,7 +100,7 @@ fn log_levels_can_be_changed_while_the_broker_runs() {
 /// A member that joins through another broker right after the response must start at the right
 /// position.
 #[test]
-fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
+fn every_broker_knows_a_group_setting_once_it_is_acknowledged() {
     let key = "share.auto.offset.reset";
     let cluster = Cluster::start(3, &[]);
     cluster.until_live(&[1, 2, 3]);
@@ -118,8 +119,8 @@ fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
             }],
             validate_only: false,
         };
-        let answer = connections[round % 3].ask(&request, 1);
-        assert_eq!(answer.responses[0].error_code, ErrorCode::NONE);
+        let response = connections[round % 3].ask(&request, 1);
+        assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
         for (connection, node) in connections.iter_mut().zip(&cluster.nodes) {
             let request = DescribeConfigsRequest {
                 resources: vec![DescribeConfigsResource {
@@ -129,8 +130,8 @@ fn every_broker_knows_a_setting_of_a_group_once_it_is_answered() {
                 }],
                 ..Default::default()
             };
-            let shown = connection.ask(&request, 4).results.remove(0).configs.remove(0).value;
-            assert_eq!(shown.as_deref(), Some(value), "round {round}, node {}", node.id);
+            let displayed = connection.ask(&request, 4).results.remove(0).configs.remove(0).value;
+            assert_eq!(displayed.as_deref(), Some(value), "round {round}, node {}", node.id);
         }
     }
 }
@@ -184,7 +185,7 @@ fn no_key_means_every_key() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     for (kind, name) in [(TOPIC, "t"), (BROKER, "1"), (GROUP, "g")] {
-        let mut asked = |configuration_keys| {
+        let mut requested = |configuration_keys| {
             let resource_name = name.into();
             let resource =
                 DescribeConfigsResource { resource_type: kind, resource_name, configuration_keys };
@@ -192,15 +193,15 @@ fn no_key_means_every_key() {
                 DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
             broker.connection.ask(&request, 4).results.remove(0).configs
         };
-        let all = asked(None);
+        let all = requested(None);
         assert!(all.len() > 10, "{name}");
-        assert_eq!(asked(Some(Vec::new())), all, "{name}");
-        assert_eq!(asked(Some(vec!["no.such.key".into()])), [], "{name}");
+        assert_eq!(requested(Some(Vec::new())), all, "{name}");
+        assert_eq!(requested(Some(vec!["no.such.key".into()])), [], "{name}");
     }
 }
 
 #[test]
-fn a_generated_node_id_is_shown() {
+fn a_generated_node_id_is_displayed() {
     let mut broker = Broker::start(&[]);
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
@@ -211,9 +212,9 @@ fn a_generated_node_id_is_shown() {
         ..Default::default()
     };
     let response = broker.connection.ask(&request, 4);
-    let shown = &response.results[0].configs[0];
+    let displayed = &response.results[0].configs[0];
     // The source is the broker's static configuration.
-    assert_eq!((shown.value.as_deref(), shown.config_source), (Some("1"), 4));
+    assert_eq!((displayed.value.as_deref(), displayed.config_source), (Some("1"), 4));
 }
 
 /// The limit takes effect without a restart and survives one.
@@ -290,7 +291,7 @@ fn settings_mean_what_people_write() {
 
 /// Only supported settings with valid values are accepted.
 #[test]
-fn what_is_wrong_or_fixed_at_start_is_refused() {
+fn what_is_wrong_or_fixed_at_start_is_rejected() {
     let mut broker = Broker::start(&[]);
     let wrong = [
         ("message.max.bytes", "-5"),
@@ -393,8 +394,8 @@ fn the_check_of_old_clients_transactions_follows_the_broker() {
     request.transactional_id = Some("id".into());
     // The last version that requires AddPartitionsToTxn first, which is missing here.
     let is_taken = |broker: &mut Broker| {
-        let answer = broker.connection.ask(&request, 11);
-        answer.responses[0].partition_responses[0].error_code.is_none()
+        let response = broker.connection.ask(&request, 11);
+        response.responses[0].partition_responses[0].error_code.is_none()
     };
     assert!(!is_taken(&mut broker));
     let off = [("transaction.partition.verification.enable", "false")];

@@ -130,7 +130,7 @@ async fn unacknowledged_records_arrive() {
 
 /// A consumer whose position was deleted must not hang or silently continue elsewhere.
 #[tokio::test]
-async fn a_position_that_is_gone_is_reset_or_told() {
+async fn a_position_that_is_gone_is_reset_or_reported() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let client = connect(&broker).await;
@@ -150,8 +150,8 @@ async fn a_position_that_is_gone_is_reset_or_told() {
     };
     assert_eq!(read(Reset::Beginning).await.unwrap(), Some(Offset(7)));
     assert_eq!(read(Reset::End).await.unwrap(), None);
-    let told = read(Reset::Fail).await.unwrap_err();
-    assert_eq!(told.code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
+    let reported = read(Reset::Fail).await.unwrap_err();
+    assert_eq!(reported.code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
 }
 
 /// Records fetched before a seek are not returned after it, and a pause takes effect.
@@ -188,7 +188,7 @@ async fn positions_are_the_callers() {
 
 /// A batched admin request reports a result for each item.
 #[tokio::test]
-async fn administration_answers_for_each() {
+async fn administration_responds_for_each() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let client = connect(&broker).await;
@@ -202,8 +202,8 @@ async fn administration_answers_for_each() {
     let resource = Resource::Topic("a".to_owned());
     let set = |value: &str| ConfigChange::Set("retention.ms".to_owned(), value.to_owned());
     admin.alter_configs(&resource, &[set("1000")], false).await.unwrap();
-    let refused = admin.alter_configs(&resource, &[set("soon")], false).await.unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::INVALID_CONFIG));
+    let error = admin.alter_configs(&resource, &[set("soon")], false).await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::INVALID_CONFIG));
     let entries = admin.describe_configs(&resource, true).await.unwrap();
     let entry = entries.iter().find(|entry| entry.name == "retention.ms").unwrap();
     assert_eq!(entry.value.as_deref(), Some("1000"));
@@ -219,7 +219,7 @@ async fn administration_answers_for_each() {
 
 /// A record that can never be written must fail, without blocking those after it.
 #[tokio::test]
-async fn a_refused_record_does_not_block_others() {
+async fn a_rejected_record_does_not_block_others() {
     let directory = tempfile::tempdir().unwrap();
     let broker = Process::start(directory.path(), &[]);
     let client = connect(&broker).await;

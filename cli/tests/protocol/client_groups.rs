@@ -20,7 +20,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
 /// The timeout for each condition.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(50);
 /// The setting that makes rebalances start immediately.
@@ -113,7 +113,7 @@ async fn until(
     what: &str,
     holds: impl Fn(&[&mut GroupReader]) -> bool,
 ) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds(readers) {
         let shares: Vec<usize> = readers.iter().map(|reader| reader.share()).collect();
         let read: Vec<usize> = readers.iter().map(|reader| reader.values.len()).collect();
@@ -219,10 +219,10 @@ async fn a_removed_member_is_notified_and_rejoins() {
             members: vec![member],
             ..Default::default()
         };
-        let answer = coordinator.ask(&request).await.unwrap();
-        assert_eq!(answer.members[0].error_code, ErrorCode::NONE, "{name}");
-        let refused = reader.consumer.commit_offsets([any_offset()].into()).await.unwrap_err();
-        assert!(!refused.is_retriable(), "{name}: {refused}");
+        let response = coordinator.ask(&request).await.unwrap();
+        assert_eq!(response.members[0].error_code, ErrorCode::NONE, "{name}");
+        let error = reader.consumer.commit_offsets([any_offset()].into()).await.unwrap_err();
+        assert!(!error.is_retriable(), "{name}: {error}");
         until(&mut [&mut reader], name, |all| all[0].news.contains(&"lost")).await;
         until(&mut [&mut reader], name, |all| all[0].share() == 4).await;
         reader.consumer.commit().await.unwrap();
@@ -274,9 +274,9 @@ async fn expressions_follow_topics() {
     let topics: BTreeSet<&str> = reader.consumer.assignment().iter().map(|key| &*key.0).collect();
     assert_eq!(topics, BTreeSet::from(["t"]));
     let classic = GroupOptions { protocol: GroupProtocol::Classic, ..GroupOptions::new("c") };
-    let mut refused = world.member(classic, wanted);
+    let mut rejected = world.member(classic, wanted);
     let error = loop {
-        if let Err(error) = refused.turn().await {
+        if let Err(error) = rejected.turn().await {
             break error;
         }
     };
@@ -314,12 +314,12 @@ async fn members_live_through_a_restart_of_the_broker() {
 
 /// A consumer without a reset policy must fail instead of silently skipping or repeating records.
 #[tokio::test]
-async fn a_partition_without_offset_is_told() {
+async fn a_partition_without_offset_is_reported() {
     let world = GroupFixture::start().await;
     let reading = ConsumerOptions { reset: Reset::Fail, ..Default::default() };
     let wanted = Subscription::topics(["t"]);
     let mut consumer = GroupConsumer::join(&world.client, wanted, GroupOptions::new("g"), reading);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let error = loop {
         assert!(Instant::now() < deadline, "no error was reported");
         if let Err(error) = consumer.poll(POLL).await {
@@ -338,7 +338,7 @@ async fn groups_are_described_with_their_members() {
         let (mut one, mut two) = (world.reader(options.clone()), world.reader(options));
         let is_even = |all: &[&mut GroupReader]| all.iter().all(|reader| reader.share() == 2);
         until(&mut [&mut one, &mut two], name, is_even).await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let described = loop {
             let described = admin.describe_group(name).await.unwrap();
             one.turn().await.unwrap();

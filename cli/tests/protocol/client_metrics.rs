@@ -94,7 +94,7 @@ fn run(process: &Process, line: &str) -> String {
 }
 
 #[test]
-fn metrics_of_clients_arrive_and_are_shown() {
+fn metrics_of_clients_arrive_and_are_displayed() {
     let topic = "client-telemetry-metrics";
     let rest = Rest::start_with(&[&format!("milena.client.metrics.topic={topic}")]);
     let mut connection = rest.process.connect();
@@ -135,10 +135,10 @@ fn metrics_of_clients_arrive_and_are_shown() {
         let mut list = list.as_array().unwrap().iter();
         list.find(|one| one["client_instance_id"] == client.to_string()).unwrap().clone()
     };
-    let shown = ours(&listed);
-    assert_eq!((&shown["client_id"], &shown["software_name"]), (&"test".into(), &"probe".into()));
-    assert_eq!(shown["principal"], "User:ANONYMOUS");
-    assert_eq!(shown["figures"]["produce_latency_ms"], 4.0);
+    let output = ours(&listed);
+    assert_eq!((&output["client_id"], &output["software_name"]), (&"test".into(), &"probe".into()));
+    assert_eq!(output["principal"], "User:ANONYMOUS");
+    assert_eq!(output["figures"]["produce_latency_ms"], 4.0);
     assert_eq!(ours(&rest.get(&rest.at("/clients")).1["data"])["client_id"], "test");
     let described = run(&rest.process, "client describe test");
     assert!(described.contains(LATENCY) && described.contains("probe 1.2"), "{described}");
@@ -167,15 +167,15 @@ fn any_broker_takes_the_metrics_of_a_client() {
     for connection in &mut connections {
         assert!(connection.ask(&software, 4).error_code.is_none());
     }
-    let asked = subscription(&mut connections[0], Uuid::ZERO);
-    let id = (asked.client_instance_id, asked.subscription_id);
+    let requested = subscription(&mut connections[0], Uuid::ZERO);
+    let id = (requested.client_instance_id, requested.subscription_id);
     for connection in connections.iter_mut().rev() {
         let metrics = gauge(LATENCY, 1.0);
         assert_eq!(push(connection, id, Compression::None, metrics), ErrorCode::NONE);
     }
     let node = cluster.brokers().next().unwrap();
     let listed: Value = serde_json::from_str(&run(node.process(), "client list --json")).unwrap();
-    let id = asked.client_instance_id.to_string();
+    let id = requested.client_instance_id.to_string();
     let ours = listed.as_array().unwrap().iter().filter(|one| one["client_instance_id"] == *id);
     let ours: Vec<_> = ours.collect();
     assert_eq!((ours.len(), &ours[0]["connections"]), (1, &2.into()), "{listed}");
@@ -188,15 +188,15 @@ fn a_collector_gets_what_clients_send() {
     let endpoint = format!("milena.otlp.endpoint=http://{}", collector.local_addr().unwrap());
     let broker = process::broker::Broker::start(&[&endpoint]);
     let mut connection = broker.process.connect();
-    let asked = subscription(&mut connection, Uuid::ZERO);
-    let id = (asked.client_instance_id, asked.subscription_id);
+    let requested = subscription(&mut connection, Uuid::ZERO);
+    let id = (requested.client_instance_id, requested.subscription_id);
     assert_eq!(push(&mut connection, id, Compression::None, gauge(LATENCY, 1.0)), ErrorCode::NONE);
     let message = loop {
         // The broker sends its own metrics, too, as JSON.
         let (mut stream, _) = collector.accept().unwrap();
         let mut message = Vec::new();
         let mut part = [0; 4096];
-        let end = asked.client_instance_id.to_string();
+        let end = requested.client_instance_id.to_string();
         stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         while let Ok(count @ 1..) = stream.read(&mut part) {
             message.extend_from_slice(&part[..count]);
@@ -235,18 +235,18 @@ fn subscriptions_are_checked_and_deleted() {
     assert_eq!(subscribe(&mut connection, "a", &[("metrics", "x."), INTERVAL]), ErrorCode::NONE);
     let other = [("metrics", "y."), ("match", "client_id=other")];
     assert_eq!(subscribe(&mut connection, "b", &other), ErrorCode::NONE);
-    let asked = subscription(&mut connection, Uuid::ZERO);
-    assert_eq!((asked.requested_metrics, asked.push_interval_ms), (name("x."), 100));
+    let requested = subscription(&mut connection, Uuid::ZERO);
+    assert_eq!((requested.requested_metrics, requested.push_interval_ms), (name("x."), 100));
     let none = [("metrics", ""), ("interval.ms", "")];
     assert_eq!(subscribe(&mut connection, "a", &none), ErrorCode::NONE);
-    let asked = subscription(&mut connection, asked.client_instance_id);
-    assert_eq!((asked.requested_metrics, asked.push_interval_ms), (Vec::new(), 300_000));
+    let requested = subscription(&mut connection, requested.client_instance_id);
+    assert_eq!((requested.requested_metrics, requested.push_interval_ms), (Vec::new(), 300_000));
 }
 
 /// A few compressed bytes must not exhaust the broker's memory, and the client must not stop
 /// sending metrics until it is restarted.
 #[test]
-fn metrics_that_grow_are_refused() {
+fn metrics_that_grow_are_rejected() {
     let broker = process::broker::Broker::start(&[]);
     let mut connection = broker.process.connect();
     let used = || {
@@ -256,8 +256,8 @@ fn metrics_that_grow_are_refused() {
         line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<usize>().ok()).unwrap_or(0)
     };
     let mut ask = |codec, metrics| {
-        let asked = subscription(&mut connection, Uuid::ZERO);
-        let id = (asked.client_instance_id, asked.subscription_id);
+        let requested = subscription(&mut connection, Uuid::ZERO);
+        let id = (requested.client_instance_id, requested.subscription_id);
         push(&mut connection, id, codec, metrics)
     };
     let before = used();

@@ -53,8 +53,8 @@ impl TransactionFixture {
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        let answer = world.client.ask_any(&request).await.unwrap();
-        assert_eq!(answer.error_code, ErrorCode::NONE, "{:?}", answer.error_message);
+        let response = world.client.ask_any(&request).await.unwrap();
+        assert_eq!(response.error_code, ErrorCode::NONE, "{:?}", response.error_message);
         // A connection knows the levels as of the time when it was opened.
         let client = world.client.apart();
         Self { admin: Admin::new(client.clone()), client, ..world }
@@ -172,11 +172,11 @@ async fn offsets_are_committed_with_the_records() {
         // The group has no such member, so nothing of the transaction may remain.
         producer.begin_transaction().unwrap();
         write(&producer, "b").await;
-        let stranger = GroupMetadata { member_id: "x".to_owned(), epoch: 3, ..no_member("g") };
-        let refused = producer.send_offsets(&offsets(9), &stranger).await.unwrap_err();
-        assert!(!refused.ends_producer(), "{refused}");
-        let refused = producer.commit_transaction().await.unwrap_err();
-        assert!(!refused.ends_producer(), "{refused}");
+        let outsider = GroupMetadata { member_id: "x".to_owned(), epoch: 3, ..no_member("g") };
+        let error = producer.send_offsets(&offsets(9), &outsider).await.unwrap_err();
+        assert!(!error.ends_producer(), "{error}");
+        let error = producer.commit_transaction().await.unwrap_err();
+        assert!(!error.ends_producer(), "{error}");
         producer.abort_transaction().await.unwrap();
         producer.begin_transaction().unwrap();
         write(&producer, "c").await;
@@ -220,8 +220,8 @@ async fn a_lost_record_leaves_only_the_abort() {
         producer.begin_transaction().unwrap();
         write(&producer, "small").await;
         write(&producer, &"x".repeat(5000)).await;
-        let refused = producer.commit_transaction().await.unwrap_err();
-        assert_eq!(refused.code(), Some(ErrorCode::MESSAGE_TOO_LARGE));
+        let error = producer.commit_transaction().await.unwrap_err();
+        assert_eq!(error.code(), Some(ErrorCode::MESSAGE_TOO_LARGE));
         let record = NewRecord::new("t").partition(P0).value("more");
         assert!(producer.send(record).await.is_err());
         producer.abort_transaction().await.unwrap();
@@ -234,7 +234,7 @@ async fn a_lost_record_leaves_only_the_abort() {
 
 /// Includes sending records outside a transaction.
 #[tokio::test]
-async fn calls_in_the_wrong_order_are_refused() {
+async fn calls_in_the_wrong_order_are_rejected() {
     let world = TransactionFixture::start().await;
     let plain = Producer::new(world.client.clone(), ProducerOptions::default());
     let misused = |outcome: Result<(), ClientError>| {

@@ -13,7 +13,7 @@ use milena_protocol::record::batch::Batch;
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use refusal::{optional_calls_of_a_process, refused};
+use refusal::{optional_calls_of_a_process, rejected};
 
 const FAST: [&str; 2] = ["log.cleaner.backoff.ms=20", "log.retention.check.interval.ms=20"];
 
@@ -34,9 +34,9 @@ fn consume(broker: &mut Broker, topic: &str) -> Vec<(i64, String, String)> {
     let end = broker.list(topic, -1).offset;
     let (mut found, mut at) = (Vec::new(), Offset(0));
     while at < end {
-        let answer = broker.fetch(topic, at.0);
-        assert!(answer.error_code.is_none());
-        let records = records_of(&answer);
+        let response = broker.fetch(topic, at.0);
+        assert!(response.error_code.is_none());
+        let records = records_of(&response);
         for batch in Batches::new(&records) {
             batch.verify_crc().unwrap();
             collect(&batch, &mut found);
@@ -63,10 +63,10 @@ fn a_compacted_topic_converges_to_one_value_per_key() {
 /// On an old kernel, a network file system or in a sandbox, some system calls fail. Reads and
 /// compaction must still work, and the directory must stay online.
 #[test]
-fn a_broker_that_is_refused_calls_keeps_its_records() {
-    for (name, refusals) in optional_calls_of_a_process() {
+fn a_broker_that_is_rejected_calls_keeps_its_records() {
+    for (name, rejections) in optional_calls_of_a_process() {
         println!("without {name}");
-        refused(&refusals, write_compact_and_recover);
+        rejected(&rejections, write_compact_and_recover);
     }
 }
 
@@ -162,13 +162,13 @@ fn a_consumer_that_counts_records_gets_through_a_compacted_topic() {
 /// Records without a key are rejected, and retention does not delete records of a `compact`-only
 /// topic.
 #[test]
-fn a_compacted_topic_refuses_what_it_cannot_keep() {
+fn a_compacted_topic_rejects_what_it_cannot_keep() {
     let mut broker = Broker::start(&FAST);
     assert!(broker.create("table", &[("cleanup.policy", "compact")]).is_none());
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(Timestamp(now_ms()), None, Some(b"v"), &[]);
-    let refused = broker.produce("table", builder.build().unwrap());
-    assert_eq!(refused.error_code, ErrorCode::INVALID_RECORD);
+    let rejected = broker.produce("table", builder.build().unwrap());
+    assert_eq!(rejected.error_code, ErrorCode::INVALID_RECORD);
     assert!(broker.produce("table", batch(&[now_ms()])).error_code.is_none());
     assert_eq!(broker.delete_records("table", -1).error_code, ErrorCode::POLICY_VIOLATION);
 }

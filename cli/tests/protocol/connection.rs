@@ -32,7 +32,7 @@ fn what_is_no_request_closes_the_connection() {
 
 /// This is how a newer client learns which versions the broker supports.
 #[test]
-fn api_versions_of_the_future_are_answered_in_version_0() {
+fn future_api_versions_get_a_response_in_version_0() {
     let mut broker = Broker::start(&[]);
     broker.connection.send_raw(&[0, 0, 0, 11, 0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0]);
     let mut frame = Reader::new(broker.connection.frame().unwrap());
@@ -61,15 +61,15 @@ fn software() -> ApiVersionsRequest {
 /// A Kafka 4.4 client detects a node that has taken over another's address, without a second
 /// request on every connection.
 #[test]
-fn a_client_is_told_when_it_reaches_another_node_than_it_means_to() {
+fn a_client_is_notified_when_it_reaches_the_wrong_node() {
     let mut broker = Broker::start(&[]);
     let id = broker.connection.ask(&DescribeClusterRequest::default(), 1).cluster_id;
-    let told = |broker: &mut Broker, cluster: Option<&str>, node| {
+    let reported = |broker: &mut Broker, cluster: Option<&str>, node| {
         let (cluster_id, node_id) = (cluster.map(Into::into), NodeId(node));
         let request = ApiVersionsRequest { cluster_id, node_id, ..software() };
-        let answer = broker.connection.ask(&request, 5);
-        assert_eq!(answer.api_keys.is_empty(), !answer.error_code.is_none());
-        answer.error_code
+        let response = broker.connection.ask(&request, 5);
+        assert_eq!(response.api_keys.is_empty(), !response.error_code.is_none());
+        response.error_code
     };
     let cases = [
         (None, -1, ErrorCode::NONE),
@@ -81,36 +81,36 @@ fn a_client_is_told_when_it_reaches_another_node_than_it_means_to() {
         (None, 0, ErrorCode::INVALID_REQUEST),
     ];
     for (cluster, node, expected) in cases {
-        assert_eq!(told(&mut broker, cluster, node), expected, "{cluster:?} {node}");
+        assert_eq!(reported(&mut broker, cluster, node), expected, "{cluster:?} {node}");
     }
     // Behind a load balancer, one address leads to any of the nodes.
     let mut broker = broker.restart(&["milena.cluster.check.enable=false"]);
-    assert_eq!(told(&mut broker, Some(&id), 2), ErrorCode::NONE);
-    assert_eq!(told(&mut broker, None, 1), ErrorCode::INVALID_REQUEST);
+    assert_eq!(reported(&mut broker, Some(&id), 2), ErrorCode::NONE);
+    assert_eq!(reported(&mut broker, None, 1), ErrorCode::INVALID_REQUEST);
 }
 
 /// A client whose id or topic is not valid UTF-8 gets a response instead of being disconnected.
 #[test]
-fn text_that_is_not_utf_8_gets_an_answer() {
+fn text_that_is_not_utf_8_gets_a_response() {
     let mut broker = Broker::start(&[]);
     // ApiVersions 0 of the client "caf\xe9", encoded in Latin-1.
     let frame = [0, 0, 0, 14, 0, 18, 0, 0, 0, 0, 0, 7, 0, 4, b'c', b'a', b'f', 0xe9];
     broker.connection.send_raw(&frame);
-    let mut answer = Reader::new(broker.connection.frame().unwrap());
-    assert_eq!(&answer.take(4).unwrap()[..], [0, 0, 0, 7]);
-    assert!(ApiVersionsResponse::read(&mut answer, 0).unwrap().error_code.is_none());
+    let mut response = Reader::new(broker.connection.frame().unwrap());
+    assert_eq!(&response.take(4).unwrap()[..], [0, 0, 0, 7]);
+    assert!(ApiVersionsResponse::read(&mut response, 0).unwrap().error_code.is_none());
     // Metadata 1 of the topic "\xe9".
     let frame = [0, 0, 0, 17, 0, 3, 0, 1, 0, 0, 0, 8, 0xff, 0xff, 0, 0, 0, 1, 0, 1, 0xe9];
     broker.connection.send_raw(&frame);
-    let mut answer = Reader::new(broker.connection.frame().unwrap());
-    assert_eq!(&answer.take(4).unwrap()[..], [0, 0, 0, 8]);
-    let topic = MetadataResponse::read(&mut answer, 1).unwrap().topics.remove(0);
+    let mut response = Reader::new(broker.connection.frame().unwrap());
+    assert_eq!(&response.take(4).unwrap()[..], [0, 0, 0, 8]);
+    let topic = MetadataResponse::read(&mut response, 1).unwrap().topics.remove(0);
     assert_eq!(topic.error_code, ErrorCode::INVALID_TOPIC_EXCEPTION);
     assert_eq!(topic.name.as_deref(), Some("\u{fffd}"));
 }
 
 #[test]
-fn pipelined_requests_are_answered_in_their_order() {
+fn pipelined_requests_get_responses_in_order() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[("flush.messages", "1")]);
     let connection = &mut broker.connection;

@@ -33,8 +33,8 @@ fn status_kib(process: &Process, name: &str) -> u64 {
 }
 
 fn assert_serves(process: &Process) {
-    let answer = process.connect().ask(&ApiVersionsRequest::default(), 0);
-    assert!(answer.error_code.is_none());
+    let response = process.connect().ask(&ApiVersionsRequest::default(), 0);
+    assert!(response.error_code.is_none());
 }
 
 /// Connections that announce large frames without sending them must not exhaust memory.
@@ -75,8 +75,8 @@ fn a_batch_that_expands_is_looked_at_piece_by_piece() {
         let batch = builder.build().unwrap();
         assert!(batch.len() < 100_000, "{}", batch.len());
         for topic in ["kept", "changed"] {
-            let answer = broker.produce(topic, batch.clone());
-            assert!(answer.error_code.is_none(), "{answer:?}");
+            let response = broker.produce(topic, batch.clone());
+            assert!(response.error_code.is_none(), "{response:?}");
         }
         // A lookup by time decompresses the batch again.
         assert_eq!(broker.list("kept", 1).offset.0, 0);
@@ -103,8 +103,8 @@ fn pages_of_a_batch_that_expands_do_not_pile_up() {
         [("many", 1000, 58_000), ("large", 1, 4 << 20), ("endless", 1, 58_000_000)]
     {
         create(&mut connection, topic, 1, &[]);
-        let answer = produce(&mut connection, topic, record_batch(records, value_bytes), -1);
-        assert!(answer.error_code.is_none(), "{answer:?}");
+        let response = produce(&mut connection, topic, record_batch(records, value_bytes), -1);
+        assert!(response.error_code.is_none(), "{response:?}");
     }
     let path = |topic: &str| rest.at(&format!("/topics/{topic}/partitions/0/records"));
     assert_eq!(rest.get(&path("large")).0, 200);
@@ -128,7 +128,7 @@ fn pages_of_a_batch_that_expands_do_not_pile_up() {
 
 /// A client that sends requests and never reads must not fill memory with responses.
 #[test]
-fn unread_answers_do_not_pile_up() {
+fn unread_responses_do_not_pile_up() {
     let mut broker = Broker::start(&[]);
     create(&mut broker.connection, "wide", 100, &[]);
     broker.create("t", &[]);
@@ -174,7 +174,7 @@ fn connections_in_use_stay() {
 
 /// At the connection limit, idle connections are evicted in favour of new clients.
 #[test]
-fn silent_connections_make_room_for_new_clients() {
+fn silent_connections_are_closed_for_new_clients() {
     let mut broker = Broker::start(&["max.connections=3"]);
     let mut old = broker.process.connect();
     assert!(old.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());
@@ -213,7 +213,7 @@ fn few_descriptors_serve_many_clients_and_logs() {
 
 /// New HTTP clients must not hang while idle connections hold all slots.
 #[test]
-fn idle_http_connections_make_room_for_new_clients() {
+fn idle_http_connections_are_closed_for_new_clients() {
     let directory = tempfile::tempdir().unwrap();
     let mut limited = Command::new("sh");
     // This leaves 16 connections for HTTP.

@@ -22,17 +22,17 @@ const ANY: i8 = 1;
 struct ApiProber {
     connection: Connection,
     advertised: BTreeMap<i16, Versions>,
-    asked: Vec<i16>,
+    requested: Vec<i16>,
 }
 
 impl ApiProber {
     fn new(broker: &Broker) -> Self {
         let mut connection = broker.process.connect();
         let request = api_versions::ApiVersionsRequest::default();
-        let told = connection.ask(&request, 0).api_keys.into_iter();
+        let reported = connection.ask(&request, 0).api_keys.into_iter();
         let versions = |min, max| Versions { min, max };
-        let advertised = told.map(|it| (it.api_key, versions(it.min_version, it.max_version)));
-        Self { connection, advertised: advertised.collect(), asked: Vec::new() }
+        let advertised = reported.map(|it| (it.api_key, versions(it.min_version, it.max_version)));
+        Self { connection, advertised: advertised.collect(), requested: Vec::new() }
     }
 
     /// Sends a request in every version, and returns the responses in debug format.
@@ -43,7 +43,7 @@ impl ApiProber {
         let advertised = self.advertised[&R::KEY.number()];
         // Produce is advertised in versions that are not served.
         let versions = advertised.min.max(R::VERSIONS.min)..=advertised.max;
-        self.asked.push(R::KEY.number());
+        self.requested.push(R::KEY.number());
         let ask = |version| {
             let mut request = R::default();
             fill(&mut request, version);
@@ -54,54 +54,54 @@ impl ApiProber {
     }
 
     /// Sends a request that must be rejected in every version.
-    fn refused<R>(&mut self, fill: impl Fn(&mut R, i16))
+    fn rejected<R>(&mut self, fill: impl Fn(&mut R, i16))
     where
         R: Request<Response: Debug> + Default,
     {
-        for answer in self.ask(fill) {
-            let mut codes = answer.split("error_code: ").skip(1);
-            let is_refused = codes.any(|code| !code.starts_with("NONE"));
-            assert!(is_refused, "{:?} must be refused: {answer}", R::KEY);
+        for response in self.ask(fill) {
+            let mut codes = response.split("error_code: ").skip(1);
+            let is_rejected = codes.any(|code| !code.starts_with("NONE"));
+            assert!(is_rejected, "{:?} must be refused: {response}", R::KEY);
         }
     }
 
     fn ask_everything(&mut self) {
-        self.ask_about_groups();
-        self.ask_about_share_and_streams_groups();
-        self.ask_about_share_states();
-        self.ask_about_transactions();
-        self.ask_about_logs();
+        self.query_groups();
+        self.query_share_and_streams_groups();
+        self.query_share_states();
+        self.query_transactions();
+        self.query_logs();
         self.ask_administration();
-        self.ask_about_users();
+        self.query_users();
         let advertised: Vec<i16> = self.advertised.keys().copied().collect();
-        self.asked.sort_unstable();
-        assert_eq!(self.asked, advertised, "an advertised API is not tested");
+        self.requested.sort_unstable();
+        assert_eq!(self.requested, advertised, "an advertised API is not tested");
     }
 
-    fn ask_about_groups(&mut self) {
-        self.refused::<join_group::JoinGroupRequest>(|it, _| {
+    fn query_groups(&mut self) {
+        self.rejected::<join_group::JoinGroupRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.session_timeout_ms = 1;
         });
-        self.refused::<sync_group::SyncGroupRequest>(|it, _| it.group_id = UNKNOWN.into());
-        self.refused::<heartbeat::HeartbeatRequest>(|it, _| it.group_id = UNKNOWN.into());
-        self.refused::<leave_group::LeaveGroupRequest>(|it, _| {
+        self.rejected::<sync_group::SyncGroupRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.rejected::<heartbeat::HeartbeatRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.rejected::<leave_group::LeaveGroupRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.members = vec![Default::default()];
         });
-        self.refused::<offset_commit::OffsetCommitRequest>(|it, _| {
+        self.rejected::<offset_commit::OffsetCommitRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<consumer_group_heartbeat::ConsumerGroupHeartbeatRequest>(|it, _| {
+        self.rejected::<consumer_group_heartbeat::ConsumerGroupHeartbeatRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.member_epoch = 1;
         });
-        self.refused::<consumer_group_describe::ConsumerGroupDescribeRequest>(|it, _| {
+        self.rejected::<consumer_group_describe::ConsumerGroupDescribeRequest>(|it, _| {
             it.group_ids = vec![UNKNOWN.into()];
         });
-        self.refused::<offset_delete::OffsetDeleteRequest>(|it, _| it.group_id = UNKNOWN.into());
-        self.refused::<delete_groups::DeleteGroupsRequest>(|it, _| {
+        self.rejected::<offset_delete::OffsetDeleteRequest>(|it, _| it.group_id = UNKNOWN.into());
+        self.rejected::<delete_groups::DeleteGroupsRequest>(|it, _| {
             it.groups_names = vec![UNKNOWN.into()];
         });
         // For most unknown groups, these return an empty description instead of an error.
@@ -120,48 +120,48 @@ impl ApiProber {
         });
     }
 
-    fn ask_about_share_and_streams_groups(&mut self) {
-        self.refused::<share_group_heartbeat::ShareGroupHeartbeatRequest>(|it, _| {
+    fn query_share_and_streams_groups(&mut self) {
+        self.rejected::<share_group_heartbeat::ShareGroupHeartbeatRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.member_epoch = 1;
         });
-        self.refused::<share_group_describe::ShareGroupDescribeRequest>(|it, _| {
+        self.rejected::<share_group_describe::ShareGroupDescribeRequest>(|it, _| {
             it.group_ids = vec![UNKNOWN.into()];
         });
-        self.refused::<share_fetch::ShareFetchRequest>(|_, _| {});
-        self.refused::<share_acknowledge::ShareAcknowledgeRequest>(|_, _| {});
+        self.rejected::<share_fetch::ShareFetchRequest>(|_, _| {});
+        self.rejected::<share_acknowledge::ShareAcknowledgeRequest>(|_, _| {});
         self.ask::<describe_share_group_offsets::DescribeShareGroupOffsetsRequest>(|it, _| {
             it.groups = vec![Default::default()];
             it.groups[0].group_id = UNKNOWN.into();
         });
-        self.refused::<alter_share_group_offsets::AlterShareGroupOffsetsRequest>(|_, _| {});
-        self.refused::<delete_share_group_offsets::DeleteShareGroupOffsetsRequest>(|it, _| {
+        self.rejected::<alter_share_group_offsets::AlterShareGroupOffsetsRequest>(|_, _| {});
+        self.rejected::<delete_share_group_offsets::DeleteShareGroupOffsetsRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
         });
-        self.refused::<streams_group_heartbeat::StreamsGroupHeartbeatRequest>(|it, _| {
+        self.rejected::<streams_group_heartbeat::StreamsGroupHeartbeatRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.member_epoch = 1;
         });
-        self.refused::<streams_group_describe::StreamsGroupDescribeRequest>(|it, _| {
+        self.rejected::<streams_group_describe::StreamsGroupDescribeRequest>(|it, _| {
             it.group_ids = vec![UNKNOWN.into()];
         });
-        self.refused::<
+        self.rejected::<
             streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest,
         >(|it, _| it.group_id = UNKNOWN.into());
     }
 
-    fn ask_about_share_states(&mut self) {
-        self.refused::<initialize_share_group_state::InitializeShareGroupStateRequest>(|it, _| {
+    fn query_share_states(&mut self) {
+        self.rejected::<initialize_share_group_state::InitializeShareGroupStateRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<read_share_group_state::ReadShareGroupStateRequest>(|it, _| {
+        self.rejected::<read_share_group_state::ReadShareGroupStateRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<write_share_group_state::WriteShareGroupStateRequest>(|it, _| {
+        self.rejected::<write_share_group_state::WriteShareGroupStateRequest>(|it, _| {
             it.group_id = UNKNOWN.into();
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
@@ -172,7 +172,7 @@ impl ApiProber {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<read_share_group_state_summary::ReadShareGroupStateSummaryRequest>(
+        self.rejected::<read_share_group_state_summary::ReadShareGroupStateSummaryRequest>(
             |it, _| {
                 it.group_id = UNKNOWN.into();
                 it.topics = vec![Default::default()];
@@ -181,11 +181,11 @@ impl ApiProber {
         );
     }
 
-    fn ask_about_transactions(&mut self) {
-        self.refused::<init_producer_id::InitProducerIdRequest>(|it, _| {
+    fn query_transactions(&mut self) {
+        self.rejected::<init_producer_id::InitProducerIdRequest>(|it, _| {
             it.transactional_id = Some("".into());
         });
-        self.refused::<add_partitions_to_txn::AddPartitionsToTxnRequest>(|it, version| {
+        self.rejected::<add_partitions_to_txn::AddPartitionsToTxnRequest>(|it, version| {
             let topic = add_partitions_to_txn::AddPartitionsToTxnTopic {
                 name: UNKNOWN.into(),
                 partitions: vec![PartitionIndex(0)],
@@ -196,25 +196,25 @@ impl ApiProber {
                 it.transactions[0].topics = vec![topic];
             }
         });
-        self.refused::<add_offsets_to_txn::AddOffsetsToTxnRequest>(|it, _| {
+        self.rejected::<add_offsets_to_txn::AddOffsetsToTxnRequest>(|it, _| {
             it.transactional_id = UNKNOWN.into();
         });
-        self.refused::<end_txn::EndTxnRequest>(|it, _| it.transactional_id = UNKNOWN.into());
-        self.refused::<write_txn_markers::WriteTxnMarkersRequest>(|it, _| {
+        self.rejected::<end_txn::EndTxnRequest>(|it, _| it.transactional_id = UNKNOWN.into());
+        self.rejected::<write_txn_markers::WriteTxnMarkersRequest>(|it, _| {
             it.markers = vec![Default::default()];
             it.markers[0].topics = vec![Default::default()];
             it.markers[0].topics[0].partition_indexes = vec![PartitionIndex(0)];
         });
-        self.refused::<describe_transactions::DescribeTransactionsRequest>(|it, _| {
+        self.rejected::<describe_transactions::DescribeTransactionsRequest>(|it, _| {
             it.transactional_ids = vec![UNKNOWN.into()];
         });
-        self.refused::<txn_offset_commit::TxnOffsetCommitRequest>(|it, _| {
+        self.rejected::<txn_offset_commit::TxnOffsetCommitRequest>(|it, _| {
             it.transactional_id = UNKNOWN.into();
             it.group_id = UNKNOWN.into();
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<describe_producers::DescribeProducersRequest>(|it, _| {
+        self.rejected::<describe_producers::DescribeProducersRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partition_indexes = vec![PartitionIndex(0)];
         });
@@ -223,30 +223,30 @@ impl ApiProber {
         });
     }
 
-    fn ask_about_logs(&mut self) {
-        self.refused::<produce::ProduceRequest>(|it, _| {
+    fn query_logs(&mut self) {
+        self.rejected::<produce::ProduceRequest>(|it, _| {
             it.acks = -1;
             it.topic_data = vec![Default::default()];
             it.topic_data[0].partition_data = vec![Default::default()];
         });
-        self.refused::<fetch::FetchRequest>(|it, _| {
+        self.rejected::<fetch::FetchRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<list_offsets::ListOffsetsRequest>(|it, _| {
+        self.rejected::<list_offsets::ListOffsetsRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<offset_for_leader_epoch::OffsetForLeaderEpochRequest>(|it, _| {
+        self.rejected::<offset_for_leader_epoch::OffsetForLeaderEpochRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<delete_records::DeleteRecordsRequest>(|it, _| {
+        self.rejected::<delete_records::DeleteRecordsRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
         self.ask::<describe_log_dirs::DescribeLogDirsRequest>(|_, _| {});
-        self.refused::<alter_replica_log_dirs::AlterReplicaLogDirsRequest>(|it, _| {
+        self.rejected::<alter_replica_log_dirs::AlterReplicaLogDirsRequest>(|it, _| {
             it.dirs = vec![Default::default()];
             it.dirs[0].path = "/no/directory/of/this/broker".into();
             it.dirs[0].topics = vec![Default::default()];
@@ -257,60 +257,60 @@ impl ApiProber {
 
     fn ask_administration(&mut self) {
         self.ask::<get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest>(|_, _| {});
-        self.refused::<push_telemetry::PushTelemetryRequest>(|_, _| {});
-        self.refused::<metadata::MetadataRequest>(|it, _| {
+        self.rejected::<push_telemetry::PushTelemetryRequest>(|_, _| {});
+        self.rejected::<metadata::MetadataRequest>(|it, _| {
             it.topics = Some(vec![Default::default()]);
             it.topics.as_mut().unwrap()[0].name = Some("no name".into());
         });
-        self.refused::<create_topics::CreateTopicsRequest>(|it, _| {
+        self.rejected::<create_topics::CreateTopicsRequest>(|it, _| {
             it.topics = vec![Default::default()];
         });
-        self.refused::<delete_topics::DeleteTopicsRequest>(|it, _| {
+        self.rejected::<delete_topics::DeleteTopicsRequest>(|it, _| {
             it.topic_names = vec![UNKNOWN.into()];
             it.topics = vec![Default::default()];
         });
-        self.refused::<create_partitions::CreatePartitionsRequest>(|it, _| {
+        self.rejected::<create_partitions::CreatePartitionsRequest>(|it, _| {
             it.topics = vec![Default::default()];
         });
-        self.refused::<describe_configs::DescribeConfigsRequest>(|it, _| {
+        self.rejected::<describe_configs::DescribeConfigsRequest>(|it, _| {
             it.resources = vec![Default::default()];
         });
-        self.refused::<alter_configs::AlterConfigsRequest>(|it, _| {
+        self.rejected::<alter_configs::AlterConfigsRequest>(|it, _| {
             it.resources = vec![Default::default()];
         });
-        self.refused::<incremental_alter_configs::IncrementalAlterConfigsRequest>(|it, _| {
+        self.rejected::<incremental_alter_configs::IncrementalAlterConfigsRequest>(|it, _| {
             it.resources = vec![Default::default()];
         });
-        self.refused::<alter_partition_reassignments::AlterPartitionReassignmentsRequest>(
+        self.rejected::<alter_partition_reassignments::AlterPartitionReassignmentsRequest>(
             |it, _| {
                 it.topics = vec![Default::default()];
                 it.topics[0].partitions = vec![Default::default()];
             },
         );
-        self.refused::<unregister_broker::UnregisterBrokerRequest>(|it, _| {
+        self.rejected::<unregister_broker::UnregisterBrokerRequest>(|it, _| {
             it.broker_id = NodeId(9)
         });
-        self.refused::<describe_node_status::DescribeNodeStatusRequest>(|it, _| it.kind = -1);
-        self.refused::<unregister_controller::UnregisterControllerRequest>(|it, _| {
+        self.rejected::<describe_node_status::DescribeNodeStatusRequest>(|it, _| it.kind = -1);
+        self.rejected::<unregister_controller::UnregisterControllerRequest>(|it, _| {
             it.controller_id = NodeId(9)
         });
         let another = || Some("another cluster".into());
-        self.refused::<add_raft_voter::AddRaftVoterRequest>(|it, _| it.cluster_id = another());
-        self.refused::<remove_raft_voter::RemoveRaftVoterRequest>(|it, _| {
+        self.rejected::<add_raft_voter::AddRaftVoterRequest>(|it, _| it.cluster_id = another());
+        self.rejected::<remove_raft_voter::RemoveRaftVoterRequest>(|it, _| {
             it.cluster_id = another();
         });
-        self.refused::<elect_leaders::ElectLeadersRequest>(|it, _| {
+        self.rejected::<elect_leaders::ElectLeadersRequest>(|it, _| {
             it.topic_partitions = Some(vec![Default::default()]);
             it.topic_partitions.as_mut().unwrap()[0].partitions = vec![PartitionIndex(0)];
         });
-        self.refused::<update_features::UpdateFeaturesRequest>(|it, _| {
+        self.rejected::<update_features::UpdateFeaturesRequest>(|it, _| {
             it.feature_updates = vec![Default::default()];
         });
-        self.refused::<describe_quorum::DescribeQuorumRequest>(|it, _| {
+        self.rejected::<describe_quorum::DescribeQuorumRequest>(|it, _| {
             it.topics = vec![Default::default()];
             it.topics[0].partitions = vec![Default::default()];
         });
-        self.refused::<describe_topic_partitions::DescribeTopicPartitionsRequest>(|it, _| {
+        self.rejected::<describe_topic_partitions::DescribeTopicPartitionsRequest>(|it, _| {
             it.topics = vec![Default::default()];
         });
         // Version 0 has only groups, and every group has a coordinator.
@@ -327,42 +327,42 @@ impl ApiProber {
     }
 
     /// Probes the security APIs, without an authorizer or authentication.
-    fn ask_about_users(&mut self) {
-        self.refused::<sasl_handshake::SaslHandshakeRequest>(|_, _| {});
-        self.refused::<sasl_authenticate::SaslAuthenticateRequest>(|_, _| {});
-        self.refused::<describe_acls::DescribeAclsRequest>(|it, _| {
+    fn query_users(&mut self) {
+        self.rejected::<sasl_handshake::SaslHandshakeRequest>(|_, _| {});
+        self.rejected::<sasl_authenticate::SaslAuthenticateRequest>(|_, _| {});
+        self.rejected::<describe_acls::DescribeAclsRequest>(|it, _| {
             (it.resource_type_filter, it.operation, it.permission_type) = (ANY, ANY, ANY);
         });
-        self.refused::<create_acls::CreateAclsRequest>(|it, _| {
+        self.rejected::<create_acls::CreateAclsRequest>(|it, _| {
             it.creations = vec![Default::default()];
             let entry = &mut it.creations[0];
             (entry.resource_type, entry.operation, entry.permission_type) = (2, 3, 3);
             (entry.resource_name, entry.principal) = (UNKNOWN.into(), "User:unknown".into());
             entry.host = "*".into();
         });
-        self.refused::<delete_acls::DeleteAclsRequest>(|it, _| {
+        self.rejected::<delete_acls::DeleteAclsRequest>(|it, _| {
             it.filters = vec![Default::default()];
             let filter = &mut it.filters[0];
             (filter.resource_type_filter, filter.operation) = (ANY, ANY);
             filter.permission_type = ANY;
         });
-        self.refused::<create_delegation_token::CreateDelegationTokenRequest>(|_, _| {});
-        self.refused::<renew_delegation_token::RenewDelegationTokenRequest>(|_, _| {});
-        self.refused::<expire_delegation_token::ExpireDelegationTokenRequest>(|_, _| {});
-        self.refused::<describe_delegation_token::DescribeDelegationTokenRequest>(|_, _| {});
+        self.rejected::<create_delegation_token::CreateDelegationTokenRequest>(|_, _| {});
+        self.rejected::<renew_delegation_token::RenewDelegationTokenRequest>(|_, _| {});
+        self.rejected::<expire_delegation_token::ExpireDelegationTokenRequest>(|_, _| {});
+        self.rejected::<describe_delegation_token::DescribeDelegationTokenRequest>(|_, _| {});
         self.ask::<describe_client_quotas::DescribeClientQuotasRequest>(|it, _| {
             it.components = vec![Default::default()];
         });
-        self.refused::<alter_client_quotas::AlterClientQuotasRequest>(|it, _| {
+        self.rejected::<alter_client_quotas::AlterClientQuotasRequest>(|it, _| {
             it.entries = vec![Default::default()];
         });
-        self.refused::<describe_user_scram_credentials::DescribeUserScramCredentialsRequest>(
+        self.rejected::<describe_user_scram_credentials::DescribeUserScramCredentialsRequest>(
             |it, _| {
                 it.users = Some(vec![Default::default()]);
                 it.users.as_mut().unwrap()[0].name = UNKNOWN.into();
             },
         );
-        self.refused::<alter_user_scram_credentials::AlterUserScramCredentialsRequest>(|it, _| {
+        self.rejected::<alter_user_scram_credentials::AlterUserScramCredentialsRequest>(|it, _| {
             it.deletions = vec![Default::default()];
             (it.deletions[0].name, it.deletions[0].mechanism) = (UNKNOWN.into(), 1);
         });
@@ -372,7 +372,7 @@ impl ApiProber {
 /// An error response that leaves a non-nullable field null would close the connection instead of
 /// reporting the reason.
 #[test]
-fn what_is_refused_can_be_said_in_every_version() {
+fn what_is_rejected_can_be_said_in_every_version() {
     // Requests of quorum members are served by another listener.
     let broker = Broker::start(&[
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -380,7 +380,7 @@ fn what_is_refused_can_be_said_in_every_version() {
     ]);
     // First without the internal topics of the coordinators, then with them.
     ApiProber::new(&broker).ask_everything();
-    let mut asker = ApiProber::new(&broker);
+    let mut requester = ApiProber::new(&broker);
     for key_type in [0, 1] {
         let keys = vec![UNKNOWN.into()];
         let request = find_coordinator::FindCoordinatorRequest {
@@ -388,22 +388,22 @@ fn what_is_refused_can_be_said_in_every_version() {
             coordinator_keys: keys,
             ..Default::default()
         };
-        let found = asker.connection.ask(&request, 4).coordinators;
+        let found = requester.connection.ask(&request, 4).coordinators;
         assert_eq!(found[0].error_code, ErrorCode::NONE);
     }
-    asker.ask_everything();
+    requester.ask_everything();
 }
 
 /// Classic librdkafka members need this to join a group of the consumer protocol.
 #[test]
-fn a_consumer_group_tells_a_classic_newcomer_its_id() {
+fn a_consumer_group_returns_an_id_to_a_new_classic_member() {
     let broker = Broker::start(&[]);
-    let mut asker = ApiProber::new(&broker);
+    let mut requester = ApiProber::new(&broker);
     let request = find_coordinator::FindCoordinatorRequest {
         coordinator_keys: vec![UNKNOWN.into()],
         ..Default::default()
     };
-    asker.connection.ask(&request, 4);
+    requester.connection.ask(&request, 4);
     let request = consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
         group_id: UNKNOWN.into(),
         member_id: "member".into(),
@@ -412,7 +412,7 @@ fn a_consumer_group_tells_a_classic_newcomer_its_id() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    assert_eq!(asker.connection.ask(&request, 1).error_code, ErrorCode::NONE);
+    assert_eq!(requester.connection.ask(&request, 1).error_code, ErrorCode::NONE);
     for version in 4..=join_group::JoinGroupRequest::VERSIONS.max {
         let protocol = join_group::JoinGroupRequestProtocol {
             name: "range".into(),
@@ -427,8 +427,8 @@ fn a_consumer_group_tells_a_classic_newcomer_its_id() {
             protocols: vec![protocol],
             ..Default::default()
         };
-        let told = asker.connection.ask(&request, version);
-        assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED, "{version}");
+        let reported = requester.connection.ask(&request, version);
+        assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED, "{version}");
     }
 }
 
@@ -465,7 +465,7 @@ fn errors_contain_the_words_of_kafka() {
         assert!(broker.create(name, &[]).is_none());
     }
     let long = "x".repeat(250);
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (topic, words) in [
         (new_topic("t", 1, 1), "Topic 't' already exists."),
         (new_topic("", 1, 1), "Topic name is invalid: the empty string is not allowed"),
@@ -489,7 +489,7 @@ fn errors_contain_the_words_of_kafka() {
             timeout_ms: 10_000,
             ..Default::default()
         };
-        told.push((format!("{:?}", broker.connection.ask(&request, 7)), words));
+        reported.push((format!("{:?}", broker.connection.ask(&request, 7)), words));
     }
     for (topic, count, words) in [
         ("t", 1, "Topic already has 1 partition(s)."),
@@ -505,7 +505,7 @@ fn errors_contain_the_words_of_kafka() {
             timeout_ms: 10_000,
             ..Default::default()
         };
-        told.push((format!("{:?}", broker.connection.ask(&request, 3)), words));
+        reported.push((format!("{:?}", broker.connection.ask(&request, 3)), words));
     }
     for (feature, level, upgrade_type, words) in [
         ("no.such", 1, 1, "Invalid update version 1 for feature no.such."),
@@ -523,16 +523,17 @@ fn errors_contain_the_words_of_kafka() {
             ..Default::default()
         };
         for version in [1, 2] {
-            let answer = broker.connection.ask(&request, version);
+            let response = broker.connection.ask(&request, version);
             // Nothing is changed, and the error of the whole request has the reason.
-            assert_eq!(answer.error_code, ErrorCode::INVALID_UPDATE_VERSION);
-            assert_eq!(answer.results, []);
-            told.push((format!("{answer:?}"), words));
+            assert_eq!(response.error_code, ErrorCode::INVALID_UPDATE_VERSION);
+            assert_eq!(response.results, []);
+            reported.push((format!("{response:?}"), words));
         }
     }
     let large = broker.produce("t", process::broker::large(2_000_000));
-    told.push((format!("{large:?}"), "larger than the max message size the server will accept"));
-    for (answer, words) in told {
-        assert!(answer.contains(words), "{words:?} is not in {answer}");
+    reported
+        .push((format!("{large:?}"), "larger than the max message size the server will accept"));
+    for (response, words) in reported {
+        assert!(response.contains(words), "{words:?} is not in {response}");
     }
 }

@@ -66,12 +66,12 @@ fn epochs_and_topic_ids_of_a_fetch_are_checked() {
     broker.create("t", &[]);
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions[0].current_leader_epoch = LeaderEpoch(9);
-    let answer = broker.connection.ask(&request, 12);
-    assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_LEADER_EPOCH);
+    let response = broker.connection.ask(&request, 12);
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_LEADER_EPOCH);
     let mut request = fetch_request("", 0, 0);
     request.topics[0].topic_id = Uuid::from_u128(4242);
-    let answer = broker.connection.ask(&request, 13);
-    assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
+    let response = broker.connection.ask(&request, 13);
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
 }
 
 /// Much longer than any response that does not wait.
@@ -93,7 +93,7 @@ fn at_once(connection: &mut Connection, request: &FetchRequest) -> FetchResponse
 
 /// Covers fetches without a wait time, without partitions, and with an error to report.
 #[test]
-fn a_fetch_with_a_reason_to_answer_does_not_wait() {
+fn a_fetch_with_a_reason_to_respond_does_not_wait() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     broker.produce("t", batch(&[1]));

@@ -42,8 +42,8 @@ impl FetchSession {
         }
         let response = self.connection.ask(&request, 12);
         assert_eq!((response.error_code, response.session_id), (ErrorCode::NONE, self.id));
-        let told = response.responses.iter().flat_map(|topic| &topic.partitions);
-        told.map(|p| (p.partition_index.0, p.error_code, records_of(p).len())).collect()
+        let reported = response.responses.iter().flat_map(|topic| &topic.partitions);
+        reported.map(|p| (p.partition_index.0, p.error_code, records_of(p).len())).collect()
     }
 }
 
@@ -51,7 +51,7 @@ const NONE: ErrorCode = ErrorCode::NONE;
 
 /// An incremental response contains exactly the changes.
 #[test]
-fn a_session_tells_what_is_new_and_nothing_else() {
+fn a_session_reports_only_what_is_new() {
     let mut broker = Broker::start(&[]);
     create(&mut broker.connection, "t", 3, &[]);
     let (mut session, first) = FetchSession::open(&broker, &[0, 1, 2]);
@@ -72,7 +72,7 @@ fn a_session_tells_what_is_new_and_nothing_else() {
 
 /// The new high watermark is reported even if the partition's records do not fit in the response.
 #[test]
-fn a_session_tells_of_a_high_watermark_that_moved() {
+fn a_session_reports_a_high_watermark_that_moved() {
     let mut broker = Broker::start(&[]);
     create(&mut broker.connection, "t", 1, &[]);
     broker.produce("t", batch(&[1]));
@@ -89,14 +89,14 @@ fn a_session_tells_of_a_high_watermark_that_moved() {
     };
     request.topics[0].partitions[0].fetch_offset = Offset(2);
     let response = session.connection.ask(&request, 12);
-    let told = &response.responses[0].partitions[0];
-    assert_eq!((told.high_watermark, records_of(told).len()), (Offset(2), 0));
+    let reported = &response.responses[0].partitions[0];
+    assert_eq!((reported.high_watermark, records_of(reported).len()), (Offset(2), 0));
     assert_eq!(session.next(&[]), []);
 }
 
 /// An error is reported in every response until it clears, and the recovery is reported too.
 #[test]
-fn a_session_tells_an_error_until_it_is_over_and_then_that_it_is() {
+fn a_session_reports_an_error_until_it_clears_and_then_its_end() {
     let mut broker = Broker::start(&[]);
     create(&mut broker.connection, "t", 2, &[]);
     let (mut session, _) = FetchSession::open(&broker, &[0, 1]);
@@ -110,7 +110,7 @@ fn a_session_tells_an_error_until_it_is_over_and_then_that_it_is() {
 
 /// A client that has lost its session must not get records that it does not expect.
 #[test]
-fn a_session_that_is_not_the_clients_is_refused() {
+fn a_session_that_is_not_the_clients_is_rejected() {
     let mut broker = Broker::start(&[]);
     create(&mut broker.connection, "t", 1, &[]);
     let (mut session, _) = FetchSession::open(&broker, &[0]);

@@ -34,8 +34,8 @@ const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
 fn find(broker: &mut Broker, key: &str, key_type: i8) -> (NodeId, ErrorCode) {
     let coordinator_keys = vec![key.into()];
     let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
-    let answer = broker.connection.ask(&request, 4).coordinators.remove(0);
-    (answer.node_id, answer.error_code)
+    let response = broker.connection.ask(&request, 4).coordinators.remove(0);
+    (response.node_id, response.error_code)
 }
 
 fn join(id: &str) -> JoinGroupRequest {
@@ -55,9 +55,9 @@ fn join(id: &str) -> JoinGroupRequest {
 
 /// Joins a group with the member id that the coordinator assigns.
 fn member(connection: &mut Connection) -> String {
-    let told = connection.ask(&join(""), 9);
-    assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED);
-    told.member_id.to_string()
+    let reported = connection.ask(&join(""), 9);
+    assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
+    reported.member_id.to_string()
 }
 
 fn commit(broker: &mut Broker, topic: &str, offset: i64, member: (&str, i32)) -> ErrorCode {
@@ -114,10 +114,10 @@ fn a_group_goes_on_after_kill_9() {
     broker.connection.send(&join(&ids[0]), 9);
     assert!(broker.connection.is_silent(), "the group waits for another member");
     second.send(&join(&ids[1]), 9);
-    let answers: [JoinGroupResponse; 2] =
+    let responses: [JoinGroupResponse; 2] =
         [broker.connection.receive::<JoinGroupRequest>(9), second.receive::<JoinGroupRequest>(9)];
-    let leads = usize::from(answers[1].members.len() == 2);
-    let leader = answers[0].leader.to_string();
+    let leads = usize::from(responses[1].members.len() == 2);
+    let leader = responses[0].leader.to_string();
     assert_eq!(leader, ids[leads]);
     let sync = |id: &str, parts: &[&str]| SyncGroupRequest {
         group_id: GROUP.into(),
@@ -217,9 +217,9 @@ fn offsets_of_what_is_not_there_cannot_be_deleted() {
         group_id: GROUP.into(),
         topics: vec![topic("topic", &[1, 0]), topic("other", &[0])],
     };
-    let answer = broker.connection.ask(&request, 0);
+    let response = broker.connection.ask(&request, 0);
     let mut codes = BTreeMap::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for partition in &topic.partitions {
             let place = (topic.name.to_string(), partition.partition_index.0);
             assert!(
@@ -232,7 +232,7 @@ fn offsets_of_what_is_not_there_cannot_be_deleted() {
     let expected =
         [(("other", 0), unknown), (("topic", 0), ErrorCode::NONE), (("topic", 1), unknown)];
     let expected = expected.map(|((name, index), code)| ((name.to_owned(), index), code));
-    assert_eq!((answer.error_code, codes), (ErrorCode::NONE, BTreeMap::from(expected)));
+    assert_eq!((response.error_code, codes), (ErrorCode::NONE, BTreeMap::from(expected)));
     assert_eq!(committed(&mut broker, "topic"), -1);
 }
 
@@ -259,18 +259,18 @@ fn a_consumer_group_converges_and_goes_on_after_kill_9() {
     assert!(twos.1.is_empty(), "no partition has been given up yet");
     until("both members have a partition", || {
         for (name, member) in [("one", &mut ones), ("two", &mut twos)] {
-            let told =
+            let reported =
                 report(&mut broker.connection, name, member.0, Some(member.1.clone()), topic_id);
-            assert!(told.error_code.is_none(), "{told:?}");
-            member.0 = told.member_epoch;
-            member.1 = owned(&told).unwrap_or(std::mem::take(&mut member.1));
+            assert!(reported.error_code.is_none(), "{reported:?}");
+            member.0 = reported.member_epoch;
+            member.1 = owned(&reported).unwrap_or(std::mem::take(&mut member.1));
         }
         assert!(ones.1.iter().all(|index| !twos.1.contains(index)), "one partition, two owners");
         ones.1.len() == 1 && twos.1.len() == 1
     });
     let mut broker = broker.restart(&[]);
     for (name, member) in [("one", &ones), ("two", &twos)] {
-        let told = report(&mut broker.connection, name, member.0, None, topic_id);
-        assert_eq!((told.error_code, told.member_epoch), (ErrorCode::NONE, member.0));
+        let reported = report(&mut broker.connection, name, member.0, None, topic_id);
+        assert_eq!((reported.error_code, reported.member_epoch), (ErrorCode::NONE, member.0));
     }
 }

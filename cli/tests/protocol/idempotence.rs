@@ -14,8 +14,8 @@ fn idempotent_sequences_are_kept() {
     assert!(init.error_code.is_none());
     let id = init.producer_id.0;
     for sequence in 0..7 {
-        let answer = broker.produce("t", idempotent(id, 0, sequence));
-        assert_eq!(answer.base_offset, Offset(i64::from(sequence)));
+        let response = broker.produce("t", idempotent(id, 0, sequence));
+        assert_eq!(response.base_offset, Offset(i64::from(sequence)));
     }
     // The last five batches are recognised as duplicates, and get their first offset.
     assert_eq!(broker.produce("t", idempotent(id, 0, 2)).base_offset, Offset(2));

@@ -84,8 +84,8 @@ fn topics_are_created_only_if_named_and_allowed() {
         topics: Some(vec![MetadataRequestTopic { name: None, topic_id: Uuid::from_u128(7) }]),
         ..named("", true)
     };
-    let answer = connection.ask(&by_id, 12);
-    assert_eq!(answer.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
+    let response = connection.ask(&by_id, 12);
+    assert_eq!(response.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
     assert_eq!(connection.ask(&named("may-not", false), 12).topics.len(), 1);
     assert!(topics(connection).is_empty());
     // The response may already have the topic, or make the client retry, as Kafka's does.
@@ -100,8 +100,8 @@ fn topics_are_created_only_if_named_and_allowed() {
 #[test]
 fn topics_are_not_made_where_the_broker_may_not() {
     let mut broker = Broker::start(&["auto.create.topics.enable=false"]);
-    let answer = broker.connection.ask(&named("t", true), 12);
-    assert_eq!(answer.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let response = broker.connection.ask(&named("t", true), 12);
+    assert_eq!(response.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     assert!(topics(&mut broker.connection).is_empty());
 }
 

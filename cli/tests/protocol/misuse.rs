@@ -27,8 +27,8 @@ fn a_disconnect_during_a_sync_does_not_block_other_clients() {
             let mut connection = broker.process.connect();
             connection.send(&produce_request("durable", batch(&[1]), -1), 9);
         }
-        let answer = broker.produce("durable", batch(&[2]));
-        assert!(answer.error_code.is_none(), "{answer:?}");
+        let response = broker.produce("durable", batch(&[2]));
+        assert!(response.error_code.is_none(), "{response:?}");
     }
     // Its own records are visible as well.
     until("everything is visible", || broker.list("durable", -1).offset.0 == 200);
@@ -48,16 +48,16 @@ fn group_config(name: String) -> IncrementalAlterConfigsResource {
 
 /// A request whose metadata records are larger than a segment must not crash the broker.
 #[test]
-fn a_change_of_metadata_that_is_too_large_is_refused() {
+fn a_change_of_metadata_that_is_too_large_is_rejected() {
     let mut broker = Broker::start(&[]);
     let named = |index: usize| group_config(format!("{index:0width$}", width = LONGEST_NAME));
     let request = IncrementalAlterConfigsRequest {
         resources: (0..400).map(named).collect(),
         validate_only: false,
     };
-    let answer = broker.connection.ask(&request, 1);
+    let reply = broker.connection.ask(&request, 1);
     let codes: Vec<ErrorCode> =
-        answer.responses.iter().map(|response| response.error_code).collect();
+        reply.responses.iter().map(|response| response.error_code).collect();
     assert_eq!(codes, [ErrorCode::INVALID_REQUEST; 400]);
     assert!(broker.create("after", &[]).is_none());
 }
@@ -75,35 +75,35 @@ fn a_name_that_no_log_could_hold_is_no_request() {
 
 /// A small request must not produce an arbitrarily large response.
 #[test]
-fn what_is_named_twice_is_answered_once() {
+fn a_duplicate_name_gets_one_response() {
     let mut broker = Broker::start(&[]);
     broker.create("topic", &[]);
     let named = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
     let topics = Some(vec![named("topic"), named("missing"), named("topic"), named("missing")]);
     let request = MetadataRequest { topics, ..Default::default() };
-    let answer = broker.connection.ask(&request, 9);
+    let response = broker.connection.ask(&request, 9);
     let names: Vec<&str> =
-        answer.topics.iter().map(|topic| topic.name.as_deref().unwrap()).collect();
+        response.topics.iter().map(|topic| topic.name.as_deref().unwrap()).collect();
     assert_eq!(names, ["topic", "missing"]);
 }
 
 /// A consumer at the end of a topic stops waiting when the topic is deleted.
 #[test]
-fn a_long_poll_is_told_that_its_topic_is_gone() {
+fn a_long_poll_is_notified_that_its_topic_is_gone() {
     let mut broker = Broker::start(&[]);
     broker.create("topic", &[]);
     let mut consumer = broker.process.connect();
     consumer.send(&fetch_request("topic", 0, 600_000), 12);
     assert!(consumer.is_silent());
     broker.delete_topic("topic");
-    let answer = consumer.receive::<milena_protocol::api::fetch::FetchRequest>(12);
-    let code = answer.responses[0].partitions[0].error_code;
+    let response = consumer.receive::<milena_protocol::api::fetch::FetchRequest>(12);
+    let code = response.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 }
 
 /// An invalid replica id must not crash the connection's task.
 #[test]
-fn an_unknown_kind_of_replica_is_refused() {
+fn an_unknown_kind_of_replica_is_rejected() {
     let mut broker = Broker::start(&[]);
     let mut request = fetch_request("topic", 0, 0);
     request.replica_id = NodeId(-3);
@@ -112,7 +112,7 @@ fn an_unknown_kind_of_replica_is_refused() {
 
 /// Auto-creating the groups' internal topic must use its proper configuration.
 #[test]
-fn asking_for_the_groups_topic_makes_it_as_groups_need_it() {
+fn requesting_the_offsets_topic_creates_it_as_groups_need_it() {
     let mut broker = Broker::start(&["offsets.topic.num.partitions=7"]);
     let named =
         MetadataRequestTopic { name: Some("__consumer_offsets".into()), ..Default::default() };
@@ -121,6 +121,6 @@ fn asking_for_the_groups_topic_makes_it_as_groups_need_it() {
         allow_auto_topic_creation: true,
         ..Default::default()
     };
-    let answer = broker.connection.ask(&request, 9);
-    assert_eq!((answer.topics[0].partitions.len(), answer.topics[0].is_internal), (7, true));
+    let response = broker.connection.ask(&request, 9);
+    assert_eq!((response.topics[0].partitions.len(), response.topics[0].is_internal), (7, true));
 }

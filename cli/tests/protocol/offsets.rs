@@ -88,8 +88,8 @@ fn the_end_of_an_epoch_is_known() {
                 }],
             }],
         };
-        let answer = broker.connection.ask(&request, 4).topics[0].partitions[0].clone();
-        (answer.error_code, answer.leader_epoch.0, answer.end_offset.0)
+        let response = broker.connection.ask(&request, 4).topics[0].partitions[0].clone();
+        (response.error_code, response.leader_epoch.0, response.end_offset.0)
     };
     assert_eq!(end_of(0, -1), (ErrorCode::NONE, 0, 2));
     assert_eq!(end_of(7, -1), (ErrorCode::NONE, -1, -1));

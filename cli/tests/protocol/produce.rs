@@ -24,7 +24,7 @@ fn acks_0_says_nothing_and_closes_on_failure() {
 }
 
 #[test]
-fn a_bad_batch_is_refused_with_its_code_and_nothing_is_stored() {
+fn a_bad_batch_is_rejected_with_its_code_and_nothing_is_stored() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[("max.message.bytes", "1000")]);
     let good = batch(&[1]);
@@ -58,14 +58,14 @@ fn a_bad_batch_is_refused_with_its_code_and_nothing_is_stored() {
         (batch(&[i64::MAX - 1]), ErrorCode::INVALID_TIMESTAMP),
     ];
     for (bad, code) in cases {
-        let answer = broker.produce("t", bad);
-        assert_eq!(answer.error_code, code, "{answer:?}");
-        assert_eq!(answer.base_offset, Offset::NONE);
+        let response = broker.produce("t", bad);
+        assert_eq!(response.error_code, code, "{response:?}");
+        assert_eq!(response.base_offset, Offset::NONE);
     }
-    let answer = produce(&mut broker.connection, "t", good.clone(), 5);
-    assert_eq!(answer.error_code, ErrorCode::INVALID_REQUIRED_ACKS);
-    let answer = broker.produce("nowhere", good.clone());
-    assert_eq!(answer.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let response = produce(&mut broker.connection, "t", good.clone(), 5);
+    assert_eq!(response.error_code, ErrorCode::INVALID_REQUIRED_ACKS);
+    let response = broker.produce("nowhere", good.clone());
+    assert_eq!(response.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     assert_eq!(broker.list("t", -1).offset, Offset::ZERO);
     assert_eq!(broker.produce("t", good).base_offset, Offset::ZERO);
 }
@@ -78,22 +78,22 @@ fn bad_records_are_named() {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(Timestamp(1), Some(b"k"), Some(b"v"), &[]);
     builder.append(Timestamp(1), None, Some(b"v"), &[]);
-    let answer = broker.produce("compacted", builder.build().unwrap());
-    assert_eq!(answer.error_code, ErrorCode::INVALID_RECORD);
-    let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
+    let response = broker.produce("compacted", builder.build().unwrap());
+    assert_eq!(response.error_code, ErrorCode::INVALID_RECORD);
+    let named: Vec<i32> = response.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!(named, [1]);
-    assert!(answer.error_message.is_some());
+    assert!(response.error_message.is_some());
 }
 
 #[test]
 fn log_append_time_is_stamped_by_the_broker() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[("message.timestamp.type", "LogAppendTime")]);
-    let answer = broker.produce("t", batch(&[5]));
-    assert!(answer.log_append_time_ms > Timestamp(1_600_000_000_000));
+    let response = broker.produce("t", batch(&[5]));
+    assert!(response.log_append_time_ms > Timestamp(1_600_000_000_000));
     let records = broker.fetch("t", 0).records.unwrap().0;
     let stored = Batches::new(&records).next().unwrap();
-    assert_eq!(stored.max_timestamp(), answer.log_append_time_ms);
+    assert_eq!(stored.max_timestamp(), response.log_append_time_ms);
     stored.verify_crc().unwrap();
 }
 
@@ -160,7 +160,7 @@ fn more_replicas_in_sync_than_there_are_is_all_of_them() {
 
 /// A batch with a wrong header must be rejected, because every consumer would fail on it.
 #[test]
-fn one_batch_of_the_present_format_with_honest_claims_is_asked() {
+fn one_valid_batch_of_the_current_format_is_required() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     let good = batch(&[1, 2]);
@@ -179,14 +179,14 @@ fn one_batch_of_the_present_format_with_honest_claims_is_asked() {
         ("no records", with_records(&good, Compression::None, Vec::clear)),
     ];
     for (what, bad) in bad {
-        let answer = broker.produce("t", bad);
-        assert_eq!(answer.error_code, ErrorCode::INVALID_RECORD, "{what}: {answer:?}");
+        let response = broker.produce("t", bad);
+        assert_eq!(response.error_code, ErrorCode::INVALID_RECORD, "{what}: {response:?}");
     }
     let mut request = produce_request("t", good, -1);
     request.topic_data[0].partition_data[0].records = None;
-    let answer = broker.connection.ask(&request, 12);
-    let answer = &answer.responses[0].partition_responses[0];
-    assert_eq!(answer.error_code, ErrorCode::INVALID_RECORD);
+    let response = broker.connection.ask(&request, 12);
+    let response = &response.responses[0].partition_responses[0];
+    assert_eq!(response.error_code, ErrorCode::INVALID_RECORD);
     assert_eq!(broker.list("t", -1).offset, Offset::ZERO);
 }
 
@@ -210,9 +210,9 @@ fn every_record_is_looked_at_in_every_codec() {
             ("bytes too many", |records| records.push(0)),
         ];
         for (what, change) in changes {
-            let answer = broker.produce("t", with_records(&good, codec, change));
-            let code = answer.error_code;
-            assert_eq!(code, ErrorCode::INVALID_RECORD, "{codec:?} {what}: {answer:?}");
+            let response = broker.produce("t", with_records(&good, codec, change));
+            let code = response.error_code;
+            assert_eq!(code, ErrorCode::INVALID_RECORD, "{codec:?} {what}: {response:?}");
         }
         let whole = broker.produce("t", with_records(&good, codec, |_| ()));
         assert_eq!(whole.base_offset, Offset(2 * stored), "{codec:?}: {whole:?}");
@@ -220,7 +220,7 @@ fn every_record_is_looked_at_in_every_codec() {
 }
 
 #[test]
-fn what_cannot_be_decompressed_is_refused() {
+fn what_cannot_be_decompressed_is_rejected() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     let good = batch(&[1]);
@@ -228,8 +228,8 @@ fn what_cannot_be_decompressed_is_refused() {
         let (parsed, _) = Batch::parse(&good).unwrap();
         let mut bytes = good.to_vec();
         patch::stamp(&mut bytes, parsed.attributes().with_codec(*codec), Timestamp(1));
-        let answer = broker.produce("t", bytes.into());
-        assert!(!answer.error_code.is_none(), "{codec:?}");
+        let response = broker.produce("t", bytes.into());
+        assert!(!response.error_code.is_none(), "{codec:?}");
     }
     assert_eq!(broker.list("t", -1).offset, Offset::ZERO);
 }
@@ -247,9 +247,10 @@ fn timestamps_are_kept_within_the_topics_bounds() {
     let hour = 3_600_000;
     let bad = [now - 120_000, now + 120_000];
     for timestamp in bad {
-        let answer = broker.produce("bounded", batch(&[now, timestamp]));
-        assert_eq!(answer.error_code, ErrorCode::INVALID_TIMESTAMP);
-        let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
+        let response = broker.produce("bounded", batch(&[now, timestamp]));
+        assert_eq!(response.error_code, ErrorCode::INVALID_TIMESTAMP);
+        let named: Vec<i32> =
+            response.record_errors.iter().map(|error| error.batch_index).collect();
         assert_eq!(named, [1]);
     }
     for timestamp in [now - 30_000, now + 30_000, -1] {

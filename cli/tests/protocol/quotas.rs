@@ -39,28 +39,28 @@ fn set(connection: &mut Connection, (entity_type, name): (&str, &str), key: &str
         entries: vec![AlterClientQuotasEntry { entity: vec![entity], ops: vec![change] }],
         validate_only: false,
     };
-    let answer = connection.ask(&request, 1);
-    assert!(answer.entries[0].error_code.is_none(), "{answer:?}");
+    let response = connection.ask(&request, 1);
+    assert!(response.entries[0].error_code.is_none(), "{response:?}");
 }
 
 /// Sends a batch, and returns the response's throttle time in milliseconds.
 fn produce(connection: &mut Connection, batch: Bytes) -> i32 {
-    let answer = connection.ask(&produce_request("t", batch, -1), 12);
-    assert!(answer.responses[0].partition_responses[0].error_code.is_none());
-    answer.throttle_time_ms
+    let response = connection.ask(&produce_request("t", batch, -1), 12);
+    assert!(response.responses[0].partition_responses[0].error_code.is_none());
+    response.throttle_time_ms
 }
 
 fn fetch(connection: &mut Connection) -> FetchResponse {
     connection.ask(&fetch_request("t", 0, 0), 12)
 }
 
-fn is_empty(answer: &FetchResponse) -> bool {
-    answer.error_code.is_none() && answer.responses.is_empty()
+fn is_empty(response: &FetchResponse) -> bool {
+    response.error_code.is_none() && response.responses.is_empty()
 }
 
 /// The response is sent immediately, and the throttle delays the next request.
 #[test]
-fn a_produce_beyond_the_quota_is_answered_and_the_next_request_waits() {
+fn a_produce_beyond_the_quota_completes_and_the_next_request_waits() {
     let mut broker = limited("producer_byte_rate", 10_000.0);
     let mut other = broker.process.connect();
     let began_at = Instant::now();
@@ -99,21 +99,21 @@ fn a_busy_producer_gets_its_quota() {
 
 /// A producer with acks=0 must not escape its quota.
 #[test]
-fn produces_without_answers_count() {
+fn produces_without_responses_count() {
     let mut broker = limited("producer_byte_rate", 10_000.0);
     broker.connection.send(&produce_request("t", large(130_000), 0), 12);
     broker.connection.send(&ApiVersionsRequest::default(), 0);
     assert!(broker.connection.is_silent());
     let mut other = broker.process.connect();
     let has_records =
-        |answer: FetchResponse| !records_of(&answer.responses[0].partitions[0]).is_empty();
+        |response: FetchResponse| !records_of(&response.responses[0].partitions[0]).is_empty();
     until("the records", || has_records(fetch(&mut other)));
 }
 
 /// A throttled consumer still gets a batch that is larger than its quota, and loses no records
 /// while it waits.
 #[test]
-fn a_consumer_beyond_its_quota_gets_empty_answers() {
+fn a_consumer_beyond_its_quota_gets_empty_responses() {
     let mut broker = limited("consumer_byte_rate", 10_000.0);
     broker.produce("t", large(130_000));
     let first = fetch(&mut broker.connection);
@@ -134,8 +134,8 @@ fn a_busy_consumer_is_served_evenly() {
         broker.produce("t", large(9_000));
     }
     let mut read_bytes = |offset| {
-        let answer = broker.connection.ask(&fetch_request("t", offset, 0), 12);
-        records_of(&answer.responses[0].partitions[0]).len()
+        let response = broker.connection.ask(&fetch_request("t", offset, 0), 12);
+        records_of(&response.responses[0].partitions[0]).len()
     };
     // Ten seconds of the quota, then the time since, but at least one second.
     let began_at = Instant::now();
@@ -163,9 +163,9 @@ fn fetch_sessions_outlive_the_waits() {
     let goes_on = broker.connection.ask(&session(first.session_id, 2), 12);
     assert!(!is_empty(&goes_on), "{goes_on:?}");
     // A throttled fetch does not create a session.
-    let refused = broker.connection.ask(&session(0, 0), 12);
-    assert!(is_empty(&refused) && refused.throttle_time_ms > 0);
-    assert_eq!(refused.session_id, 0);
+    let rejected = broker.connection.ask(&session(0, 0), 12);
+    assert!(is_empty(&rejected) && rejected.throttle_time_ms > 0);
+    assert_eq!(rejected.session_id, 0);
 }
 
 fn create_topics(
@@ -181,8 +181,8 @@ fn create_topics(
     });
     let request =
         CreateTopicsRequest { topics: topics.collect(), timeout_ms: 10_000, validate_only: false };
-    let answer = connection.ask(&request, version);
-    (answer.topics.iter().map(|topic| topic.error_code).collect(), answer.throttle_time_ms)
+    let response = connection.ask(&request, version);
+    (response.topics.iter().map(|topic| topic.error_code).collect(), response.throttle_time_ms)
 }
 
 /// Milena's own client must not time out on a broker that is only throttling it.
@@ -196,23 +196,23 @@ async fn the_time_limit_of_the_client_begins_after_the_wait() {
     };
     let connection = client::Connection::open(&broker.process.address, options).await.unwrap();
     let batch = produce_request("t", large(150_000), -1);
-    let answer = connection.submit(&batch, 12).unwrap().wait().await.unwrap();
-    assert!(answer.throttle_time_ms >= 5_000, "{answer:?}");
+    let response = connection.submit(&batch, 12).unwrap().wait().await.unwrap();
+    assert!(response.throttle_time_ms >= 5_000, "{response:?}");
     assert!(connection.ask(&ApiVersionsRequest::default()).await.is_ok());
 }
 
 /// A looping client must not fill the cluster with partitions, and clients that do not know error
 /// 89 must not fail.
 #[test]
-fn topics_beyond_the_quota_are_refused() {
+fn topics_beyond_the_quota_are_rejected() {
     let mut broker = limited("controller_mutation_rate", 10.0);
     let mut old = broker.process.connect();
     // 110 partitions are free, and one topic may exceed that.
     let names = ["a", "b", "c", "d", "e", "f", "g"];
     let (codes, wait_ms) = create_topics(&mut broker.connection, &names, 7);
-    let (created, refused) = codes.split_at(6);
+    let (created, rejected) = codes.split_at(6);
     assert!(created.iter().all(|code| code.is_none()), "{codes:?}");
-    assert_eq!(refused, [ErrorCode::THROTTLING_QUOTA_EXCEEDED]);
+    assert_eq!(rejected, [ErrorCode::THROTTLING_QUOTA_EXCEEDED]);
     assert!((1..=1_000).contains(&wait_ms), "{wait_ms}");
     let (codes, wait_ms) = create_topics(&mut old, &["h"], 5);
     assert_eq!(codes, [ErrorCode::NONE]);
@@ -256,12 +256,12 @@ fn handling_time_counts() {
 fn an_address_connects_at_its_rate() {
     let mut broker = Broker::start(&[]);
     set(&mut broker.connection, ("ip", "127.0.0.1"), "connection_creation_rate", 1.0);
-    let mut refused = None;
+    let mut rejected = None;
     until("a refusal", || {
         let mut connection = broker.process.connect();
         connection.send(&ApiVersionsRequest::default(), 0);
-        refused = connection.frame().is_none().then_some(connection);
-        refused.is_some()
+        rejected = connection.frame().is_none().then_some(connection);
+        rejected.is_some()
     });
     // Open connections are unaffected.
     assert!(broker.connection.ask(&ApiVersionsRequest::default(), 0).error_code.is_none());

@@ -10,7 +10,7 @@ use milena_protocol::ids::Offset;
 /// A producer must not mistake the gap for a fault and start a new epoch, but one that has given up
 /// on the rejected batch must learn of the gap.
 #[test]
-fn batches_behind_a_refused_one_get_its_error_once() {
+fn batches_after_a_rejected_one_get_its_error_once() {
     let (_cluster, mut connection) = cluster_with_one_live_replica();
     let send = |connection: &mut Connection, sequence| {
         produce(connection, STRICT, idempotent(7, 0, sequence), -1).error_code
@@ -31,14 +31,14 @@ fn batches_behind_a_refused_one_get_its_error_once() {
 /// If a new producer's second batch were stored first, its first batch would be rejected
 /// permanently.
 #[test]
-fn a_second_batch_does_not_pass_a_refused_first_one() {
+fn a_second_batch_does_not_pass_a_rejected_first_one() {
     let mut broker = Broker::start(&[]);
     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     assert_eq!(broker.produce("t", idempotent(7, 0, 0)).error_code, unknown);
     assert!(broker.create("t", &[]).is_none());
     assert_eq!(broker.produce("t", idempotent(7, 0, 1)).error_code, unknown);
     for sequence in [0, 1] {
-        let answer = broker.produce("t", idempotent(7, 0, sequence));
-        assert_eq!(answer.base_offset, Offset(sequence.into()));
+        let response = broker.produce("t", idempotent(7, 0, sequence));
+        assert_eq!(response.base_offset, Offset(sequence.into()));
     }
 }

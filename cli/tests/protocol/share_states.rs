@@ -34,11 +34,11 @@ fn ask<A: ShareStateApi>(
     connection: &mut Connection,
     key: &SharePartitionKey,
     ask: A::Ask,
-) -> Result<A::Answer, ErrorCode> {
+) -> Result<A::Reply, ErrorCode> {
     let request = A::of_group(key.group.clone(), vec![(key.clone(), ask)]);
     let response = connection.ask(&request, A::VERSIONS.max);
-    let (answered, result) = A::results(&key.group, response).remove(0);
-    assert_eq!(answered, *key);
+    let (responded, result) = A::results(&key.group, response).remove(0);
+    assert_eq!(responded, *key);
     result
 }
 
@@ -118,7 +118,7 @@ fn kill_9_keeps_every_state_that_was_written() {
 
 /// A broken or old broker must not damage a state or crash the coordinator.
 #[test]
-fn bad_requests_are_refused() {
+fn bad_requests_are_rejected() {
     let mut broker = Broker::start(&[]);
     let connection = &mut broker.connection;
     let topic_id = begin(connection);
@@ -136,8 +136,8 @@ fn bad_requests_are_refused() {
     assert_eq!(initialize(&known, start(-1, None)), Err(ErrorCode::INVALID_REQUEST));
     assert_eq!(initialize(&known, start(1, Some(Offset(-2)))), Err(ErrorCode::INVALID_REQUEST));
     for unknown in [key(topic_id, PARTITIONS), key(topic_id, -1), key(Uuid::from_u128(5), 0)] {
-        let refused = initialize(&unknown, start(1, None));
-        assert_eq!(refused, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), "{unknown}");
+        let rejected = initialize(&unknown, start(1, None));
+        assert_eq!(rejected, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), "{unknown}");
     }
     assert_eq!(initialize(&known, start(1, None)), Ok(()));
 
@@ -151,8 +151,8 @@ fn bad_requests_are_refused() {
         ShareStateChange { start: Some(Offset(-2)), ..good.clone() },
         ShareStateChange { batches: vec![count], ..good.clone() },
     ] {
-        let refused = ask::<WriteShareGroupStateRequest>(connection, &known, bad.clone());
-        assert_eq!(refused, Err(ErrorCode::INVALID_REQUEST), "{bad:?}");
+        let rejected = ask::<WriteShareGroupStateRequest>(connection, &known, bad.clone());
+        assert_eq!(rejected, Err(ErrorCode::INVALID_REQUEST), "{bad:?}");
     }
     let asks = vec![(known.clone(), good)];
     let mut request = WriteShareGroupStateRequest::of_group(GROUP.into(), asks);

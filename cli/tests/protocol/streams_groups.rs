@@ -41,9 +41,9 @@ fn heartbeat(connection: &mut Connection, epoch: i32) -> StreamsGroupHeartbeatRe
         process_id: joins.then(|| "process".into()),
         ..Default::default()
     };
-    let answer = connection.ask(&request, 1);
-    assert_eq!(answer.error_code, ErrorCode::NONE, "{:?}", answer.error_message);
-    answer
+    let response = connection.ask(&request, 1);
+    assert_eq!(response.error_code, ErrorCode::NONE, "{:?}", response.error_message);
+    response
 }
 
 /// Describes the topology as a source that feeds a sink.
@@ -86,41 +86,41 @@ fn run_milena(rest: &Rest, line: &str) -> String {
 }
 
 #[test]
-fn an_application_is_shown_with_its_tasks_and_its_lag() {
+fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     let rest = Rest::start_with(&[NO_DELAY]);
     rest.create("orders", 2);
     // A task for its second partition reads only the other topic.
     rest.create("rare", 1);
     let mut connection = rest.process.connect();
     find(&mut connection, APPLICATION, 0);
-    let mut answer = heartbeat(&mut connection, 0);
-    let mut wishes = 0;
+    let mut response = heartbeat(&mut connection, 0);
+    let mut requests = 0;
     // The group waits briefly for more members before it assigns the tasks.
-    while answer.active_tasks.as_ref().is_none_or(Vec::is_empty) {
-        answer = heartbeat(&mut connection, answer.member_epoch);
-        wishes += i32::from(answer.topology_description_required);
+    while response.active_tasks.as_ref().is_none_or(Vec::is_empty) {
+        response = heartbeat(&mut connection, response.member_epoch);
+        requests += i32::from(response.topology_description_required);
     }
-    let epoch = answer.member_epoch;
-    assert_eq!(wishes, 1, "a member is asked once");
+    let epoch = response.member_epoch;
+    assert_eq!(requests, 1, "a member is asked once");
     assert_eq!(describe(&mut connection, 7), ErrorCode::INVALID_REQUEST);
     assert_eq!(describe(&mut connection, 0), ErrorCode::NONE);
     commit(&mut connection, APPLICATION, ("orders", 1, 0), ("member", epoch));
 
     let listed: Value = serde_json::from_str(&run_milena(&rest, "group list --json")).unwrap();
     assert_eq!(listed[0]["kind"], "streams", "{listed}");
-    let shown = run_milena(&rest, "group describe counter --json");
-    let shown: Value = serde_json::from_str(&shown).unwrap();
-    assert_eq!(shown["kind"], "streams");
-    assert_eq!(shown["subtopologies"][0]["sources"], json!(["orders", "rare"]));
-    assert_eq!(shown["tasks"][0]["active"], json!([["0", 0], ["0", 1]]));
-    let partitions = shown["partitions"].as_array().unwrap().iter();
+    let output = run_milena(&rest, "group describe counter --json");
+    let output: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(output["kind"], "streams");
+    assert_eq!(output["subtopologies"][0]["sources"], json!(["orders", "rare"]));
+    assert_eq!(output["tasks"][0]["active"], json!([["0", 0], ["0", 1]]));
+    let partitions = output["partitions"].as_array().unwrap().iter();
     let partitions: Vec<Value> =
         partitions.map(|one| json!([one["topic"], one["partition"], one["lag"]])).collect();
     assert_eq!(
         partitions,
         [json!(["orders", 0, null]), json!(["orders", 1, 0]), json!(["rare", 0, null])]
     );
-    let node = &shown["subtopologies"][0]["nodes"][0];
+    let node = &output["subtopologies"][0]["nodes"][0];
     assert_eq!((&node["name"], &node["successors"]), (&json!("source"), &json!(["sink"])));
     let table = run_milena(&rest, "group describe counter");
     assert!(table.contains("SUBTOPOLOGY") && table.contains("orders, rare"), "{table}");

@@ -42,9 +42,9 @@ fn batches_are_stored_in_the_topics_codec() {
     for (name, target) in targets {
         assert!(broker.create(name, &[("compression.type", name)]).is_none());
         for (_, source) in targets {
-            let answer = broker.produce(name, compressed(source));
-            assert!(answer.error_code.is_none(), "{source:?} to {target:?}: {answer:?}");
-            let (codec, records) = stored(&mut broker, name, answer.base_offset);
+            let response = broker.produce(name, compressed(source));
+            assert!(response.error_code.is_none(), "{source:?} to {target:?}: {response:?}");
+            let (codec, records) = stored(&mut broker, name, response.base_offset);
             assert_eq!(codec, target, "from {source:?}");
             assert!(records == plain, "{source:?} to {target:?}");
         }
@@ -101,8 +101,8 @@ fn what_grows_beyond_the_topics_limit_is_too_large() {
     builder.append(Timestamp(1), None, Some(&vec![0; 10_000_000]), &[]);
     let bomb = builder.build().unwrap();
     assert!(bomb.len() < 10_000);
-    let answer = broker.produce("plain", bomb.clone());
-    assert_eq!(answer.error_code, ErrorCode::MESSAGE_TOO_LARGE);
+    let response = broker.produce("plain", bomb.clone());
+    assert_eq!(response.error_code, ErrorCode::MESSAGE_TOO_LARGE);
     assert!(broker.produce("gzip", bomb).error_code.is_none());
 }
 
@@ -113,8 +113,8 @@ fn the_largest_batch_is_the_topics_own() {
     let batch = large(5000);
     let (below, exact) = ((batch.len() - 1).to_string(), batch.len().to_string());
     broker.create("t", &[("max.message.bytes", &below)]);
-    let refused = broker.produce("t", batch.clone());
-    assert_eq!(refused.error_code, ErrorCode::MESSAGE_TOO_LARGE);
+    let rejected = broker.produce("t", batch.clone());
+    assert_eq!(rejected.error_code, ErrorCode::MESSAGE_TOO_LARGE);
     assert!(broker.alter(TOPIC, "t", &[("max.message.bytes", &exact)]).is_none());
     assert!(broker.produce("t", batch).error_code.is_none());
 }
@@ -130,15 +130,15 @@ fn the_timestamp_type_can_be_changed() {
     // The topic's limits for timestamps apply only to those of producers.
     assert!(broker.alter(TOPIC, "t", &[("message.timestamp.before.max.ms", "1")]).is_none());
     for codec in [Compression::None, Compression::Lz4] {
-        let answer = broker.produce("t", compressed(codec));
-        assert!(answer.log_append_time_ms.0 >= began, "{answer:?}");
-        let records = records_of(&broker.fetch("t", answer.base_offset.0));
+        let response = broker.produce("t", compressed(codec));
+        assert!(response.log_append_time_ms.0 >= began, "{response:?}");
+        let records = records_of(&broker.fetch("t", response.base_offset.0));
         let stored = Batches::new(&records).next().unwrap();
         stored.verify_crc().unwrap();
-        assert_eq!(stored.max_timestamp(), answer.log_append_time_ms);
+        assert_eq!(stored.max_timestamp(), response.log_append_time_ms);
         // Every record of the batch has that time, so the first is found.
-        let found = broker.list("t", answer.log_append_time_ms.0);
-        assert_eq!(found.timestamp, answer.log_append_time_ms);
+        let found = broker.list("t", response.log_append_time_ms.0);
+        assert_eq!(found.timestamp, response.log_append_time_ms);
     }
 }
 

@@ -44,9 +44,9 @@ fn init(broker: &mut Broker, timeout_ms: i32) -> KnownProducer {
         transaction_timeout_ms: timeout_ms,
         ..Default::default()
     };
-    let answer = broker.connection.ask(&request, 5);
-    assert_eq!(answer.error_code, ErrorCode::NONE);
-    (answer.producer_id, answer.producer_epoch)
+    let response = broker.connection.ask(&request, 5);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    (response.producer_id, response.producer_epoch)
 }
 
 fn topic_id(broker: &mut Broker, name: &str) -> Uuid {
@@ -66,8 +66,8 @@ fn write(broker: &mut Broker, producer: KnownProducer, sequence: i32, version: i
     };
     let mut request = produce_request("t", batch_with(options, &[1]), -1);
     request.transactional_id = Some(ID.into());
-    let answer = broker.connection.ask(&request, version);
-    answer.responses[0].partition_responses[0].error_code
+    let response = broker.connection.ask(&request, version);
+    response.responses[0].partition_responses[0].error_code
 }
 
 fn end(
@@ -87,9 +87,9 @@ fn end(
 
 /// Ends a transaction under `transaction.version=2`. Returns the identity for the next one.
 fn ended(broker: &mut Broker, producer: KnownProducer, committed: bool) -> KnownProducer {
-    let answer = end(broker, producer, committed, 5);
-    assert_eq!(answer.error_code, ErrorCode::NONE);
-    (answer.producer_id, answer.producer_epoch)
+    let response = end(broker, producer, committed, 5);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    (response.producer_id, response.producer_epoch)
 }
 
 fn add(broker: &mut Broker, producer: KnownProducer) -> ErrorCode {
@@ -105,8 +105,8 @@ fn add_to(broker: &mut Broker, topic: &str, producer: KnownProducer) -> ErrorCod
         v3_and_below_topics: vec![topic],
         ..Default::default()
     };
-    let answer = broker.connection.ask(&request, 3);
-    answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+    let response = broker.connection.ask(&request, 3);
+    response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
 }
 
 /// Returns the response to a read-committed fetch from the beginning.
@@ -187,8 +187,8 @@ fn transactions_follow_each_other_without_a_pause() {
     for round in 0..50 {
         assert_eq!(add(&mut broker, producer), ErrorCode::NONE, "{round}");
         assert_eq!(write(&mut broker, producer, round, 11), ErrorCode::NONE, "{round}");
-        let answer = end(&mut broker, producer, round % 3 > 0, 4);
-        assert_eq!(answer.error_code, ErrorCode::NONE);
+        let response = end(&mut broker, producer, round % 3 > 0, 4);
+        assert_eq!(response.error_code, ErrorCode::NONE);
     }
     until("the markers are written", || stable(&mut broker) == 200);
 }
@@ -269,8 +269,8 @@ fn a_transaction_can_be_found_and_ended_from_outside() {
         }],
         ..Default::default()
     };
-    let answer = broker.connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
-    let codes: Vec<ErrorCode> = answer.markers[0].topics[0]
+    let response = broker.connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    let codes: Vec<ErrorCode> = response.markers[0].topics[0]
         .partitions
         .iter()
         .map(|partition| partition.error_code)
@@ -294,11 +294,11 @@ fn a_batch_in_a_transaction_needs_one() {
         is_transactional: true,
         ..Default::default()
     };
-    let refused = broker.produce("t", batch_with(options, &[1]));
-    assert_eq!(refused.error_code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-    let stranger = (ProducerId(producer.0.0 + 1), producer.1);
-    let refused = write(&mut broker, stranger, 0, 12);
-    assert_eq!(refused, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+    let rejected = broker.produce("t", batch_with(options, &[1]));
+    assert_eq!(rejected.error_code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    let outsider = (ProducerId(producer.0.0 + 1), producer.1);
+    let rejected = write(&mut broker, outsider, 0, 12);
+    assert_eq!(rejected, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     assert_eq!(stable(&mut broker), 0);
 }
 
@@ -324,13 +324,13 @@ fn under_version_2_an_unknown_producer_begins_at_zero() {
     assert_eq!(add_to(&mut broker, "other", producer), ErrorCode::NONE);
     let mut request = produce_request("other", batch_with(options, &[1]), -1);
     request.transactional_id = Some(ID.into());
-    let answer = broker.connection.ask(&request, 11);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    let response = broker.connection.ask(&request, 11);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
 }
 
 /// As in Kafka, a fenced producer gets an error that makes it abort, not a fatal one.
 #[test]
-fn offsets_under_an_old_epoch_are_refused_as_such() {
+fn offsets_under_an_old_epoch_are_rejected_as_such() {
     let mut broker = Broker::start(&[]);
     broker.create("t", &[]);
     let first = init(&mut broker, 60_000);
@@ -349,8 +349,8 @@ fn offsets_under_an_old_epoch_are_refused_as_such() {
             }],
             ..Default::default()
         };
-        let answer = broker.connection.ask(&request, version);
-        let code = answer.topics[0].partitions[0].error_code;
+        let response = broker.connection.ask(&request, version);
+        let code = response.topics[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::INVALID_PRODUCER_EPOCH, "version {version}");
     }
 }
@@ -383,8 +383,8 @@ fn offsets_of_a_transaction_are_committed_by_topic_id() {
             }],
             ..Default::default()
         };
-        let answer = broker.connection.ask(&request, version);
-        let topic = &answer.topics[0];
+        let response = broker.connection.ask(&request, version);
+        let topic = &response.topics[0];
         assert_eq!(topic.topic_id == topic_id, version >= 6);
         topic.partitions.iter().map(|it| it.error_code).collect::<Vec<_>>()
     };

@@ -68,7 +68,7 @@ fn records_go_in_and_come_out() {
 
 /// A live view misses no records and resumes at the right offset after a reconnect.
 #[test]
-fn a_stream_goes_on_behind_the_last_event() {
+fn a_stream_resumes_after_the_last_event() {
     let rest = Rest::start();
     rest.json("POST", &rest.at("/topics"), r#"{"topic_name":"t"}"#);
     for _ in 0..3 {
@@ -89,7 +89,7 @@ fn a_stream_goes_on_behind_the_last_event() {
 
 /// Tools that read only the text format get it, and Prometheus gets the right content type.
 #[test]
-fn figures_come_in_the_format_that_is_asked_for() {
+fn metrics_come_in_the_requested_format() {
     let rest = Rest::start();
     let text = ("text/plain; version=0.0.4; charset=utf-8", false);
     let open_metrics = ("application/openmetrics-text; version=1.0.0; charset=utf-8", true);
@@ -102,9 +102,9 @@ fn figures_come_in_the_format_that_is_asked_for() {
     ] {
         let head = format!("GET /metrics HTTP/1.1\r\nHost: {}\r\n", rest.address);
         let request = format!("{head}{header}Connection: close\r\n\r\n");
-        let answer = rest.raw(request.as_bytes());
-        assert_eq!(answer.header("content-type"), Some(kind), "{header}");
-        assert_eq!(answer.body.ends_with("# EOF\n"), has_mark, "{header}");
+        let response = rest.raw(request.as_bytes());
+        assert_eq!(response.header("content-type"), Some(kind), "{header}");
+        assert_eq!(response.body.ends_with("# EOF\n"), has_mark, "{header}");
     }
 }
 

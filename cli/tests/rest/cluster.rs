@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use milena_harness::milena;
 use milena_harness::process::broker::{create_replicated, until};
 use milena_harness::process::cluster::{Cluster, Node, topic, voters};
-use milena_harness::rest_client::{Answer, call, cluster_path};
+use milena_harness::rest_client::{Reply, call, cluster_path};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
@@ -16,15 +16,15 @@ const HTTP: &str = "http.listeners=http://127.0.0.1:0";
 /// The finding that names the brokers behind under-replicated partitions.
 const OUT_OF_SYNC: &str = "brokers out of sync";
 
-fn ask(node: &Node, method: &str, path: &str, body: &Value) -> Answer {
+fn ask(node: &Node, method: &str, path: &str, body: &Value) -> Reply {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     call(node, method, &format!("{}{path}", cluster_path(node)), &body)
 }
 
 fn get(node: &Node, path: &str) -> Value {
-    let answer = ask(node, "GET", path, &Value::Null);
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.json()
+    let response = ask(node, "GET", path, &Value::Null);
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.json()
 }
 
 /// Collects a field of every item in a list.
@@ -76,7 +76,7 @@ fn health_by_command(node: &Node, more: &[&str]) -> (Value, bool) {
 /// Every node reports the leader and dead voters, and one whose peers have just died does not
 /// report a healthy cluster.
 #[test]
-fn every_node_tells_of_the_quorum() {
+fn every_node_reports_the_quorum() {
     let mut cluster = Cluster::start(3, &[HTTP]);
     cluster.until_live(&[1, 2, 3]);
     let leader = cluster.controller();
@@ -106,13 +106,13 @@ fn every_node_tells_of_the_quorum() {
     cluster.node(2).kill();
     let node = cluster.node(3);
     for _ in 0..2 {
-        let asked_at = Instant::now();
-        let told = get(node, "/health");
-        let silent = kinds(&told).contains(&json!("brokers that do not answer"));
-        assert!(told["healthy"] == false && silent, "{told}");
-        let (told, is_content) = health_by_command(node, &[]);
-        assert!(!is_content && !kinds(&told).is_empty(), "{told}");
-        assert!(asked_at.elapsed() < Duration::from_secs(15), "{:?}", asked_at.elapsed());
+        let requested_at = Instant::now();
+        let output = get(node, "/health");
+        let silent = kinds(&output).contains(&json!("brokers that do not answer"));
+        assert!(output["healthy"] == false && silent, "{output}");
+        let (output, is_content) = health_by_command(node, &[]);
+        assert!(!is_content && !kinds(&output).is_empty(), "{output}");
+        assert!(requested_at.elapsed() < Duration::from_secs(15), "{:?}", requested_at.elapsed());
         until("the missing quorum is a finding", || {
             kinds(&get(node, "/health")).contains(&json!("the metadata quorum"))
         });
@@ -126,14 +126,14 @@ fn a_dead_broker_is_seen_everywhere() {
     make(&cluster, "all", (1, 3), &[("min.insync.replicas", "2")]);
     make(&cluster, "pair", (1, 2), &[("min.insync.replicas", "2")]);
     until("no finding is left", || {
-        let mut told = cluster.nodes.iter().map(|node| get(node, "/health"));
-        told.all(|it| it["healthy"] == true && each(&it["hints"], "which") == [json!(["pair"])])
+        let mut reported = cluster.nodes.iter().map(|node| get(node, "/health"));
+        reported.all(|it| it["healthy"] == true && each(&it["hints"], "which") == [json!(["pair"])])
     });
     let formed = ["--brokers", "3", "--voters", "3"];
-    let (told, is_content) = health_by_command(&cluster.nodes[0], &formed);
-    assert!(is_content && told["brokers"] == 3 && told["voters"] == 3, "{told}");
-    let (told, is_content) = health_by_command(&cluster.nodes[0], &["--voters", "5"]);
-    assert!(!is_content && kinds(&told) == ["missing voters"], "{told}");
+    let (reported, is_content) = health_by_command(&cluster.nodes[0], &formed);
+    assert!(is_content && reported["brokers"] == 3 && reported["voters"] == 3, "{reported}");
+    let (reported, is_content) = health_by_command(&cluster.nodes[0], &["--voters", "5"]);
+    assert!(!is_content && kinds(&reported) == ["missing voters"], "{reported}");
     let pair = get(&cluster.nodes[0], "/topics/pair/partitions/0");
     let dead = pair["assigned_replicas"][1].as_i64().expect("a broker");
     cluster.node(dead as i32).kill();
@@ -149,15 +149,15 @@ fn a_dead_broker_is_seen_everywhere() {
             kinds.retain(|kind| kind != OUT_OF_SYNC);
             kinds == wanted
         });
-        let told = get(node, "/health");
+        let reported = get(node, "/health");
         let (by_command, is_content) = health_by_command(node, &[]);
         let findings = by_command["findings"].as_array().expect("a list");
-        let mut of_node = told["findings"].as_array().expect("a list").iter();
-        assert!(!is_content && of_node.all(|it| findings.contains(it)), "{told}: {by_command}");
+        let mut of_node = reported["findings"].as_array().expect("a list").iter();
+        assert!(!is_content && of_node.all(|it| findings.contains(it)), "{reported}: {by_command}");
         let missed = findings.iter().find(|it| it["kind"] == OUT_OF_SYNC);
         let which = missed.expect("a finding about the broker")["which"].clone();
         assert_eq!(which, json!([format!("{dead} in 2 partitions")]));
-        assert_eq!(told["findings"][1]["which"], json!(["pair-0"]));
+        assert_eq!(reported["findings"][1]["which"], json!(["pair-0"]));
         let states = ["offline", "under-replicated", "under-min-isr", "at-min-isr"];
         assert_eq!(states.map(|state| in_state(node, state)), [0, 2, 1, 1], "node {}", node.id);
         let pair = get(node, "/topics/pair/partitions/0");
@@ -181,8 +181,8 @@ fn a_dead_broker_is_seen_everywhere() {
         .sum();
     assert_eq!(low, 1, "only its leader counts it");
     let live = cluster.up().next().expect("a node").id;
-    let refused = ask(cluster.node(live), "DELETE", &format!("/brokers/{live}"), &Value::Null);
-    assert_eq!(refused.status, 400, "{}", refused.body);
+    let rejected = ask(cluster.node(live), "DELETE", &format!("/brokers/{live}"), &Value::Null);
+    assert_eq!(rejected.status, 400, "{}", rejected.body);
 
     // Without a majority, no metadata change is possible, and every node reports it.
     let last = cluster.up().last().expect("a node").id;
@@ -193,13 +193,13 @@ fn a_dead_broker_is_seen_everywhere() {
     });
     // A leader that has lost its followers responds until it steps down.
     until("the quorum has no leader", || {
-        let answer = ask(node, "GET", "/quorum", &Value::Null);
-        (answer.status, &answer.json()["error_code"]) == (503, &json!(50302))
+        let response = ask(node, "GET", "/quorum", &Value::Null);
+        (response.status, &response.json()["error_code"]) == (503, &json!(50302))
     });
-    let asked_at = Instant::now();
-    let (told, _) = health_by_command(node, &[]);
-    assert!(kinds(&told).contains(&json!("the metadata quorum")), "{told}");
-    assert!(asked_at.elapsed() < Duration::from_secs(20), "{:?}", asked_at.elapsed());
+    let requested_at = Instant::now();
+    let (reported, _) = health_by_command(node, &[]);
+    assert!(kinds(&reported).contains(&json!("the metadata quorum")), "{reported}");
+    assert!(requested_at.elapsed() < Duration::from_secs(20), "{:?}", requested_at.elapsed());
 }
 
 /// A user who gives the HTTP port must not get an error about a response of a billion bytes.
@@ -209,8 +209,8 @@ fn the_port_of_http_is_recognised() {
     let address = cluster.nodes[0].process().http.as_deref().expect("it serves HTTP");
     let command = ["cluster", "info", "-b", address];
     let output = Command::new(milena()).args(command).output().expect("it runs");
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && told.contains("HTTP port"), "{told}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && text.contains("HTTP port"), "{text}");
 }
 
 /// Also checks that a stuck reassignment can be cancelled.
@@ -228,8 +228,8 @@ fn replicas_are_moved_over_http() {
     let others = [1, 2, 3].into_iter().filter(|id| !ids(&before).contains(id));
     let third = others.collect::<Vec<_>>()[0];
     let target = json!([ids(&before)[0], third]);
-    let answer = ask(node, "PUT", &reassignment, &json!({ "replicas": target }));
-    assert_eq!(answer.status, 204, "{}", answer.body);
+    let response = ask(node, "PUT", &reassignment, &json!({ "replicas": target }));
+    assert_eq!(response.status, 204, "{}", response.body);
     until("the reassignment is complete", || {
         cluster.nodes.iter().all(|node| assigned(node) == target)
     });
@@ -278,16 +278,16 @@ fn voters_and_brokers_go_over_http() {
     cluster.until_voters(&[1, 2, 3]);
     let node = &cluster.nodes[1];
     let third = json!({ "node_id": 3 });
-    let answer = ask(node, "POST", "/quorum/voters:remove", &third);
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    assert_eq!(each(&answer.json()["voters"], "node_id"), [1, 2]);
+    let response = ask(node, "POST", "/quorum/voters:remove", &third);
+    assert_eq!(response.status, 200, "{}", response.body);
+    assert_eq!(each(&response.json()["voters"], "node_id"), [1, 2]);
     let mut connection = cluster.connect();
     until("it observes", || each(&get(node, "/quorum")["observers"], "node_id") == [3]);
     // Like a client that retries because the first response was lost.
     assert_eq!(ask(node, "POST", "/quorum/voters:remove", &third).status, 200);
     until("it votes again", || {
-        let answer = ask(node, "POST", "/quorum/voters:add", &third);
-        answer.status == 200 && voters(&mut connection) == [1, 2, 3]
+        let response = ask(node, "POST", "/quorum/voters:add", &third);
+        response.status == 200 && voters(&mut connection) == [1, 2, 3]
     });
     let elsewhere = json!({ "node_id": 3, "address": "127.0.0.1:1" });
     assert_eq!(ask(node, "POST", "/quorum/voters:add", &elsewhere).status, 400);
@@ -298,8 +298,8 @@ fn voters_and_brokers_go_over_http() {
     cluster.until_live(&[1, 2]);
     let node = &cluster.nodes[1];
     until("the broker is removed", || {
-        let answer = ask(node, "DELETE", "/brokers/3", &Value::Null);
-        [204, 404].contains(&answer.status)
+        let response = ask(node, "DELETE", "/brokers/3", &Value::Null);
+        [204, 404].contains(&response.status)
     });
     for node in cluster.up() {
         until("no finding is left", || kinds(&get(node, "/health")).is_empty());
@@ -310,9 +310,9 @@ fn voters_and_brokers_go_over_http() {
 fn produce(node: &Node, topic: &str, records: &[Value]) -> Vec<Value> {
     let body: String = records.iter().map(Value::to_string).collect();
     let path = format!("{}/topics/{topic}/records", cluster_path(node));
-    let answer = call(node, "POST", &path, &body);
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    answer.lines()
+    let response = call(node, "POST", &path, &body);
+    assert_eq!(response.status, 200, "{}", response.body);
+    response.lines()
 }
 
 /// Returns the first event of a record stream.
@@ -373,9 +373,9 @@ fn every_node_writes_and_reads_every_partition() {
         let said = report[0]["message"].as_str().expect("why");
         assert!(said.contains(&format!("broker {lost}")), "{said}");
         let path = "/topics/spread/partitions/0/records";
-        let answer = ask(node, "GET", path, &Value::Null);
-        assert_eq!(answer.status, 503, "{}", answer.body);
-        assert!(answer.body.contains(&format!("broker {lost}")), "{}", answer.body);
+        let response = ask(node, "GET", path, &Value::Null);
+        assert_eq!(response.status, 503, "{}", response.body);
+        assert!(response.body.contains(&format!("broker {lost}")), "{}", response.body);
     }
 }
 
@@ -395,8 +395,8 @@ fn every_node_shows_and_changes_the_settings_of_every_broker() {
         assert_eq!(ids, [1, 2, 3]);
         let (other, value) = (node.id % 3 + 1, (node.id * 1_000_000).to_string());
         let path = format!("/brokers/{other}/configs/{KEY}");
-        let answer = ask(node, "PUT", &path, &json!({ "value": value }));
-        assert_eq!(answer.status, 204, "{}", answer.body);
+        let response = ask(node, "PUT", &path, &json!({ "value": value }));
+        assert_eq!(response.status, 204, "{}", response.body);
         for node in &cluster.nodes {
             until("the setting holds", || get(node, &path)["value"] == value);
         }

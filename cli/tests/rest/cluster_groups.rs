@@ -22,23 +22,23 @@ fn groups_path(node: &Node) -> String {
 }
 
 fn get(node: &Node, path: &str) -> Value {
-    let answer = call(node, "GET", &format!("{}{path}", groups_path(node)), "");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.json()
+    let response = call(node, "GET", &format!("{}{path}", groups_path(node)), "");
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.json()
 }
 
 /// Returns the groups that a node lists, with their coordinators, and the missing coordinators.
 fn listed(node: &Node) -> (BTreeMap<String, i32>, Option<String>) {
-    let answer = call(node, "GET", &groups_path(node), "");
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    let answered = answer.json();
-    let groups = answered["data"].as_array().expect("a list").iter().map(|group| {
+    let response = call(node, "GET", &groups_path(node), "");
+    assert_eq!(response.status, 200, "{}", response.body);
+    let responded = response.json();
+    let groups = responded["data"].as_array().expect("a list").iter().map(|group| {
         let coordinator = group["coordinator"]["related"].as_str().expect("a link");
         let coordinator = coordinator.rsplit('/').next().and_then(|id| id.parse().ok());
         let id = group["consumer_group_id"].as_str().expect("an id").to_owned();
         (id, coordinator.expect("a broker"))
     });
-    (groups.collect(), answer.header("missing-coordinators").map(ToOwned::to_owned))
+    (groups.collect(), response.header("missing-coordinators").map(ToOwned::to_owned))
 }
 
 /// Starts three nodes, with a topic of ten records on one of them and groups that have read four.
@@ -67,7 +67,7 @@ fn cluster() -> Cluster {
 
 /// A node also lists the groups that other nodes coordinate.
 #[test]
-fn every_node_tells_of_every_group() {
+fn every_node_reports_every_group() {
     let cluster = cluster();
     let (groups, missing) = listed(&cluster.nodes[0]);
     assert_eq!(groups.keys().collect::<Vec<_>>(), GROUPS.iter().collect::<Vec<_>>());
@@ -81,8 +81,9 @@ fn every_node_tells_of_every_group() {
             assert_eq!(get(node, &format!("/{group}"))["state"], "EMPTY");
             assert_eq!(get(node, &format!("/{group}/consumers"))["data"], json!([]));
             let lag = get(node, &format!("/{group}/lags/read/partitions/0"));
-            let told = ["current_offset", "log_end_offset", "lag"].map(|field| lag[field].clone());
-            assert_eq!(told, [json!(4), json!(10), json!(6)], "{group} at node {}", node.id);
+            let reported =
+                ["current_offset", "log_end_offset", "lag"].map(|field| lag[field].clone());
+            assert_eq!(reported, [json!(4), json!(10), json!(6)], "{group} at node {}", node.id);
             assert_eq!(get(node, &format!("/{group}/lag-summary"))["total_lag"], 6);
         }
     }
@@ -90,17 +91,17 @@ fn every_node_tells_of_every_group() {
 
 /// Consumer lag must be exported even if the coordinator has no replica of the group's partitions.
 #[test]
-fn scrapes_of_all_nodes_tell_every_lag_once() {
+fn scrapes_of_all_nodes_report_every_lag_once() {
     let cluster = cluster();
-    let told = cluster.nodes.iter().map(|node| call(node, "GET", "/metrics", "").body);
-    let told = told.collect::<String>();
+    let reported = cluster.nodes.iter().map(|node| call(node, "GET", "/metrics", "").body);
+    let reported = reported.collect::<String>();
     for group in GROUPS {
         let group = format!("consumergroup=\"{group}\"");
-        let lags = told
+        let lags = reported
             .lines()
             .filter(|line| line.starts_with("kafka_consumergroup_lag{") && line.contains(&group));
         let lags: Vec<&str> = lags.filter_map(|line| line.rsplit(' ').next()).collect();
-        assert_eq!(lags, ["6"], "{group}: {told}");
+        assert_eq!(lags, ["6"], "{group}: {reported}");
     }
 }
 

@@ -5,23 +5,23 @@ use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
 use milena_harness::process::broker::{batch, now_ms, produce};
-use milena_harness::rest_client::{Answer, Rest};
+use milena_harness::rest_client::{Reply, Rest};
 use serde_json::json;
 
 /// User-supplied text that would become markup if it were not escaped.
 const MARKUP: &str = "<b onclick=\"x\">&'";
 
 fn page(rest: &Rest, path: &str) -> String {
-    let answer = rest.call("GET", path, "");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    assert_eq!(answer.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
-    let policy = answer.header("content-security-policy").unwrap_or_default();
+    let response = rest.call("GET", path, "");
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    assert_eq!(response.header("content-type"), Some("text/html; charset=utf-8"), "{path}");
+    let policy = response.header("content-security-policy").unwrap_or_default();
     assert!(policy.contains("default-src 'none'"), "{path}: {policy}");
-    answer.body
+    response.body
 }
 
 /// Submits a form as a browser does from a page of `site`.
-fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Answer {
+fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Reply {
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: {site}\r\n\
          Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{fields}",
@@ -32,8 +32,8 @@ fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Answer {
 }
 
 fn submit(rest: &Rest, path: &str, fields: &str) {
-    let answer = send(rest, "same-origin", path, fields);
-    assert_eq!(answer.status, 303, "{path}: {}", answer.body);
+    let response = send(rest, "same-origin", path, fields);
+    assert_eq!(response.status, 303, "{path}: {}", response.body);
 }
 
 /// Every page renders, and escapes names and records.

@@ -7,7 +7,7 @@ use milena_auth::authority::Authority;
 use milena_harness::milena;
 use milena_harness::process::broker::{create_replicated, large, produce_request, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
-use milena_harness::rest_client::{Answer, Rest, call, call_as};
+use milena_harness::rest_client::{Reply, Rest, call, call_as};
 use milena_protocol::error_code::ErrorCode;
 
 const HTTP: &str = "http.listeners=http://127.0.0.1:0";
@@ -16,18 +16,18 @@ const FORM: &str =
     "Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n";
 
 fn page(node: &Node, path: &str) -> String {
-    let answer = call(node, "GET", path, "");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.body
+    let response = call(node, "GET", path, "");
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.body
 }
 
-fn send(node: &Node, path: &str, fields: &str) -> Answer {
+fn send(node: &Node, path: &str, fields: &str) -> Reply {
     call_as(FORM, node, "POST", path, fields)
 }
 
 fn submit(node: &Node, path: &str, fields: &str) {
-    let answer = send(node, path, fields);
-    assert_eq!(answer.status, 303, "{path}: {}", answer.body);
+    let response = send(node, path, fields);
+    assert_eq!(response.status, 303, "{path}: {}", response.body);
 }
 
 /// Starts three nodes, and a topic with two replicas on the last two.
@@ -49,8 +49,8 @@ fn filled() -> Cluster {
         for _ in 0..3 {
             let mut request = produce_request("orders", large(900_000), -1);
             request.topic_data[0].partition_data[0].index = partition.partition_index;
-            let answer = connection.ask(&request, 12).responses.remove(0);
-            assert_eq!(answer.partition_responses[0].error_code, ErrorCode::NONE);
+            let response = connection.ask(&request, 12).responses.remove(0);
+            assert_eq!(response.partition_responses[0].error_code, ErrorCode::NONE);
         }
     }
     cluster
@@ -105,8 +105,8 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     submit(cluster.node(1), "/console/migrations/undo", &format!("number={}", migration(&moves)));
     until("they are back", || replicas(&cluster) == [[2, 3]; 2]);
 
-    let refused = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
-    assert!(refused.status == 400 && refused.body.contains("the live brokers are 1, 2, 3"));
+    let rejected = send(cluster.node(1), "/console/moves", "topic=orders&partition=&nodes=9&rate=");
+    assert!(rejected.status == 400 && rejected.body.contains("the live brokers are 1, 2, 3"));
     until("the other node's traffic is shown", || {
         page(&cluster.nodes[0], "/console/topics/orders").contains("Throughput over time")
     });

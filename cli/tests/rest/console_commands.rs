@@ -11,13 +11,13 @@ use milena_harness::group_client::{
 };
 use milena_harness::milena;
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::{Answer, Rest};
+use milena_harness::rest_client::{Reply, Rest};
 use serde_json::json;
 
-fn page(rest: &Rest, path: &str) -> Answer {
-    let answer = rest.call("GET", path, "");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer
+fn page(rest: &Rest, path: &str) -> Reply {
+    let response = rest.call("GET", path, "");
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response
 }
 
 /// Runs a line in a shell that finds `milena` and the broker.
@@ -198,12 +198,12 @@ fn records_with_a_schema_are_decoded() {
         let found = page(&rest, &format!("{path}?{query}")).body;
         assert!(found.contains(&format!("{count} of 3")), "{query}: {found}");
     }
-    let shown = run(&rest, "milena topic consume orders --exit --decode --count 1");
-    assert_eq!(shown, "{\"item\":\"tea\"}\n");
-    let shown = run(&rest, "milena topic consume orders --exit --decode --count 1 --json");
-    assert!(shown.contains(r#""payload":{"item":"tea"}"#), "{shown}");
-    let shown = run(&rest, "milena topic consume orders --exit --count 1 --json");
-    assert!(shown.contains(r#""payload":"\u0000\u0000\u0000\u0000\u0007\u0006tea""#), "{shown}");
+    let output = run(&rest, "milena topic consume orders --exit --decode --count 1");
+    assert_eq!(output, "{\"item\":\"tea\"}\n");
+    let output = run(&rest, "milena topic consume orders --exit --decode --count 1 --json");
+    assert!(output.contains(r#""payload":{"item":"tea"}"#), "{output}");
+    let output = run(&rest, "milena topic consume orders --exit --count 1 --json");
+    assert!(output.contains(r#""payload":"\u0000\u0000\u0000\u0000\u0007\u0006tea""#), "{output}");
 }
 
 /// Covers group names that browsers would drop from a path.

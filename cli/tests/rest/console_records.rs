@@ -2,7 +2,7 @@
 
 use milena_harness::process::broker::{create_replicated, until};
 use milena_harness::process::cluster::Cluster;
-use milena_harness::rest_client::{Answer, Rest, call, call_as};
+use milena_harness::rest_client::{Reply, Rest, call, call_as};
 use milena_protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn page(rest: &Rest, suffix: &str) -> String {
     response.body
 }
 
-fn submit(rest: &Rest, suffix: &str, fields: &str) -> Answer {
+fn submit(rest: &Rest, suffix: &str, fields: &str) -> Reply {
     let request = format!(
         "POST {RECORDS}{suffix} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{FORM}\
          Content-Length: {}\r\n\r\n{fields}",

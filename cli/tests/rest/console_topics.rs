@@ -2,7 +2,7 @@
 
 use milena_harness::group_client::{NO_DELAY, commit_without_membership};
 use milena_harness::process::broker::{batch, now_ms, produce, until};
-use milena_harness::rest_client::{Answer, Rest};
+use milena_harness::rest_client::{Reply, Rest};
 use serde_json::Value;
 
 fn page(rest: &Rest, path: &str) -> String {
@@ -12,7 +12,7 @@ fn page(rest: &Rest, path: &str) -> String {
 }
 
 /// Submits a form as a browser does.
-fn submit(rest: &Rest, path: &str, fields: &str) -> Answer {
+fn submit(rest: &Rest, path: &str, fields: &str) -> Reply {
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: same-origin\r\n\
          Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{fields}",
@@ -23,7 +23,7 @@ fn submit(rest: &Rest, path: &str, fields: &str) -> Answer {
 }
 
 #[track_caller]
-fn assert_response(response: &Answer, status: u16, text: &str) {
+fn assert_response(response: &Reply, status: u16, text: &str) {
     assert!(response.status == status && response.body.contains(text), "{response:?}");
 }
 

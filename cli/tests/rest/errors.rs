@@ -2,20 +2,20 @@
 
 use std::io::Write;
 
-use milena_harness::rest_client::{Answer, Rest};
+use milena_harness::rest_client::{Reply, Rest};
 use serde_json::{Value, json};
 
-fn check(answer: &Answer, status: u16, error_code: u32, what: &str) {
-    let body = answer.json();
+fn check(response: &Reply, status: u16, error_code: u32, what: &str) {
+    let body = response.json();
     assert_eq!(
-        (answer.status, &body["error_code"]),
+        (response.status, &body["error_code"]),
         (status, &json!(error_code)),
         "{what}: {body}"
     );
     let fields: Vec<&str> = body.as_object().expect(what).keys().map(String::as_str).collect();
     assert_eq!(fields, ["error_code", "message"], "{what}");
     assert!(body["message"].as_str().is_some_and(|message| message.len() > 5), "{what}: {body}");
-    let kind = answer.header("content-type").unwrap_or("");
+    let kind = response.header("content-type").unwrap_or("");
     assert!(kind.starts_with("application/json"), "{what}: {kind}");
 }
 
@@ -105,14 +105,14 @@ fn errors_have_one_form() {
 
 /// The response lists the methods that the resource supports.
 #[test]
-fn a_wrong_method_is_told_the_right_ones() {
+fn a_wrong_method_gets_the_allowed_ones() {
     let rest = Rest::start();
-    let answer = rest.call("PUT", &rest.at("/topics"), "{}");
-    check(&answer, 405, 405, "PUT topics");
-    assert_eq!(answer.header("allow"), Some("GET,HEAD,POST"));
-    let answer = rest.call("POST", "/kafka/v3/clusters", "{}");
-    check(&answer, 405, 405, "POST clusters");
-    assert_eq!(answer.header("allow"), Some("GET,HEAD"));
+    let response = rest.call("PUT", &rest.at("/topics"), "{}");
+    check(&response, 405, 405, "PUT topics");
+    assert_eq!(response.header("allow"), Some("GET,HEAD,POST"));
+    let response = rest.call("POST", "/kafka/v3/clusters", "{}");
+    check(&response, 405, 405, "POST clusters");
+    assert_eq!(response.header("allow"), Some("GET,HEAD"));
     check(&rest.call("DELETE", "/metrics", ""), 405, 405, "DELETE metrics");
 }
 
@@ -139,22 +139,22 @@ fn only_json_is_read() {
             "form",
         );
         check(&send(&path, ""), 415, 415, "nothing");
-        let answer = send(&path, "Content-Type: application/json; charset=utf-8\r\n");
-        assert_ne!(answer.status, 415, "{path}");
+        let response = send(&path, "Content-Type: application/json; charset=utf-8\r\n");
+        assert_ne!(response.status, 415, "{path}");
     }
 }
 
 /// A foreign web page's host name may resolve to this machine, and its requests must be rejected.
 #[test]
-fn foreign_hosts_are_refused() {
+fn foreign_hosts_are_rejected() {
     let rest = Rest::start();
     let send = |target: &str, host: &str| {
         let head = format!("GET {target} HTTP/1.1\r\n{host}Connection: close\r\n\r\n");
         rest.raw(head.as_bytes())
     };
     for host in ["evil.example", "evil.example:80", "localhost.evil.example", "127.0.0.1.x:1"] {
-        let answer = send("/v3/clusters", &format!("Host: {host}\r\n"));
-        check(&answer, 421, 42101, host);
+        let response = send("/v3/clusters", &format!("Host: {host}\r\n"));
+        check(&response, 421, 42101, host);
     }
     let absolute = send("http://evil.example/v3/clusters", "Host: localhost\r\n");
     check(&absolute, 421, 42101, "an absolute target");
@@ -171,8 +171,8 @@ fn bodies_are_bounded() {
     let large = |bytes: usize| format!("{{\"topic_name\":\"{}\"}}", "x".repeat(bytes));
     check(&rest.call("POST", &rest.at("/topics"), &large(2 << 20)), 413, 413, "a large body");
     let entries = format!("{{\"entries\":[{}\"\"]}}", " ".repeat(17 << 20));
-    let answer = rest.call("POST", &rest.at("/topics/t/records:batch"), &entries);
-    check(&answer, 413, 413, "a large batch");
+    let response = rest.call("POST", &rest.at("/topics/t/records:batch"), &entries);
+    check(&response, 413, 413, "a large batch");
     // A large body is announced and never sent: no memory is reserved for it, and the next request
     // is served.
     let mut announced = rest.connect();
@@ -193,8 +193,8 @@ fn nonsense_is_survived() {
     check(&rest.call("POST", &rest.at("/topics"), &deep), 400, 400, "deep nesting");
     let nested = format!(r#"{{"value":{{"type":"JSON","data":{deep}}}}}"#);
     rest.create("t", 1);
-    let answer = rest.call("POST", &rest.at("/topics/t/records"), &nested);
-    assert_eq!(answer.status, 200);
+    let response = rest.call("POST", &rest.at("/topics/t/records"), &nested);
+    assert_eq!(response.status, 200);
     let mut garbage = rest.connect();
     garbage.write_all(b"\x00\x00\x00\x10\xff\xff\xff\xff garbage \r\n\r\n").unwrap();
     let torn = rest.at("/topics");

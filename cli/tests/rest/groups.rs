@@ -148,7 +148,7 @@ fn a_classic_group_has_the_shapes_of_confluent() {
 /// Covers groups of the consumer protocol, groups that only store offsets, and unusual names in
 /// links.
 #[test]
-fn groups_of_all_kinds_are_shown() {
+fn groups_of_all_kinds_are_displayed() {
     let rest = Rest::start_with(&[NO_DELAY]);
     rest.create("t", 1);
     assert_eq!(found(&rest, "/consumer-groups")["data"], json!([]));
@@ -156,7 +156,7 @@ fn groups_of_all_kinds_are_shown() {
     join_consumers(&mut connection, "new", "member", "t");
     commit_without_membership(&mut connection, "a b/ü", ("t", 0, 0));
     let groups = found(&rest, "/consumer-groups");
-    let told: Vec<Value> = groups["data"]
+    let reported: Vec<Value> = groups["data"]
         .as_array()
         .expect("a list")
         .iter()
@@ -171,7 +171,7 @@ fn groups_of_all_kinds_are_shown() {
         })
         .collect();
     assert_eq!(
-        told,
+        reported,
         [
             json!(["a b/ü", "CLASSIC", "EMPTY", true, ""]),
             json!(["new", "CONSUMER", "STABLE", false, "uniform"]),

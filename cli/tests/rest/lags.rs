@@ -51,8 +51,8 @@ fn lag_is_exact_in_offsets_and_in_seconds() {
         check_age(&rest, "", written_at);
     }
     commit_without_membership(&mut connection, "g", ("t", 0, 5));
-    let told = lag(&rest, "");
-    assert_eq!((&told["lag"], &told["lag_seconds"]), (&0.into(), &0.0.into()));
+    let output = lag(&rest, "");
+    assert_eq!((&output["lag"], &output["lag_seconds"]), (&0.into(), &0.0.into()));
     // An offset after the end of the log gives no negative lag.
     commit_without_membership(&mut connection, "g", ("t", 0, 9));
     assert_eq!(lag(&rest, "")["lag"], 0);
@@ -67,7 +67,7 @@ fn lag_is_exact_in_offsets_and_in_seconds() {
 
 /// Alerts rely on these metrics.
 #[test]
-fn figures_are_those_of_the_groups() {
+fn metrics_are_those_of_the_groups() {
     let rest = Rest::start_with(&[NO_DELAY]);
     rest.create("t", 2);
     let mut connection = rest.process.connect();
@@ -110,7 +110,7 @@ fn figures_are_those_of_the_groups() {
 
 /// Many groups must not make the page too large to scrape, or keep the node busy.
 #[test]
-fn figures_of_groups_are_bounded() {
+fn metrics_of_groups_are_bounded() {
     let rest = Rest::start();
     rest.create("t", 100);
     let mut connection = rest.process.connect();
@@ -120,8 +120,8 @@ fn figures_of_groups_are_bounded() {
         commit_each(&mut connection, &group, ("t", 0..100, 0), ("", -1));
     }
     let page = rest.call("GET", "/metrics", "").body;
-    let told = page.lines().filter(|line| line.starts_with("kafka_consumergroup_lag{")).count();
-    assert_eq!(told, 10_000);
+    let reported = page.lines().filter(|line| line.starts_with("kafka_consumergroup_lag{")).count();
+    assert_eq!(reported, 10_000);
     let left_out = "milena_consumergroup_rows_left_out 100";
     assert!(page.lines().any(|line| line == left_out), "{left_out} is missing");
 }
@@ -143,8 +143,8 @@ fn records_and_topics_that_are_gone_are_no_lag() {
         timeout_ms: 10_000,
     };
     assert!(connection.ask(&request, 2).topics[0].partitions[0].error_code.is_none());
-    let told = lag(&rest, "");
-    assert_eq!((&told["current_offset"], &told["lag"]), (&0.into(), &1.into()));
+    let output = lag(&rest, "");
+    assert_eq!((&output["current_offset"], &output["lag"]), (&0.into(), &1.into()));
     check_age(&rest, "", now - HOUR_MS);
     assert_eq!(rest.call("DELETE", &rest.at("/topics/t"), "").status, 204);
     assert_eq!(rest.get(&rest.at("/consumer-groups/g/lags")).0, 404);

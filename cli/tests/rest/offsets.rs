@@ -24,7 +24,7 @@ fn alter(rest: &Rest, body: &Value) -> (u16, Value) {
 
 /// A group resumes at exactly the requested position.
 #[test]
-fn a_group_goes_on_where_it_is_told() {
+fn a_group_resumes_at_the_reset_offset() {
     let rest = Rest::start();
     rest.create("t", 2);
     let mut connection = rest.process.connect();
@@ -49,14 +49,14 @@ fn a_group_goes_on_where_it_is_told() {
         let body = json!({ "topic_name": "t", "to": to });
         let (status, altered) = alter(&rest, &body);
         assert_eq!((status, &altered["kind"]), (200, &json!("KafkaConsumerGroupOffsetList")));
-        let told: Vec<_> = altered["data"]
+        let reported: Vec<_> = altered["data"]
             .as_array()
             .expect("a list")
             .iter()
             .map(|one| one["current_offset"].clone())
             .collect();
-        assert_eq!(told, [json!(partition_0), json!(partition_1)], "{to}");
-        assert_eq!(committed(&rest), told, "{to}");
+        assert_eq!(reported, [json!(partition_0), json!(partition_1)], "{to}");
+        assert_eq!(committed(&rest), reported, "{to}");
     }
     let body = json!({
         "topic_name": "t", "partition_id": 0, "to": { "type": "EARLIEST" }, "validate_only": true,
@@ -91,7 +91,7 @@ fn share_groups_are_moved_and_deleted() {
 
 /// An invalid position is rejected with an explanation.
 #[test]
-fn places_that_make_no_sense_are_refused() {
+fn places_that_make_no_sense_are_rejected() {
     let rest = Rest::start();
     rest.create("t", 1);
     let earliest = json!({ "type": "EARLIEST" });

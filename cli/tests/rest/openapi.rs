@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_harness::rest_client::{Answer, Rest, schema};
+use milena_harness::rest_client::{Reply, Rest, schema};
 use serde_json::Value;
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
@@ -102,16 +102,16 @@ fn what_is_documented_is_served() {
             served.push(format!("/kafka{concrete}"));
         }
         for concrete in served {
-            let answer = rest.call(&method, &concrete, "{}");
-            assert_ne!(answer.status, 405, "{method} {path}");
-            assert!(!answer.body.contains("there is nothing at"), "{method} {path}");
+            let response = rest.call(&method, &concrete, "{}");
+            assert_ne!(response.status, 405, "{method} {path}");
+            assert!(!response.body.contains("there is nothing at"), "{method} {path}");
         }
     }
 }
 
 /// Covers both successful and error responses.
 #[test]
-fn answers_are_as_documented() {
+fn responses_are_as_documented() {
     let rest = Rest::start();
     rest.create("t", 2);
     let record = r#"{"key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":{"n":1}},
@@ -168,8 +168,8 @@ fn answers_are_as_documented() {
                 .replace("{group_id}", "none")
                 .replace("{user_name}", "none")
                 .replace("{name}", config);
-            let answer = rest.call(&method, &concrete, body);
-            check_answer(&document, operation, &answer, &format!("{method} {concrete}"));
+            let response = rest.call(&method, &concrete, body);
+            check_response(&document, operation, &response, &format!("{method} {concrete}"));
         }
     }
 }
@@ -182,20 +182,20 @@ fn check_body(document: &Value, operation: &Value, body: &str, what: &str) {
     assert_eq!(schema::faults(document, schema, &body), [""; 0], "{what}: {body}");
 }
 
-fn check_answer(document: &Value, operation: &Value, answer: &Answer, what: &str) {
-    let exact = &operation["responses"][answer.status.to_string()];
-    let range = &operation["responses"][format!("{}XX", answer.status / 100)];
+fn check_response(document: &Value, operation: &Value, reply: &Reply, what: &str) {
+    let exact = &operation["responses"][reply.status.to_string()];
+    let range = &operation["responses"][format!("{}XX", reply.status / 100)];
     let response = if exact.is_null() { range } else { exact };
-    assert!(response.is_object(), "{what}: {} is not documented", answer.status);
+    assert!(response.is_object(), "{what}: {} is not documented", reply.status);
     let Some(contents) = response["content"].as_object() else {
-        assert_eq!(answer.body, "", "{what}");
+        assert_eq!(reply.body, "", "{what}");
         return;
     };
-    let kind = answer.header("content-type").expect("a type").split(';').next().unwrap_or("");
+    let kind = reply.header("content-type").expect("a type").split(';').next().unwrap_or("");
     let content = contents.get(kind).unwrap_or_else(|| panic!("{what}: {kind} is not documented"));
     if kind == "application/json" {
-        let faults = schema::faults(document, &content["schema"], &answer.json());
-        assert_eq!(faults, [""; 0], "{what}: {}", answer.body);
+        let faults = schema::faults(document, &content["schema"], &reply.json());
+        assert_eq!(faults, [""; 0], "{what}: {}", reply.body);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 
-use milena_harness::rest_client::{Answer, Rest};
+use milena_harness::rest_client::{Reply, Rest};
 use serde_json::{Value, json};
 
 fn codes(lines: &[Value]) -> Vec<u64> {
@@ -42,9 +42,9 @@ fn every_record_has_a_report_of_its_own() {
         ("{}", 200),
     ];
     let body: String = cases.iter().map(|(record, _)| format!("{record}\n")).collect();
-    let answer = rest.call("POST", &rest.at("/topics/t/records"), &body);
-    assert_eq!(answer.status, 200);
-    let lines = answer.lines();
+    let response = rest.call("POST", &rest.at("/topics/t/records"), &body);
+    assert_eq!(response.status, 200);
+    let lines = response.lines();
     let expected: Vec<u64> = cases.iter().map(|(_, code)| *code).collect();
     assert_eq!(codes(&lines), expected, "{lines:#?}");
     let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
@@ -57,8 +57,8 @@ fn a_stream_ends_where_it_is_no_json() {
     let rest = Rest::start();
     rest.create("t", 1);
     let send = |body: &str| {
-        let answer = rest.call("POST", &rest.at("/topics/t/records"), body);
-        (answer.status, codes(&answer.lines()))
+        let response = rest.call("POST", &rest.at("/topics/t/records"), body);
+        (response.status, codes(&response.lines()))
     };
     assert_eq!(send("{} [1] {}"), (200, vec![200, 400]));
     assert_eq!(send(r#"{} {"key": tru} {}"#), (200, vec![200, 400]));
@@ -119,15 +119,15 @@ fn keys_decide_and_the_rest_goes_round() {
 
 /// A streaming client gets reports before its stream ends, so that it can react to them.
 #[test]
-fn a_stream_is_answered_while_it_comes() {
+fn a_stream_gets_responses_while_it_is_sent() {
     let rest = Rest::start();
     rest.create("t", 1);
     let mut stream = rest.connect();
     stream.write_all(chunked_head(&rest.at("/topics/t/records")).as_bytes()).unwrap();
-    let mut answers = BufReader::new(stream.try_clone().unwrap());
+    let mut responses = BufReader::new(stream.try_clone().unwrap());
     let mut report = || loop {
         let mut line = String::new();
-        assert!(answers.read_line(&mut line).unwrap() > 0, "the stream ended");
+        assert!(responses.read_line(&mut line).unwrap() > 0, "the stream ended");
         if line.starts_with('{') {
             break serde_json::from_str::<Value>(&line).unwrap();
         }
@@ -147,25 +147,25 @@ fn a_stream_is_answered_while_it_comes() {
     assert_eq!(report()["offset"], 4);
     stream.write_all(b"0\r\n\r\n").unwrap();
     let mut rest_of_answer = String::new();
-    answers.read_to_string(&mut rest_of_answer).unwrap();
+    responses.read_to_string(&mut rest_of_answer).unwrap();
     assert_eq!(rest_of_answer.trim(), "0");
 }
 
 /// Otherwise, a client that sends `Expect: 100-continue`, as curl does, would wait for a second.
 #[test]
-fn expect_100_continue_is_answered() {
+fn expect_100_continue_is_honoured() {
     let rest = Rest::start();
     rest.create("t", 1);
     let mut stream = rest.connect();
     let head = chunked_head(&rest.at("/topics/t/records"));
     let head = head.replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
     stream.write_all(head.as_bytes()).unwrap();
-    let mut told = [0; 25];
-    stream.read_exact(&mut told).unwrap();
-    assert_eq!(&told, b"HTTP/1.1 100 Continue\r\n\r\n");
+    let mut reported = [0; 25];
+    stream.read_exact(&mut reported).unwrap();
+    assert_eq!(&reported, b"HTTP/1.1 100 Continue\r\n\r\n");
     stream.write_all(&chunk("{}")).unwrap();
     stream.write_all(b"0\r\n\r\n").unwrap();
-    assert_eq!(codes(&Answer::read(stream).lines()), [200]);
+    assert_eq!(codes(&Reply::read(stream).lines()), [200]);
 }
 
 /// A client that reads nothing until it has sent everything must not deadlock.
@@ -175,8 +175,8 @@ fn a_body_of_known_length_is_read_whole() {
     rest.create("t", 1);
     let count = 30_000;
     let body = "{}".repeat(count);
-    let answer = rest.call("POST", &rest.at("/topics/t/records"), &body);
-    assert_eq!(answer.lines().len(), count);
+    let response = rest.call("POST", &rest.at("/topics/t/records"), &body);
+    assert_eq!(response.lines().len(), count);
     let (_, offsets) = rest.get(&rest.at("/topics/t/partitions/0/offset"));
     assert_eq!(offsets["latest_offset"], count);
 }
@@ -217,7 +217,7 @@ fn a_batch_says_what_became_of_each_entry() {
 
 /// The results of a batch with duplicate ids could not be matched to its records.
 #[test]
-fn a_batch_that_cannot_be_answered_is_refused_as_a_whole() {
+fn a_batch_without_a_valid_response_is_rejected_as_a_whole() {
     let rest = Rest::start();
     rest.create("t", 1);
     let many: Vec<Value> = (0..1001).map(|id| json!({ "id": id.to_string() })).collect();
@@ -257,7 +257,7 @@ fn durable_batches_are_acknowledged() {
 
 /// A client that streams a deleted partition gets the reason instead of waiting for ever.
 #[test]
-fn a_watcher_is_told_when_there_is_nothing_to_watch() {
+fn a_watcher_is_notified_when_there_is_nothing_to_watch() {
     let rest = Rest::start();
     rest.create("t", 1);
     let mut stream = rest.connect();
@@ -279,8 +279,8 @@ fn pages_are_bounded() {
     let rest = Rest::start();
     rest.create("t", 1);
     let large = json!({ "value": { "type": "STRING", "data": "x".repeat(400_000) } }).to_string();
-    let answer: Answer = rest.call("POST", &rest.at("/topics/t/records"), &large.repeat(6));
-    assert_eq!(codes(&answer.lines()), [200; 6]);
+    let response: Reply = rest.call("POST", &rest.at("/topics/t/records"), &large.repeat(6));
+    assert_eq!(codes(&response.lines()), [200; 6]);
     let mut path = rest.at("/topics/t/partitions/0/records");
     let mut seen = Vec::new();
     while seen.len() < 6 {

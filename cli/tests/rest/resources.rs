@@ -90,7 +90,7 @@ fn topics_are_imagined_and_made() {
 
 /// The state of the brokers is reported too.
 #[test]
-fn a_node_alone_is_told_to_be_well() {
+fn a_single_node_is_reported_healthy() {
     let rest = Rest::start();
     rest.create("t", 1);
     let healthy = json!({
@@ -99,18 +99,18 @@ fn a_node_alone_is_told_to_be_well() {
     });
     assert_eq!(rest.get(&rest.at("/health")), (200, healthy));
     let (_, broker) = rest.get(&rest.at("/brokers/1"));
-    let told = |name: &str| broker[name].clone();
-    assert_eq!([told("leaders_count"), told("replicas_count")], [json!(1), json!(1)]);
-    let flags = ["is_controller", "is_fenced", "is_in_controlled_shutdown"].map(told);
+    let reported = |name: &str| broker[name].clone();
+    assert_eq!([reported("leaders_count"), reported("replicas_count")], [json!(1), json!(1)]);
+    let flags = ["is_controller", "is_fenced", "is_in_controlled_shutdown"].map(reported);
     assert_eq!(flags, [json!(true), json!(false), json!(false)]);
     assert_eq!(broker["endpoints"][0]["port"], broker["port"]);
     assert!(broker["broker_epoch"].as_i64().is_some_and(|epoch| epoch >= 0), "{broker}");
     let (_, quorum) = rest.get(&rest.at("/quorum"));
     assert_eq!((&quorum["leader_id"], &quorum["observers"]), (&json!(1), &json!([])));
     let (_, partition) = rest.get(&rest.at("/topics/t/partitions/0"));
-    let told = ["assigned_replicas", "in_sync_replicas", "offline_replicas"];
-    let told = told.map(|name| partition[name].clone());
-    assert_eq!(told, [json!([1]), json!([1]), json!([])]);
+    let reported = ["assigned_replicas", "in_sync_replicas", "offline_replicas"];
+    let reported = reported.map(|name| partition[name].clone());
+    assert_eq!(reported, [json!([1]), json!([1]), json!([])]);
     assert_eq!(partition["is_at_min_isr"], true, "the only replica is needed: {partition}");
     let in_state = |state: &str| {
         let (_, list) = rest.get(&rest.at(&format!("/topics/-/partitions?state={state}")));
@@ -122,7 +122,7 @@ fn a_node_alone_is_told_to_be_well() {
 
 /// Clients need these offsets to compute consumer lag.
 #[test]
-fn offsets_are_told() {
+fn offsets_are_reported() {
     let rest = Rest::start();
     rest.create("t", 1);
     let record = r#"{"value":{"type":"STRING","data":"v"}}"#.repeat(3);

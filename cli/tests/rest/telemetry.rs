@@ -29,8 +29,8 @@ impl Collector {
             }
             let mut body = vec![0; length];
             reader.read_exact(&mut body).unwrap();
-            let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
-            (&stream).write_all(answer).unwrap();
+            let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+            (&stream).write_all(response).unwrap();
             if head.starts_with(&format!("POST {path} ")) {
                 return serde_json::from_slice(&body).unwrap();
             }
@@ -95,8 +95,8 @@ fn a_collector_gets_metrics_and_the_spans_of_a_producers_trace() {
     // The newest version names the topic by its id.
     let mut request = produce_request("", builder.build().unwrap(), -1);
     request.topic_data[0].topic_id = topic(&mut broker.connection, "orders").topic_id;
-    let answer = broker.connection.ask(&request, 13).responses.remove(0);
-    assert_eq!(answer.partition_responses[0].error_code, ErrorCode::NONE);
+    let response = broker.connection.ask(&request, 13).responses.remove(0);
+    assert_eq!(response.partition_responses[0].error_code, ErrorCode::NONE);
     let records = broker.fetch("orders", 0).records;
     assert!(records.is_some_and(|records| !records.0.is_empty()));
     let spans = collector.spans_until("deliver orders");

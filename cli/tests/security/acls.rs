@@ -113,9 +113,9 @@ fn complaint(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn is_allowed(rights: &Value, operation: &str) -> bool {
-    let mut rights = rights.as_array().unwrap().iter();
-    rights.find(|right| right["operation"] == operation).unwrap()["is_allowed"] == true
+fn is_allowed(permissions: &Value, operation: &str) -> bool {
+    let mut permissions = permissions.as_array().unwrap().iter();
+    permissions.find(|right| right["operation"] == operation).unwrap()["is_allowed"] == true
 }
 
 /// A user can do exactly what the ACLs allow, also after the node restarts.
@@ -126,9 +126,9 @@ fn users_may_do_what_entries_allow() {
     let node = GuardedNode::start();
     node.out("topic create orders");
     assert!(node.out("acl list").contains("`milena acl add`"));
-    let refused = node.run_as("alice", PRODUCE, "1\n");
-    assert!(!refused.status.success());
-    assert!(complaint(&refused).contains("`milena acl add`"), "{}", complaint(&refused));
+    let rejected = node.run_as("alice", PRODUCE, "1\n");
+    assert!(!rejected.status.success());
+    assert!(complaint(&rejected).contains("`milena acl add`"), "{}", complaint(&rejected));
 
     node.out("acl add alice --producer --topic orders");
     node.out("acl add bob --consumer --topic ord --group bill --prefixed");
@@ -155,9 +155,15 @@ fn check_says_who_may_do_what_and_why() {
     let node = GuardedNode::start();
     node.out("acl add alice read write --topic orders");
     node.out("acl add * write --topic ord --prefixed --deny");
-    let rights = node.json("acl check alice --topic orders --json");
-    assert!(is_allowed(&rights, "READ") && is_allowed(&rights, "DESCRIBE"), "{rights}");
-    assert!(!is_allowed(&rights, "WRITE") && !is_allowed(&rights, "DELETE"), "{rights}");
+    let permissions = node.json("acl check alice --topic orders --json");
+    assert!(
+        is_allowed(&permissions, "READ") && is_allowed(&permissions, "DESCRIBE"),
+        "{permissions}"
+    );
+    assert!(
+        !is_allowed(&permissions, "WRITE") && !is_allowed(&permissions, "DELETE"),
+        "{permissions}"
+    );
     assert_eq!(
         node.out("acl check alice write --topic orders"),
         "RESOURCE  NAME    PRINCIPAL   OPERATION  ALLOWED  RULE\n\
@@ -181,10 +187,10 @@ fn forwarded_changes_are_decided_for_their_client() {
     let broker =
         GuardedNode::start_with(&["node.id=2", "process.roles=broker", controllers, &voters]);
     controller.out("acl add alice create --topic orders");
-    let refused = broker.run_as("alice", "topic create secrets", "");
-    assert!(complaint(&refused).contains("`milena acl add`"), "{}", complaint(&refused));
-    let refused = broker.run_as("alice", "acl add alice all --topic *", "");
-    assert!(complaint(&refused).contains("`milena acl add`"), "{}", complaint(&refused));
+    let rejected = broker.run_as("alice", "topic create secrets", "");
+    assert!(complaint(&rejected).contains("`milena acl add`"), "{}", complaint(&rejected));
+    let rejected = broker.run_as("alice", "acl add alice all --topic *", "");
+    assert!(complaint(&rejected).contains("`milena acl add`"), "{}", complaint(&rejected));
     let created = broker.run_as("alice", "topic create orders", "");
     assert!(created.status.success(), "{}", complaint(&created));
     assert_eq!(broker.json("topic list --json").as_array().unwrap().len(), 1);
@@ -233,11 +239,11 @@ fn the_audit_topic_has_denials_and_changes() {
         events = read.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         events.iter().any(|event| event["change"] == "deleted")
     });
-    let told = |event: &Value| {
+    let output = |event: &Value| {
         let fields = ["event", "principal", "host", "api", "resource"];
         fields.map(|field| event[field].as_str().unwrap_or_default().to_owned())
     };
-    let told: Vec<_> = events.iter().map(told).collect();
+    let output: Vec<_> = events.iter().map(output).collect();
     let orders = "TOPIC:LITERAL:orders";
     for (event, user, api) in [
         ("changed", "User:ANONYMOUS", "CreateAcls"),
@@ -246,7 +252,7 @@ fn the_audit_topic_has_denials_and_changes() {
         ("changed", "User:ANONYMOUS", "DeleteTopics"),
     ] {
         let expected = [event, user, "127.0.0.1", api, orders].map(str::to_owned);
-        assert!(told.contains(&expected), "{expected:?}: {events:?}");
+        assert!(output.contains(&expected), "{expected:?}: {events:?}");
     }
 }
 

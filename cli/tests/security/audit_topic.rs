@@ -50,7 +50,7 @@ fn a_node_that_is_only_a_controller_writes_its_events() {
 
 /// The events of a cluster that started with one node must survive the loss of that node.
 #[test]
-fn nodes_that_join_take_copies_of_the_topic() {
+fn nodes_that_join_become_replicas_of_the_topic() {
     let mut cluster = Cluster::alone(&[SETTING]);
     assert!(create(&mut cluster.connect(), "before", 1, &[]).is_none());
     creation(&cluster, "before");

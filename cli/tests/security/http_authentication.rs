@@ -14,7 +14,7 @@ use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
-use milena_harness::rest_client::{Answer, Rest, call_as};
+use milena_harness::rest_client::{Reply, Rest, call_as};
 use milena_protocol::api::alter_client_quotas::{
     AlterClientQuotasEntity, AlterClientQuotasEntry, AlterClientQuotasOp, AlterClientQuotasRequest,
 };
@@ -96,7 +96,7 @@ fn log_in(rest: &mut Rest, user: &str, password: &str) {
     rest.login = login(user, password);
 }
 
-fn get(rest: &Rest, path: &str) -> Answer {
+fn get(rest: &Rest, path: &str) -> Reply {
     rest.call("GET", path, "")
 }
 
@@ -111,16 +111,16 @@ fn https_serves_those_who_log_in() {
     assert!(plain.status == 400 && plain.body.contains("https://"), "{plain:?}");
 
     rest.tls = Some(certificates.client(false));
-    let stranger = get(&rest, "/v3/clusters");
-    assert_eq!(stranger.status, 401, "{stranger:?}");
-    assert!(stranger.header("www-authenticate").unwrap().starts_with("Basic realm="));
+    let outsider = get(&rest, "/v3/clusters");
+    assert_eq!(outsider.status, 401, "{outsider:?}");
+    assert!(outsider.header("www-authenticate").unwrap().starts_with("Basic realm="));
     for (user, password) in [("alice", "canary1"), ("ghost", "canary1")] {
         log_in(&mut rest, user, password);
         let began_at = Instant::now();
-        let refused = get(&rest, "/v3/clusters");
+        let rejected = get(&rest, "/v3/clusters");
         assert!(began_at.elapsed() >= Duration::from_millis(300));
-        assert_eq!(refused.json()["message"], "authentication failed: invalid credentials");
-        assert_eq!(refused.status, 401);
+        assert_eq!(rejected.json()["message"], "authentication failed: invalid credentials");
+        assert_eq!(rejected.status, 401);
     }
     log_in(&mut rest, "alice", "canary2");
     rest.find_cluster();
@@ -138,10 +138,10 @@ fn a_certificate_logs_its_owner_in() {
     all.push("listener.name.http.ssl.principal.mapping.rules=RULE:^CN=(.*)-node$/$1/");
     let mut rest = launch(&all);
     rest.tls = Some(certificates.client(true));
-    let refused = get(&rest, "/metrics");
-    assert_eq!(refused.status, 403);
+    let rejected = get(&rest, "/metrics");
+    assert_eq!(rejected.status, 403);
     let message = "User:milena lacks the permission DESCRIBE on the cluster";
-    assert_eq!(refused.json()["message"], message);
+    assert_eq!(rejected.json()["message"], message);
     rest.tls = Some(certificates.client(false));
     assert_eq!(get(&rest, "/metrics").status, 401);
     log_in(&mut rest, "admin", "canary1");
@@ -150,18 +150,18 @@ fn a_certificate_logs_its_owner_in() {
 
 /// The console shows and changes only what its user is permitted to.
 #[test]
-fn the_console_asks_for_rights() {
+fn the_console_checks_permissions() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
     assert_eq!(get(&rest, "/console").status, 401);
     log_in(&mut rest, "admin", "canary1");
     rest.find_cluster();
     rest.create("orders", 1);
-    let rights = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
-    assert!(rights.body.contains("no ACL allows it"), "{}", rights.body);
+    let permissions = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
+    assert!(permissions.body.contains("no ACL allows it"), "{}", permissions.body);
     log_in(&mut rest, "alice", "canary2");
     for path in ["/console", "/console/topics/orders", "/console/nodes", "/console/clients"] {
-        let refused = get(&rest, path);
-        assert!([403, 404].contains(&refused.status), "{path}: {refused:?}");
+        let rejected = get(&rest, path);
+        assert!([403, 404].contains(&rejected.status), "{path}: {rejected:?}");
     }
     assert!(!get(&rest, "/console/topics").body.contains("topics/orders"));
     let form = "name=orders";
@@ -204,7 +204,7 @@ fn a_new_certificate_is_used_without_a_restart() {
 
 /// A user cannot do over HTTP what is denied over Kafka's protocol.
 #[test]
-fn every_route_asks_for_the_rights_of_the_user() {
+fn every_route_checks_the_permissions_of_the_user() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
     log_in(&mut rest, "admin", "canary1");
     rest.find_cluster();
@@ -218,8 +218,8 @@ fn every_route_asks_for_the_rights_of_the_user() {
 
     log_in(&mut rest, "alice", "canary2");
     for list in ["/topics", "/topics/-/partitions", "/topics/-/configs"] {
-        let answer = get(&rest, &rest.at(list));
-        assert!(!answer.body.contains("secrets"), "{list}: {answer:?}");
+        let response = get(&rest, &rest.at(list));
+        assert!(!response.body.contains("secrets"), "{list}: {response:?}");
     }
     assert!(get(&rest, &rest.at("/topics")).body.contains("orders"));
     assert_eq!(get(&rest, &rest.at("/topics/orders/partitions/0/records?offset=0")).status, 200);
@@ -242,15 +242,18 @@ fn every_route_asks_for_the_rights_of_the_user() {
         ("POST", "/acls", &entry.to_string(), "ALTER on the cluster"),
         ("GET", "/consumer-groups/billing", "", "DESCRIBE on group billing"),
     ] {
-        let refused = rest.call(method, &rest.at(path), body).json();
+        let rejected = rest.call(method, &rest.at(path), body).json();
         let message = format!("User:alice lacks the permission {right}");
-        assert_eq!((&refused["error_code"], &refused["message"]), (&json!(40301), &json!(message)));
+        assert_eq!(
+            (&rejected["error_code"], &rejected["message"]),
+            (&json!(40301), &json!(message))
+        );
     }
 }
 
 /// Nodes may do everything, so a user must not be able to bypass a denial through another node.
 #[test]
-fn rights_hold_for_what_other_nodes_do() {
+fn permissions_hold_for_what_other_nodes_do() {
     let http = "http.listeners=http://127.0.0.1:0";
     let cluster = Cluster::start(3, &[http, AUTHORIZER, SUPER_USERS, USERS]);
     let (admin, alice) = (login("admin", "canary1"), login("alice", "canary2"));
@@ -275,11 +278,11 @@ fn rights_hold_for_what_other_nodes_do() {
             assert_eq!(written.json()["error_code"], 200, "{written:?}");
             let records = at(&format!("/topics/orders/partitions/{partition}/records?offset=0"));
             assert_eq!(call_as(&admin, node, "GET", &records, "").status, 200);
-            let refused = call_as(&alice, node, "GET", &records, "").json();
-            assert_eq!(refused["message"], "User:alice lacks the permission READ on topic orders");
+            let rejected = call_as(&alice, node, "GET", &records, "").json();
+            assert_eq!(rejected["message"], "User:alice lacks the permission READ on topic orders");
         }
-        let refused = call_as(&alice, node, "DELETE", &at("/topics/orders"), "").json();
-        assert_eq!(refused["message"], "User:alice lacks the permission DELETE on topic orders");
+        let rejected = call_as(&alice, node, "DELETE", &at("/topics/orders"), "").json();
+        assert_eq!(rejected["message"], "User:alice lacks the permission DELETE on topic orders");
         for broker in 1..=3 {
             let configs = at(&format!("/brokers/{broker}/configs"));
             assert_eq!(call_as(&alice, node, "GET", &configs, "").status, 403);
@@ -290,7 +293,7 @@ fn rights_hold_for_what_other_nodes_do() {
 /// A supervisor can probe the node without a password, but unauthenticated clients learn nothing
 /// else.
 #[test]
-fn strangers_learn_whether_the_node_is_ready_and_nothing_else() {
+fn unauthenticated_clients_learn_only_whether_the_node_is_ready() {
     let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
     assert_eq!(rest.get("/healthz"), (200, json!({ "status": "alive" })));
     until("it is ready", || rest.get("/readyz").0 == 200);
@@ -352,13 +355,13 @@ fn a_token_logs_its_owner_in() {
         AUTHORIZER,
         SUPER_USERS,
     ]);
-    let stranger = get(&rest, "/metrics");
-    assert!(stranger.header("www-authenticate").unwrap().contains("Bearer"), "{stranger:?}");
+    let outsider = get(&rest, "/metrics");
+    assert!(outsider.header("www-authenticate").unwrap().contains("Bearer"), "{outsider:?}");
     let token = tokens.split_whitespace().nth(2).unwrap();
     rest.login = format!("Authorization: Bearer {token}\r\n");
-    let refused = get(&rest, "/metrics").json();
+    let rejected = get(&rest, "/metrics").json();
     let message = "User:alice lacks the permission DESCRIBE on the cluster";
-    assert_eq!(refused["message"], message);
+    assert_eq!(rejected["message"], message);
     rest.login = format!("Authorization: Bearer {token}x\r\n");
     assert_eq!(get(&rest, "/metrics").status, 401);
 }
@@ -383,8 +386,8 @@ fn records_count_towards_the_quota_of_the_user() {
     let record = json!({ "value": { "type": "STRING", "data": "x".repeat(12_000) } }).to_string();
     let write = |rest: &Rest| {
         let began_at = Instant::now();
-        let answer = rest.call("POST", &rest.at("/topics/t/records"), &record);
-        assert_eq!(answer.json()["error_code"], 200, "{answer:?}");
+        let response = rest.call("POST", &rest.at("/topics/t/records"), &record);
+        assert_eq!(response.json()["error_code"], 200, "{response:?}");
         began_at.elapsed()
     };
     write(&rest);
@@ -395,7 +398,7 @@ fn records_count_towards_the_quota_of_the_user() {
 
 /// Readers of the log must not be able to authenticate as its users.
 #[test]
-fn passwords_are_in_no_log_and_no_answer() {
+fn passwords_are_in_no_log_and_no_response() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("log");
     let mut command = Command::new(milena());
@@ -404,20 +407,23 @@ fn passwords_are_in_no_log_and_no_answer() {
     let server = &rest.process.address;
     let loud = ["cluster", "loggers", "set", "root=trace", "--bootstrap", server];
     assert!(Command::new(milena()).args(loud).status().unwrap().success());
-    let mut answers = String::new();
+    let mut responses = String::new();
     let tokens = ["Basic canary3", "Bearer canary4", "canary5", "Basic a2V5OmNhbmFyeTY="];
     for header in tokens {
         rest.login = format!("Authorization: {header}\r\n");
-        let answer = get(&rest, "/v3/clusters");
-        assert_eq!(answer.status, 401);
-        answers += &(answer.head + &answer.body);
+        let response = get(&rest, "/v3/clusters");
+        assert_eq!(response.status, 401);
+        responses += &(response.head + &response.body);
     }
     log_in(&mut rest, "alice", "canary2");
     rest.find_cluster();
-    answers += &get(&rest, &rest.at("/brokers/1/configs")).body;
+    responses += &get(&rest, &rest.at("/brokers/1/configs")).body;
     let said = fs::read_to_string(&log).unwrap();
     assert!(said.contains("rejected a client connection"), "{said}");
     for secret in ["canary", "a2V5OmNhbmFyeTY", &BASE64.encode("alice:canary2")] {
-        assert!(!said.contains(secret) && !answers.contains(secret), "{secret}\n{said}\n{answers}");
+        assert!(
+            !said.contains(secret) && !responses.contains(secret),
+            "{secret}\n{said}\n{responses}"
+        );
     }
 }

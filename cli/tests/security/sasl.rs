@@ -82,7 +82,7 @@ fn only_a_login_is_served_before_the_login() {
 
 /// The delay slows down password guessing, and the client still learns why it is rejected.
 #[test]
-fn a_failed_login_is_answered_late_and_ends_the_connection() {
+fn a_failed_authentication_is_delayed_and_closes_the_connection() {
     let broker = broker(&["connection.failed.authentication.delay.ms=300"]);
     for (login, says) in [
         ("\0alice\0no", "Invalid username or password"),
@@ -91,18 +91,18 @@ fn a_failed_login_is_answered_late_and_ends_the_connection() {
     ] {
         let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
         let began_at = Instant::now();
-        let refused = log_in(&mut connection, login);
+        let rejected = log_in(&mut connection, login);
         assert!(began_at.elapsed() >= Duration::from_millis(300));
-        assert_eq!(refused.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
-        assert!(refused.error_message.is_some_and(|text| text.contains(says)), "{login:?}");
+        assert_eq!(rejected.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+        assert!(rejected.error_message.is_some_and(|text| text.contains(says)), "{login:?}");
         assert_eq!(connection.frame(), None);
         // Some clients lose a response that arrives together with the connection close.
         assert!(began_at.elapsed() >= Duration::from_millis(800));
     }
     let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
-    let refused = choose(&mut connection, "GSSAPI");
-    assert_eq!(refused.error_code, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
-    assert_eq!(refused.mechanisms, ["PLAIN", "SCRAM-SHA-256"]);
+    let rejected = choose(&mut connection, "GSSAPI");
+    assert_eq!(rejected.error_code, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
+    assert_eq!(rejected.mechanisms, ["PLAIN", "SCRAM-SHA-256"]);
     assert_eq!(connection.frame(), None);
 }
 
@@ -124,11 +124,14 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
     assert_eq!(early.error_code, ErrorCode::ILLEGAL_SASL_STATE);
     moment(Duration::from_millis(1200));
     assert_eq!(log_in(&mut renewed, "\0alice\0pw").error_code, ErrorCode::NONE);
-    let refused = log_in(&mut changed, "\0bob\0pw");
-    assert_eq!(refused.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
-    let refused_at = Instant::now();
+    let rejected = log_in(&mut changed, "\0bob\0pw");
+    assert_eq!(rejected.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    let rejected_at = Instant::now();
     assert_eq!(changed.frame(), None);
-    assert!(refused_at.elapsed() >= Duration::from_millis(400), "there is time to read the answer");
+    assert!(
+        rejected_at.elapsed() >= Duration::from_millis(400),
+        "there is time to read the answer"
+    );
     moment(Duration::from_millis(1000));
     assert!(is_served(&mut renewed));
     assert!(!is_served(&mut left));
@@ -136,7 +139,7 @@ fn a_login_that_ends_is_renewed_for_the_same_user() {
 
 /// A client configured for SASL gets an error, not a disconnect, on a listener that needs none.
 #[test]
-fn a_login_where_none_is_needed_is_refused() {
+fn a_login_where_none_is_needed_is_rejected() {
     let broker = broker(&[]);
     let mut connection = broker.process.connect();
     assert_eq!(choose(&mut connection, "PLAIN").error_code, ErrorCode::ILLEGAL_SASL_STATE);
@@ -163,21 +166,21 @@ fn tokens_of_an_identity_provider_log_in() {
         let mut connection = broker.process.connect_by("SASL_PLAINTEXT");
         assert_eq!(choose(&mut connection, "OAUTHBEARER").error_code, ErrorCode::NONE);
         let login = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
-        let answer =
+        let response =
             connection.ask(&SaslAuthenticateRequest { auth_bytes: Vec::from(login).into() }, 2);
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        (connection, answer)
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        (connection, response)
     };
     let token = tokens.split_whitespace().nth(2).unwrap();
-    let (mut connection, answer) = log_in(token);
-    assert!(answer.auth_bytes.is_empty() && answer.session_lifetime_ms > 0, "{answer:?}");
+    let (mut connection, response) = log_in(token);
+    assert!(response.auth_bytes.is_empty() && response.session_lifetime_ms > 0, "{response:?}");
     assert!(is_served(&mut connection));
 
-    let refusal = r#"{"status":"invalid_token"}"#;
-    let (mut connection, answer) = log_in(&token.replacen("ImFsaWNlIiwi", "ImFkbWluIiwi", 1));
-    assert_eq!(answer.auth_bytes, refusal);
-    let answer = connection.ask(&message("\u{1}"), 2);
-    assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
-    assert_eq!(answer.error_message.as_deref(), Some(refusal));
+    let rejection = r#"{"status":"invalid_token"}"#;
+    let (mut connection, response) = log_in(&token.replacen("ImFsaWNlIiwi", "ImFkbWluIiwi", 1));
+    assert_eq!(response.auth_bytes, rejection);
+    let response = connection.ask(&message("\u{1}"), 2);
+    assert_eq!(response.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    assert_eq!(response.error_message.as_deref(), Some(rejection));
     assert_eq!(connection.frame(), None);
 }

@@ -136,20 +136,20 @@ fn a_secure_node_serves_only_those_who_log_in() {
     assert_eq!(said(&node.ask("admin.properties", &read)), "hello\n");
 
     let server = format!("127.0.0.1:{}", node.clients);
-    let refused = run_milena(&["topic", "list", "--timeout", "2", "-b", &server]);
-    assert!(!refused.status.success());
+    let rejected = run_milena(&["topic", "list", "--timeout", "2", "-b", &server]);
+    assert!(!rejected.status.success());
     let text = std::fs::read_to_string(&admin).unwrap();
     let wrong = node.file("wrong.properties");
     std::fs::write(&wrong, text.replace("password=\"", "password=\"x")).unwrap();
-    let refused = node.ask("wrong.properties", &["topic", "list"]);
-    assert!(complaint(&refused).contains("credentials"), "{}", complaint(&refused));
+    let rejected = node.ask("wrong.properties", &["topic", "list"]);
+    assert!(complaint(&rejected).contains("credentials"), "{}", complaint(&rejected));
     for port in [node.clients, node.nodes] {
         let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
         plain.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         plain.write_all(b"\0\0\0\x0A\0\x12\0\0\0\0\0\x01\xFF\xFF").unwrap();
-        let mut answer = Vec::new();
-        let _ = std::io::Read::read_to_end(&mut plain, &mut answer);
-        assert!(answer.len() < 10, "no more than an alert of TLS: {answer:?}");
+        let mut response = Vec::new();
+        let _ = std::io::Read::read_to_end(&mut plain, &mut response);
+        assert!(response.len() < 10, "no more than an alert of TLS: {response:?}");
     }
 
     let clusters_for = |login: &str| {
@@ -204,23 +204,23 @@ fn machines_join_with_tokens() {
     let named = app.lines().find_map(|line| line.strip_prefix("bootstrap.servers=")).unwrap();
     assert!(brokers.iter().all(|broker| named.contains(broker)), "{named}");
 
-    let refusal = |token: &str| {
+    let rejection = |token: &str| {
         let late = SecureNode::new();
         let output = late.serve(&["--join", token]).output().unwrap();
         assert!(!output.status.success() && !late.file("authority.key").exists());
         complaint(&output)
     };
-    let told = refusal(&tokens[0]);
-    assert!(told.contains("already been used") && told.contains("milena cluster token"), "{told}");
-    let told = refusal(&nodes[0].token(&["--valid-for", "0s"]));
-    assert!(told.contains("expired") && told.contains("milena cluster token"), "{told}");
-    let told = refusal(&tokens[0][..60]);
-    assert!(told.contains("truncated"), "{told}");
+    let text = rejection(&tokens[0]);
+    assert!(text.contains("already been used") && text.contains("milena cluster token"), "{text}");
+    let text = rejection(&nodes[0].token(&["--valid-for", "0s"]));
+    assert!(text.contains("expired") && text.contains("milena cluster token"), "{text}");
+    let text = rejection(&tokens[0][..60]);
+    assert!(text.contains("truncated"), "{text}");
     let mut foreign = SecureNode::new();
     foreign.start(&["--secure"]);
     let there = format!("127.0.0.1:{}", nodes[0].nodes);
-    let told = refusal(&foreign.token(&["--address", &there]));
-    assert!(told.contains("does not have the CA"), "{told}");
+    let text = rejection(&foreign.token(&["--address", &there]));
+    assert!(text.contains("does not have the CA"), "{text}");
 
     nodes.iter_mut().for_each(SecureNode::kill);
     std::thread::scope(|scope| {
@@ -252,14 +252,14 @@ fn certificates_are_renewed_while_a_node_runs() {
 fn a_secure_cluster_is_joined_with_a_token() {
     let node = SecureNode::new();
     let output = node.serve(&["--secure", "--join", "127.0.0.1:1"]).output().unwrap();
-    let told = complaint(&output);
-    assert!(!output.status.success() && told.contains("milena cluster token"), "{told}");
+    let text = complaint(&output);
+    assert!(!output.status.success() && text.contains("milena cluster token"), "{text}");
     assert!(!node.file("authority.key").exists());
 }
 
 /// A setting that opens a listener must neither be ignored nor override `--secure`.
 #[test]
-fn settings_that_contradict_are_refused() {
+fn settings_that_contradict_are_rejected() {
     let node = SecureNode::new();
     for (setting, says) in [
         ("listener.name.nodes.ssl.truststore.location=/x.pem", "nodes.ssl.truststore.location"),
@@ -267,8 +267,8 @@ fn settings_that_contradict_are_refused() {
         ("http.allow.unauthenticated=true", "http.allow.unauthenticated"),
     ] {
         let output = node.serve(&["--secure", "--set", setting]).output().unwrap();
-        let told = complaint(&output);
-        assert!(!output.status.success() && told.contains(says), "{told}");
-        assert!(told.contains("--secure") && !node.file("authority.key").exists(), "{told}");
+        let text = complaint(&output);
+        assert!(!output.status.success() && text.contains(says), "{text}");
+        assert!(text.contains("--secure") && !node.file("authority.key").exists(), "{text}");
     }
 }

@@ -40,12 +40,12 @@ fn fed(broker: &Process, line: &str, input: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn told(broker: &Process, line: &str) -> Value {
+fn reported(broker: &Process, line: &str) -> Value {
     serde_json::from_str(&out(broker, line)).expect("JSON")
 }
 
 /// Runs a command that must fail, and returns its stderr.
-fn refusal(broker: &Process, line: &str) -> String {
+fn rejection_reason(broker: &Process, line: &str) -> String {
     let output = run(broker, line, "");
     assert!(!output.status.success(), "{line} worked");
     String::from_utf8(output.stderr).unwrap()
@@ -59,10 +59,10 @@ fn users_are_added_changed_and_removed() {
     let added = fed(&broker, "user add alice --password-file -", "alice's secret\n");
     assert_eq!(added, "alice added, for SCRAM-SHA-256 and SCRAM-SHA-512\n");
     let made =
-        told(&broker, "user add app --mechanism sha-512 --generate --iterations 8192 --json");
+        reported(&broker, "user add app --mechanism sha-512 --generate --iterations 8192 --json");
     assert_eq!(made["mechanisms"], json!(["SCRAM-SHA-512"]));
     assert_eq!(made["password"].as_str().unwrap().len(), 32);
-    let changed = told(&broker, "user password app --generate --json");
+    let changed = reported(&broker, "user password app --generate --json");
     assert_ne!(changed["password"], made["password"]);
     let list = "USER   MECHANISM      ITERATIONS\n\
                 alice  SCRAM-SHA-256        4096\n\
@@ -70,7 +70,10 @@ fn users_are_added_changed_and_removed() {
                 app    SCRAM-SHA-512        8192\n";
     assert_eq!(out(&broker, "user list"), list);
     assert_eq!(out(&broker, "user remove alice --mechanism sha-256"), "alice removed\n");
-    assert_eq!(told(&broker, "user list --json")[0]["credentials"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        reported(&broker, "user list --json")[0]["credentials"].as_array().unwrap().len(),
+        1
+    );
     assert_eq!(out(&broker, "user remove alice app"), "alice removed\napp removed\n");
     for (line, step) in [
         ("user remove alice", "`milena user list`"),
@@ -78,11 +81,13 @@ fn users_are_added_changed_and_removed() {
         ("user add bob", "--password-file"),
         ("user add bob --password-file -", "the password is empty"),
     ] {
-        let refusal = refusal(&broker, line);
-        assert!(refusal.contains(step), "{line}: {refusal}");
+        let rejection = rejection_reason(&broker, line);
+        assert!(rejection.contains(step), "{line}: {rejection}");
     }
     out(&broker, "user add bob --generate");
-    assert!(refusal(&broker, "user add bob --generate").contains("`milena user password bob`"));
+    assert!(
+        rejection_reason(&broker, "user add bob --generate").contains("`milena user password bob`")
+    );
 }
 
 /// Also checks that a quota does not apply to other clients.
@@ -112,7 +117,7 @@ fn quotas_are_set_and_removed() {
           "limits": { "producer_byte_rate": 1_048_576.0, "request_percentage": 50.0 } },
         { "clients": { "ip": "::1" }, "limits": { "connection_creation_rate": 20.0 } },
     ]);
-    assert_eq!(told(&broker, "quota list --json"), expected);
+    assert_eq!(reported(&broker, "quota list --json"), expected);
     let removal = "quota remove request_percentage --user alice";
     assert_eq!(out(&broker, removal), "user alice: 1 limit removed\n");
     assert_eq!(out(&broker, "quota remove --user alice"), "user alice: 1 limit removed\n");
@@ -123,8 +128,8 @@ fn quotas_are_set_and_removed() {
         ("quota set producer_byte_rate=1 --ip 10.0.0.1", "Invalid configuration key"),
         ("quota set connection_creation_rate=1 --ip localhost", "not a valid IP"),
     ] {
-        let refusal = refusal(&broker, line);
-        assert!(refusal.contains(why), "{line}: {refusal}");
+        let rejection = rejection_reason(&broker, line);
+        assert!(rejection.contains(why), "{line}: {rejection}");
     }
 }
 
@@ -139,18 +144,18 @@ fn a_new_cluster_has_the_users_of_its_file() {
     let setting = format!("initial.users.file={}", users.display());
     let allow = |mode| std::fs::set_permissions(&users, Permissions::from_mode(mode)).unwrap();
     allow(0o644);
-    let refused = serve(&data, &setting);
-    assert!(refused.contains("chmod 600"), "{refused}");
+    let rejected = serve(&data, &setting);
+    assert!(rejected.contains("chmod 600"), "{rejected}");
     allow(0o600);
     let broker = Process::start(&data, &[&setting]);
-    let list = told(&broker, "user list --json");
+    let list = reported(&broker, "user list --json");
     assert_eq!(list[0]["user"], "admin");
     assert_eq!(list[0]["credentials"].as_array().unwrap().len(), 2);
     out(&broker, "user remove admin");
     broker.kill();
     std::fs::remove_file(&users).unwrap();
     let broker = Process::start(&data, &[&setting]);
-    assert_eq!(told(&broker, "user list --json"), json!([]), "the file counts once");
+    assert_eq!(reported(&broker, "user list --json"), json!([]), "the file counts once");
 }
 
 /// A broker on which the user alice authenticates with SCRAM.
@@ -213,7 +218,7 @@ impl LoginFixture {
 fn a_token_logs_in_until_it_expires() {
     let fixture = LoginFixture::start();
     let (broker, alice) = (&fixture.broker, fixture.by_alice());
-    let token = told(broker, &format!("token create --renewer bob --json {alice}"));
+    let token = reported(broker, &format!("token create --renewer bob --json {alice}"));
     let owners = (&token["owner"], &token["renewers"][0]);
     assert_eq!(owners, (&json!("User:alice"), &json!("User:bob")));
     let id = token["token"].as_str().unwrap();
@@ -221,14 +226,14 @@ fn a_token_logs_in_until_it_expires() {
     assert!(list.contains(id) && list.contains("User:alice"), "{list}");
     let program = fixture.by_token(&token);
     assert!(out(broker, &format!("topic list {program}")).contains("there are no topics"));
-    let refused = refusal(broker, &format!("token create {program}"));
-    assert!(refused.contains("with another token"), "{refused}");
-    assert!(refusal(broker, "token list").contains("authenticate as a user"));
+    let rejected = rejection_reason(broker, &format!("token create {program}"));
+    assert!(rejected.contains("with another token"), "{rejected}");
+    assert!(rejection_reason(broker, "token list").contains("authenticate as a user"));
     let renewed = out(broker, &format!("token renew {id} --for 2h {alice}"));
     assert!(renewed.contains("expires in 2 h") || renewed.contains("in 1 h 59 min"), "{renewed}");
     assert_eq!(out(broker, &format!("token expire {id} {alice}")), format!("{id} has expired\n"));
-    let refused = refusal(broker, &format!("topic list {program}"));
-    assert!(refused.contains("invalid credentials"), "{refused}");
+    let rejected = rejection_reason(broker, &format!("topic list {program}"));
+    assert!(rejected.contains("invalid credentials"), "{rejected}");
     assert!(out(broker, &format!("token list {alice}")).contains("there are no tokens"));
 }
 
@@ -291,8 +296,8 @@ fn a_login_replaces_only_a_login_of_the_same_user() {
     let file = directory.path().join("server.properties");
     let add = |command: &str| format!("user {command} --client-config={}", file.display());
     std::fs::write(&file, "log.dirs=/data\n").unwrap();
-    let refused = refusal(&broker, &add("add server"));
-    assert!(refused.contains("does not hold the credentials of server"), "{refused}");
+    let rejected = rejection_reason(&broker, &add("add server"));
+    assert!(rejected.contains("does not hold the credentials of server"), "{rejected}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "log.dirs=/data\n");
     std::fs::remove_file(&file).unwrap();
     out(&broker, &add("add server"));
@@ -301,12 +306,12 @@ fn a_login_replaces_only_a_login_of_the_same_user() {
 
 /// Logs, metrics and settings must not reveal enough to authenticate as a user.
 #[test]
-fn passwords_and_tokens_are_shown_nowhere() {
+fn passwords_and_tokens_are_displayed_nowhere() {
     let fixture = LoginFixture::start_with(&["milena.audit.topic=audit"]);
     let (broker, alice) = (&fixture.broker, fixture.by_alice());
-    let token = told(broker, &format!("token create --json {alice}"));
+    let token = reported(broker, &format!("token create --json {alice}"));
     out(broker, &format!("topic list {}", fixture.by_token(&token)));
-    refusal(broker, &format!("topic list {}", fixture.by("bob", "planted-mistake", "")));
+    rejection_reason(broker, &format!("topic list {}", fixture.by("bob", "planted-mistake", "")));
     let mut audit = String::new();
     until("the audit topic has the last change", || {
         audit = out(broker, "topic consume audit --exit");
@@ -319,7 +324,7 @@ fn passwords_and_tokens_are_shown_nowhere() {
     let mut metrics = String::new();
     http.read_to_string(&mut metrics).unwrap();
     let data = fixture.directory.path().join("data/__cluster_metadata-0/00000000000000000000.log");
-    let shown = [
+    let displayed = [
         ("log", std::fs::read_to_string(fixture.directory.path().join("log")).unwrap()),
         ("metrics", metrics),
         ("audit topic", audit),
@@ -329,7 +334,7 @@ fn passwords_and_tokens_are_shown_nowhere() {
     ];
     let secret = token["secret"].as_str().unwrap();
     let planted = [LoginFixture::PASSWORD, LoginFixture::TOKEN_KEY, "planted-mistake", secret];
-    for (place, text) in &shown {
+    for (place, text) in &displayed {
         assert!(text.len() > 100, "{place}: {text}");
         for secret in planted {
             assert!(!text.contains(secret), "{secret} is in the {place}");

@@ -145,11 +145,11 @@ impl Admin {
         let connection = self.client.any().await?;
         let response = connection.ask(&filter_fields!(DescribeAclsRequest, filter)).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("ACLs"))?;
+            .map_err(|rejected| rejected.of("ACLs"))?;
         let acls = response.resources.iter().flat_map(|resource| {
             resource.acls.iter().map(|acl| described(resource, acl).ok_or_else(unknown_code))
         });
-        acls.collect::<Result<_, Refused>>().map_err(|refused| refused.of("ACLs"))
+        acls.collect::<Result<_, Refused>>().map_err(|rejected| rejected.of("ACLs"))
     }
 
     /// Creates ACLs and returns a result for each. Creating an ACL that already exists succeeds.

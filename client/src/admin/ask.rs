@@ -61,7 +61,7 @@ impl Admin {
         let deadline = Instant::now() + self.client.options().patience;
         let mut backoff = Backoff::default();
         loop {
-            let asked_at = Instant::now();
+            let requested_at = Instant::now();
             let outcome = ask().await;
             let is_passing = match &outcome {
                 Err(ClientError::Unreachable { .. }) => true,
@@ -76,7 +76,7 @@ impl Admin {
                 Ok(_) => false,
             };
             // Give up if another attempt as slow as this one would miss the deadline.
-            if !is_passing || Instant::now() + asked_at.elapsed() >= deadline {
+            if !is_passing || Instant::now() + requested_at.elapsed() >= deadline {
                 return outcome;
             }
             sleep(backoff.next_delay()).await;
@@ -146,22 +146,22 @@ mod tests {
 
     /// The first command after startup succeeds, and permanent errors are not retried.
     #[tokio::test(start_paused = true)]
-    async fn a_broker_that_is_not_the_coordinator_yet_is_asked_again() {
+    async fn a_broker_that_is_not_the_coordinator_yet_is_retried() {
         let admin = Admin::new(Client::unconnected(ClientOptions::new("127.0.0.1:1")));
-        let asked = Cell::new(0);
-        let answer = async |code: ErrorCode| {
-            asked.set(asked.get() + 1);
-            let code = if asked.get() < 4 { code } else { ErrorCode::NONE };
-            Refused::check(code, None).map_err(|refused| refused.of("it"))
+        let requested = Cell::new(0);
+        let response = async |code: ErrorCode| {
+            requested.set(requested.get() + 1);
+            let code = if requested.get() < 4 { code } else { ErrorCode::NONE };
+            Refused::check(code, None).map_err(|rejected| rejected.of("it"))
         };
         let passing = ErrorCode::NOT_COORDINATOR;
         admin
-            .retry_on_coordinator(|| answer(passing))
+            .retry_on_coordinator(|| response(passing))
             .await
             .expect("the broker is the coordinator by then");
-        assert_eq!(asked.replace(0), 4);
-        let refused = admin.retry_on_coordinator(|| answer(ErrorCode::GROUP_ID_NOT_FOUND)).await;
-        assert_eq!(refused.unwrap_err().code(), Some(ErrorCode::GROUP_ID_NOT_FOUND));
-        assert_eq!(asked.get(), 1);
+        assert_eq!(requested.replace(0), 4);
+        let rejected = admin.retry_on_coordinator(|| response(ErrorCode::GROUP_ID_NOT_FOUND)).await;
+        assert_eq!(rejected.unwrap_err().code(), Some(ErrorCode::GROUP_ID_NOT_FOUND));
+        assert_eq!(requested.get(), 1);
     }
 }

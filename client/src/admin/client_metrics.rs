@@ -18,7 +18,7 @@ impl Admin {
         let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of("client metrics subscriptions"))?;
+            .map_err(|rejected| rejected.of("client metrics subscriptions"))?;
         Ok(response.config_resources.iter().map(|one| one.resource_name.to_string()).collect())
     }
 

@@ -146,17 +146,17 @@ impl QuorumStatus {
         ends.max().unwrap_or(0) - replica.log_end_offset.0.max(0)
     }
 
-    /// Returns the voters that were last caught up more than `patience` ago, according to the
+    /// Returns the voters that were last caught up more than `timeout` ago, according to the
     /// leader.
     #[must_use]
-    pub fn behind(&self, patience: Duration) -> Vec<NodeId> {
-        self.stale_voters(patience, |voter| voter.last_caught_up)
+    pub fn behind(&self, timeout: Duration) -> Vec<NodeId> {
+        self.stale_voters(timeout, |voter| voter.last_caught_up)
     }
 
-    /// Returns the voters that last fetched more than `patience` ago, according to the leader.
+    /// Returns the voters that last fetched more than `timeout` ago, according to the leader.
     #[must_use]
-    pub fn silent(&self, patience: Duration) -> Vec<NodeId> {
-        self.stale_voters(patience, |voter| voter.last_fetch)
+    pub fn silent(&self, timeout: Duration) -> Vec<NodeId> {
+        self.stale_voters(timeout, |voter| voter.last_fetch)
     }
 
     /// Returns the time since a node last fetched, according to the leader; `None` if unknown.
@@ -170,19 +170,19 @@ impl QuorumStatus {
         u64::try_from(now.saturating_sub(last)).ok().map(Duration::from_millis)
     }
 
-    /// Returns the voters other than the leader whose timestamp is older than `patience`.
+    /// Returns the voters other than the leader whose timestamp is older than `timeout`.
     fn stale_voters(
         &self,
-        patience: Duration,
+        timeout: Duration,
         last: impl Fn(&QuorumReplica) -> Timestamp,
     ) -> Vec<NodeId> {
         let leader = self.voters.iter().find(|voter| voter.node_id == self.leader_id);
         // The leader's own timestamp is the time of the response.
         let now = leader.map_or(-1, |leader| leader.last_caught_up.0);
-        let patience = i64::try_from(patience.as_millis()).unwrap_or(i64::MAX);
+        let timeout = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         let is_left = |voter: &&QuorumReplica| {
             let last = last(voter).0;
-            last < 0 || now.saturating_sub(last) > patience
+            last < 0 || now.saturating_sub(last) > timeout
         };
         let others = self.voters.iter().filter(|voter| voter.node_id != self.leader_id);
         others.filter(is_left).map(|voter| voter.node_id).collect()
@@ -206,7 +206,7 @@ impl Admin {
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
         let response = connection.ask(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the cluster"))?;
+            .map_err(|rejected| rejected.of("the cluster"))?;
         let brokers = response.brokers.iter().map(|broker| DescribedBroker {
             node_id: broker.broker_id,
             address: host_and_port(&broker.host, broker.port),
@@ -227,7 +227,7 @@ impl Admin {
     /// When no broker responds, or the quorum has no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumStatus, ClientError> {
         let response = self.client.ask_any(&QuorumStatus::request()).await?;
-        QuorumStatus::read(&response).map_err(|refused| refused.of("the metadata quorum"))
+        QuorumStatus::read(&response).map_err(|rejected| rejected.of("the metadata quorum"))
     }
 
     /// Returns the voters as the connected node knows them. Works without a quorum leader.
@@ -244,7 +244,7 @@ impl Admin {
         let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
         let response = connection.ask(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the controllers"))?;
+            .map_err(|rejected| rejected.of("the controllers"))?;
         let voters = response.brokers.iter();
         let voters = voters.map(|one| (one.broker_id, host_and_port(&one.host, one.port)));
         Ok(KnownVoters {

@@ -90,7 +90,7 @@ impl ConfigResource {
         let mut configs = Vec::new();
         for result in connection.ask(request).await?.results {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(&self.shown))?;
+                .map_err(|rejected| rejected.of(&self.shown))?;
             configs.extend(result.configs);
         }
         Ok(configs)
@@ -124,7 +124,7 @@ impl ConfigResource {
         let response = connection.ask(&request).await?;
         for result in &response.responses {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(&self.shown))?;
+                .map_err(|rejected| rejected.of(&self.shown))?;
         }
         Ok(())
     }

@@ -81,7 +81,7 @@ pub(super) fn is_found(
     if matches!(code, ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION) {
         return Ok(false);
     }
-    Refused::check(code, message).map_err(|refused| refused.of(format!("group {group}")))?;
+    Refused::check(code, message).map_err(|rejected| rejected.of(format!("group {group}")))?;
     Ok(true)
 }
 

@@ -80,8 +80,8 @@ impl Admin {
     pub async fn describe_log_dirs(&self, node_id: NodeId) -> Result<Vec<LogDir>, ClientError> {
         let directories = self.all_log_dirs(node_id).await?;
         if directories.iter().any(|directory| directory.is_offline) {
-            let refused = Refused { code: ErrorCode::KAFKA_STORAGE_ERROR, message: None };
-            return Err(refused.of(format!("log directories of {node_id}")));
+            let rejected = Refused { code: ErrorCode::KAFKA_STORAGE_ERROR, message: None };
+            return Err(rejected.of(format!("log directories of {node_id}")));
         }
         let described = |status: LogDirStatus| {
             let LogDirStatus { path, total_bytes, usable_bytes, replicas, .. } = status;
@@ -115,13 +115,13 @@ impl Admin {
         });
         let request = DescribeLogDirsRequest { topics };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
-        let refused = |refused: Refused| refused.of(format!("log directories of {node_id}"));
-        Refused::check(response.error_code, None).map_err(refused)?;
+        let rejected = |rejected: Refused| rejected.of(format!("log directories of {node_id}"));
+        Refused::check(response.error_code, None).map_err(rejected)?;
         let mut directories = Vec::new();
         for result in &response.results {
             let is_offline = result.error_code == ErrorCode::KAFKA_STORAGE_ERROR;
             if !is_offline {
-                Refused::check(result.error_code, None).map_err(refused)?;
+                Refused::check(result.error_code, None).map_err(rejected)?;
             }
             directories.push(directory(result, is_offline));
         }

@@ -55,7 +55,8 @@ impl Admin {
             return Err(connection.unsupported::<ElectLeadersRequest>());
         }
         let response = connection.ask(&request).await?;
-        Refused::check(response.error_code, None).map_err(|refused| refused.of("the election"))?;
+        Refused::check(response.error_code, None)
+            .map_err(|rejected| rejected.of("the election"))?;
         let results = response.replica_election_results.iter().flat_map(|topic| {
             topic.partition_result.iter().map(|one| {
                 let place = (topic.topic.to_string(), one.partition_id);

@@ -45,10 +45,10 @@ impl Admin {
         }
         let response = connection.ask(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("feature levels"))?;
+            .map_err(|rejected| rejected.of("feature levels"))?;
         for result in &response.results {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(format!("feature {}", result.feature)))?;
+                .map_err(|rejected| rejected.of(format!("feature {}", result.feature)))?;
         }
         Ok(())
     }

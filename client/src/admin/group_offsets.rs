@@ -46,9 +46,9 @@ impl Admin {
             .collect();
         let response = send_commit(&connection, &commit_request(group, &offsets)).await?;
         let each = response.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|answer| {
-                let place = (topic.name.to_string(), answer.partition_index);
-                (place, Refused::check(answer.error_code, None))
+            topic.partitions.iter().map(|reply| {
+                let place = (topic.name.to_string(), reply.partition_index);
+                (place, Refused::check(reply.error_code, None))
             })
         });
         Ok(each.collect())
@@ -86,6 +86,6 @@ impl Admin {
         std::iter::once(response.error_code)
             .chain(results.map(|result| result.error_code))
             .try_for_each(|code| Refused::check(code, None))
-            .map_err(|refused| refused.of(format!("offsets of group {}", request.group_id)))
+            .map_err(|rejected| rejected.of(format!("offsets of group {}", request.group_id)))
     }
 }

@@ -59,7 +59,7 @@ impl Admin {
     /// When the broker does not respond.
     pub async fn groups_of(&self, node_id: NodeId) -> Result<Vec<ListedGroup>, ClientError> {
         let (groups, completeness) = self.available_groups_of(node_id).await?;
-        completeness.map_err(|refused| refused.of(format!("groups of {node_id}")))?;
+        completeness.map_err(|rejected| rejected.of(format!("groups of {node_id}")))?;
         Ok(groups)
     }
 
@@ -134,9 +134,9 @@ impl Admin {
         }
         let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         let response = connection.ask(&request).await?;
-        let refused = |refused: Refused| refused.of(format!("group {group}"));
+        let rejected = |rejected: Refused| rejected.of(format!("group {group}"));
         let found = response.groups.into_iter().next();
-        let found = found.ok_or_else(|| refused(not_found()))?;
+        let found = found.ok_or_else(|| rejected(not_found()))?;
         // Before version 6, a group that does not exist is reported as `Dead`.
         let is_missing =
             found.error_code == ErrorCode::GROUP_ID_NOT_FOUND || *found.group_state == *"Dead";
@@ -148,9 +148,9 @@ impl Admin {
                 return Ok(DescribedGroup::from(found).into());
             }
         }
-        Refused::check(found.error_code, found.error_message.as_deref()).map_err(refused)?;
+        Refused::check(found.error_code, found.error_message.as_deref()).map_err(rejected)?;
         if is_missing {
-            return Err(refused(not_found()));
+            return Err(rejected(not_found()));
         }
         let members = found.members.iter().map(|member| GroupMember {
             member_id: member.member_id.to_string(),
@@ -184,7 +184,7 @@ impl Admin {
         let response = connection.ask(&request).await?;
         let code = response.results.first().map(|result| result.error_code);
         Refused::check(code.unwrap_or(ErrorCode::GROUP_ID_NOT_FOUND), None)
-            .map_err(|refused| refused.of(format!("group {group}")))
+            .map_err(|rejected| rejected.of(format!("group {group}")))
     }
 }
 

@@ -51,7 +51,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("the voter change of node {node_id}")))
+            .map_err(|rejected| rejected.of(format!("the voter change of node {node_id}")))
     }
 
     /// Removes a voter from the metadata quorum, and waits until the change is committed.
@@ -70,7 +70,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("the voter change of node {node_id}")))
+            .map_err(|rejected| rejected.of(format!("the voter change of node {node_id}")))
     }
 
     /// Removes a broker's registration from the cluster. If it still runs, it leads no partition
@@ -82,7 +82,7 @@ impl Admin {
         let request = UnregisterBrokerRequest { broker_id: node_id };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("broker {node_id}")))
+            .map_err(|rejected| rejected.of(format!("broker {node_id}")))
     }
 
     /// Unregisters a controller that is permanently gone and is not a voter (KIP-1312).
@@ -94,6 +94,6 @@ impl Admin {
         let request = UnregisterControllerRequest { controller_id: node_id };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("controller {node_id}")))
+            .map_err(|rejected| rejected.of(format!("controller {node_id}")))
     }
 }

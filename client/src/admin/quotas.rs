@@ -93,7 +93,7 @@ impl Admin {
         let request = DescribeClientQuotasRequest { components, strict };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the list of quotas"))?;
+            .map_err(|rejected| rejected.of("the list of quotas"))?;
         let mut found: Vec<(QuotaEntity, Quotas)> =
             response.entries.iter().flatten().map(described).collect();
         found.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -128,7 +128,7 @@ impl Admin {
         let response = self.client.ask_controller(&request).await?;
         for result in &response.entries {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(format!("quotas of {entity}")))?;
+                .map_err(|rejected| rejected.of(format!("quotas of {entity}")))?;
         }
         Ok(())
     }

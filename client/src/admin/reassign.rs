@@ -112,7 +112,7 @@ impl Admin {
         };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the reassignments"))?;
+            .map_err(|rejected| rejected.of("the reassignments"))?;
         let mut begun = Vec::new();
         for topic in &response.responses {
             for one in &topic.partitions {
@@ -132,7 +132,7 @@ impl Admin {
             ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics: None };
         let response = self.client.ask_any(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the reassignments"))?;
+            .map_err(|rejected| rejected.of("the reassignments"))?;
         let of_topic = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|one| Reassignment {
                 topic: topic.name.to_string(),
@@ -155,11 +155,12 @@ impl Admin {
         });
         let led: Vec<(&Reassignment, NodeId)> = led.collect();
         let new = led.iter().flat_map(|(one, _)| one.adding.iter().copied());
-        let asked: BTreeSet<NodeId> = led.iter().map(|(_, leader)| *leader).chain(new).collect();
+        let requested: BTreeSet<NodeId> =
+            led.iter().map(|(_, leader)| *leader).chain(new).collect();
         let partitions: Vec<TopicPartition> =
             led.iter().map(|(one, _)| (one.topic.clone(), one.partition)).collect();
         let mut sizes = BTreeMap::new();
-        for node_id in asked {
+        for node_id in requested {
             sizes.insert(
                 node_id,
                 self.replica_sizes(node_id, &partitions).await.unwrap_or_default(),

@@ -51,10 +51,10 @@ impl Admin {
         }
         let mut found = BTreeMap::new();
         for (node_id, partitions) in of_leaders {
-            for (index, answer) in
+            for (index, response) in
                 self.ask_leader(node_id, topic, &partitions, spec, isolation).await
             {
-                found.insert(index, answer?);
+                found.insert(index, response?);
             }
         }
         Ok(found.into_values().collect())
@@ -71,16 +71,16 @@ impl Admin {
         isolation: Isolation,
     ) -> PartitionOffsets {
         let (of_leaders, mut found) = by_leader(topic, partitions);
-        let mut asked = JoinSet::new();
+        let mut requested = JoinSet::new();
         for (node_id, partitions) in of_leaders {
             let (admin, name) = (self.clone(), Arc::clone(&topic.name));
-            asked.spawn(async move {
+            requested.spawn(async move {
                 admin.ask_leader(node_id, &name, &partitions, spec, isolation).await
             });
         }
         // A task that panicked returns no result.
-        while let Some(Ok(answers)) = asked.join_next().await {
-            found.extend(answers);
+        while let Some(Ok(responses)) = requested.join_next().await {
+            found.extend(responses);
         }
         found
     }
@@ -140,7 +140,7 @@ impl Admin {
     ) -> BTreeMap<PartitionIndex, Result<Offset, ClientError>> {
         let partitions: Vec<PartitionIndex> = before.keys().copied().collect();
         let (of_leaders, mut trimmed) = by_leader(topic, &partitions);
-        let mut asked = JoinSet::new();
+        let mut requested = JoinSet::new();
         for (node_id, partitions) in of_leaders {
             let request = DeleteRecordsRequest {
                 topics: vec![DeleteRecordsTopic {
@@ -150,17 +150,17 @@ impl Admin {
                 timeout_ms: self.timeout_ms(),
             };
             let (client, name) = (self.client.clone(), Arc::clone(&topic.name));
-            asked.spawn(async move {
-                let answered = async { client.broker(node_id).await?.ask(&request).await }.await;
-                match answered {
+            requested.spawn(async move {
+                let responded = async { client.broker(node_id).await?.ask(&request).await }.await;
+                match responded {
                     Ok(response) => trimmed_by(&name, &partitions, &response),
                     Err(error) => error_for_each(&partitions, &error),
                 }
             });
         }
         // A task that panicked returns no result.
-        while let Some(Ok(answers)) = asked.join_next().await {
-            trimmed.extend(answers);
+        while let Some(Ok(responses)) = requested.join_next().await {
+            trimmed.extend(responses);
         }
         trimmed
     }
@@ -184,7 +184,7 @@ impl Admin {
             let results = response.topics.iter().flat_map(|topic| &topic.partitions);
             let what = || format!("trimming {topic} {partition}");
             let result = results.into_iter().next().ok_or_else(|| missing().of(what()))?;
-            Refused::check(result.error_code, None).map_err(|refused| refused.of(what()))?;
+            Refused::check(result.error_code, None).map_err(|rejected| rejected.of(what()))?;
             Ok(result.low_watermark)
         })
         .await
@@ -200,7 +200,7 @@ fn by_leader<T>(
     partitions: &[PartitionIndex],
 ) -> (BTreeMap<NodeId, Vec<PartitionIndex>>, PartitionResults<T>) {
     let mut of_leaders: BTreeMap<NodeId, Vec<PartitionIndex>> = BTreeMap::new();
-    let mut refused = BTreeMap::new();
+    let mut rejected = BTreeMap::new();
     for index in partitions {
         let known = topic.partitions.iter().find(|partition| partition.index == *index);
         if let Some(leader) = known.and_then(|partition| partition.leader) {
@@ -212,9 +212,9 @@ fn by_leader<T>(
         let message = format!("no leader; its replicas are on {}", replicas.join(", "));
         let code = ErrorCode::LEADER_NOT_AVAILABLE;
         let what = format!("partition {index} of topic {}", topic.name);
-        refused.insert(*index, Err(Refused { code, message: Some(message) }.of(what)));
+        rejected.insert(*index, Err(Refused { code, message: Some(message) }.of(what)));
     }
-    (of_leaders, refused)
+    (of_leaders, rejected)
 }
 
 /// Returns the same error for each partition.
@@ -237,13 +237,13 @@ fn trimmed_by(
     response: &DeleteRecordsResponse,
 ) -> PartitionResults<Offset> {
     let what = |index: PartitionIndex| format!("trimming {topic} {index}");
-    let unanswered = |index: &PartitionIndex| (*index, Err(missing().of(what(*index))));
-    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(unanswered).collect();
-    for answer in response.topics.iter().flat_map(|topic| &topic.partitions) {
-        let index = answer.partition_index;
-        let outcome = Refused::check(answer.error_code, None);
-        let outcome = outcome.map_err(|refused| refused.of(what(index)));
-        trimmed.insert(index, outcome.map(|()| answer.low_watermark));
+    let pending = |index: &PartitionIndex| (*index, Err(missing().of(what(*index))));
+    let mut trimmed: PartitionResults<Offset> = partitions.iter().map(pending).collect();
+    for reply in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        let index = reply.partition_index;
+        let outcome = Refused::check(reply.error_code, None);
+        let outcome = outcome.map_err(|rejected| rejected.of(what(index)));
+        trimmed.insert(index, outcome.map(|()| reply.low_watermark));
     }
     trimmed
 }

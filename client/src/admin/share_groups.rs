@@ -54,13 +54,14 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Option<SharePosition>>, ClientError> {
         let (_, connection) = self.client.coordinator(group).await?;
-        let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
+        let requested =
+            DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![requested] };
         let response = connection.ask(&request).await?;
-        let refused = |refused: Refused| refused.of(format!("offsets of share group {group}"));
+        let rejected = |rejected: Refused| rejected.of(format!("offsets of share group {group}"));
         let mut offsets = BTreeMap::new();
         for found in &response.groups {
-            Refused::check(found.error_code, found.error_message.as_deref()).map_err(refused)?;
+            Refused::check(found.error_code, found.error_message.as_deref()).map_err(rejected)?;
             for topic in &found.topics {
                 for partition in &topic.partitions {
                     let place = (topic.topic_name.to_string(), partition.partition_index);
@@ -107,11 +108,11 @@ impl Admin {
             AlterShareGroupOffsetsRequest { group_id: group.into(), topics: named.collect() };
         let response = connection.ask(&request).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("share group {group}")))?;
+            .map_err(|rejected| rejected.of(format!("share group {group}")))?;
         let each = response.responses.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|answer| {
-                let place = (topic.topic_name.to_string(), answer.partition_index);
-                (place, Refused::check(answer.error_code, answer.error_message.as_deref()))
+            topic.partitions.iter().map(|reply| {
+                let place = (topic.topic_name.to_string(), reply.partition_index);
+                (place, Refused::check(reply.error_code, reply.error_message.as_deref()))
             })
         });
         Ok(each.collect())

@@ -77,7 +77,7 @@ impl Admin {
         };
         let response = self.client.ask_controller(&request).await?;
         Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of("a delegation token"))?;
+            .map_err(|rejected| rejected.of("a delegation token"))?;
         let owner = principal(&response.principal_type, &response.principal_name);
         let requester = principal(
             &response.token_requester_principal_type,
@@ -108,7 +108,7 @@ impl Admin {
         let owners = (!owners.is_empty()).then(|| owners.iter().map(owner).collect());
         let response = self.client.ask_any(&DescribeDelegationTokenRequest { owners }).await?;
         Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of("the list of delegation tokens"))?;
+            .map_err(|rejected| rejected.of("the list of delegation tokens"))?;
         let mut tokens: Vec<DelegationToken> = response.tokens.iter().map(described).collect();
         tokens.sort_by(|one, other| {
             (&one.owner, one.expires_at, &one.id).cmp(&(&other.owner, other.expires_at, &other.id))
@@ -133,7 +133,7 @@ impl Admin {
         };
         let response = self.client.ask_controller(&request).await?;
         Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of("the delegation token"))?;
+            .map_err(|rejected| rejected.of("the delegation token"))?;
         Ok(response.expiry_timestamp_ms)
     }
 
@@ -153,7 +153,7 @@ impl Admin {
         };
         let response = self.client.ask_controller(&request).await?;
         Refused::check(response.error_code, None)
-            .map_err(|refused| refused.of("the delegation token"))?;
+            .map_err(|rejected| rejected.of("the delegation token"))?;
         Ok(response.expiry_timestamp_ms)
     }
 }

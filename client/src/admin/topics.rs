@@ -112,7 +112,7 @@ impl Admin {
         let mut entries = Vec::new();
         for result in self.send_create_topics(&[topic], true).await? {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(format!("topic {}", result.name)))?;
+                .map_err(|rejected| rejected.of(format!("topic {}", result.name)))?;
             entries.extend(result.configs.into_iter().flatten().map(|config| ConfigEntry {
                 name: config.name.to_string(),
                 value: config.value.map(|value| value.to_string()),
@@ -187,7 +187,7 @@ impl Admin {
         self.client.forget(&[topic]);
         for result in &response.results {
             Refused::check(result.error_code, result.error_message.as_deref())
-                .map_err(|refused| refused.of(format!("topic {topic}")))?;
+                .map_err(|rejected| rejected.of(format!("topic {topic}")))?;
         }
         Ok(())
     }

@@ -143,7 +143,7 @@ impl Admin {
         };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
         let what = || format!("the transactions of {node_id}");
-        Refused::check(response.error_code, None).map_err(|refused| refused.of(what()))?;
+        Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
         if let Some(unknown) = response.unknown_state_filters.first() {
             let message = Some(format!("{unknown} is not a transaction state"));
             return Err(Refused { code: ErrorCode::INVALID_REQUEST, message }.of(what()));
@@ -175,7 +175,7 @@ impl Admin {
         let found = self.describe_transactions_at(coordinator, &[id]).await?.into_iter().next();
         let missing = Refused { code: ErrorCode::TRANSACTIONAL_ID_NOT_FOUND, message: None };
         let found = found.map_or(Err(missing), |(_, described)| described);
-        found.map_err(|refused| refused.of(format!("transactional id {id}")))
+        found.map_err(|rejected| rejected.of(format!("transactional id {id}")))
     }
 
     /// Describes transactional ids that one broker coordinates, without retries.
@@ -216,18 +216,18 @@ impl Admin {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<Vec<PartitionProducer>, ClientError> {
-        let asked = DescribeProducersTopicRequest {
+        let requested = DescribeProducersTopicRequest {
             name: topic.into(),
             partition_indexes: vec![partition],
         };
-        let request = DescribeProducersRequest { topics: vec![asked] };
+        let request = DescribeProducersRequest { topics: vec![requested] };
         self.retry_on_leader(topic, partition, async |leader| {
             let response = leader.connection.ask(&request).await?;
             let mut producers = Vec::new();
-            for answer in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                Refused::check(answer.error_code, answer.error_message.as_deref())
-                    .map_err(|refused| refused.of(format!("producers of {topic} {partition}")))?;
-                producers.extend(answer.active_producers.iter().map(producer));
+            for reply in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                Refused::check(reply.error_code, reply.error_message.as_deref())
+                    .map_err(|rejected| rejected.of(format!("producers of {topic} {partition}")))?;
+                producers.extend(reply.active_producers.iter().map(producer));
             }
             Ok(producers)
         })
@@ -329,11 +329,11 @@ impl Admin {
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
         self.retry_on_leader(topic, *partition, async |leader| {
             let response = leader.connection.ask(&request).await?;
-            let answers = response.markers.iter().flat_map(|marker| &marker.topics);
-            let answer = answers.flat_map(|topic| &topic.partitions).next();
-            let code = answer.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |answer| answer.error_code);
+            let responses = response.markers.iter().flat_map(|marker| &marker.topics);
+            let reply = responses.flat_map(|topic| &topic.partitions).next();
+            let code = reply.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |reply| reply.error_code);
             Refused::check(code, None)
-                .map_err(|refused| refused.of(format!("aborting in {topic} {partition}")))
+                .map_err(|rejected| rejected.of(format!("aborting in {topic} {partition}")))
         })
         .await
     }
@@ -356,14 +356,14 @@ impl Admin {
         let mut backoff = Backoff::default();
         loop {
             let (_, connection) = self.client.transaction_coordinator(id).await?;
-            let answer = connection.ask(&request).await?;
-            match Refused::check(answer.error_code, None) {
-                Ok(()) => return Ok((answer.producer_id, answer.producer_epoch)),
+            let response = connection.ask(&request).await?;
+            match Refused::check(response.error_code, None) {
+                Ok(()) => return Ok((response.producer_id, response.producer_epoch)),
                 // The open transaction is still being aborted.
-                Err(refused) if refused.code.is_retriable() && Instant::now() < deadline => {
+                Err(error) if error.code.is_retriable() && Instant::now() < deadline => {
                     sleep(backoff.next_delay()).await;
                 }
-                Err(refused) => return Err(refused.of(format!("fencing {id}"))),
+                Err(error) => return Err(error.of(format!("fencing {id}"))),
             }
         }
     }
@@ -378,15 +378,15 @@ fn partitions(found: &DescribeTransactionsTransaction) -> BTreeSet<TopicPartitio
     places.collect()
 }
 
-fn producer(answer: &DescribeProducersProducer) -> PartitionProducer {
+fn producer(response: &DescribeProducersProducer) -> PartitionProducer {
     PartitionProducer {
-        producer_id: answer.producer_id,
+        producer_id: response.producer_id,
         // The protocol has an int32 for the epoch here, and an int16 everywhere else.
-        producer_epoch: ProducerEpoch(i16::try_from(answer.producer_epoch).unwrap_or(i16::MAX)),
-        last_sequence: answer.last_sequence,
-        last_timestamp: answer.last_timestamp,
-        coordinator_epoch: answer.coordinator_epoch,
-        open_from: (answer.current_txn_start_offset >= Offset::ZERO)
-            .then_some(answer.current_txn_start_offset),
+        producer_epoch: ProducerEpoch(i16::try_from(response.producer_epoch).unwrap_or(i16::MAX)),
+        last_sequence: response.last_sequence,
+        last_timestamp: response.last_timestamp,
+        coordinator_epoch: response.coordinator_epoch,
+        open_from: (response.current_txn_start_offset >= Offset::ZERO)
+            .then_some(response.current_txn_start_offset),
     }
 }

@@ -62,8 +62,8 @@ impl fmt::Debug for UserChange {
             Self::SetPassword { user, mechanism, .. } => ("SetPassword", user, mechanism),
             Self::Remove { user, mechanism } => ("Remove", user, mechanism),
         };
-        let mut shown = f.debug_struct(name);
-        shown.field("user", user).field("mechanism", mechanism).finish_non_exhaustive()
+        let mut displayed = f.debug_struct(name);
+        displayed.field("user", user).field("mechanism", mechanism).finish_non_exhaustive()
     }
 }
 
@@ -90,7 +90,7 @@ impl Admin {
         let users = (!names.is_empty()).then(|| names.iter().map(user).collect());
         let response = self.client.ask_any(&DescribeUserScramCredentialsRequest { users }).await?;
         Refused::check(response.error_code, response.error_message.as_deref())
-            .map_err(|refused| refused.of("the list of users"))?;
+            .map_err(|rejected| rejected.of("the list of users"))?;
         let mut each: Each<Vec<UserCredential>> = Vec::new();
         for result in response.results {
             let checked = Refused::check(result.error_code, result.error_message.as_deref());

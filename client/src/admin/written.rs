@@ -80,13 +80,13 @@ impl Admin {
             let mut request = one_batch((topic, topic_id), (partition, leader.epoch), next);
             request.isolation_level = isolation.number();
             let response = leader.connection.submit(&request, version)?.wait().await?;
-            Refused::check(response.error_code, None).map_err(|refused| refused.of(what()))?;
-            let answer = response.responses.iter().flat_map(|topic| &topic.partitions).next();
-            let answer = answer.ok_or_else(|| missing().of(what()))?;
-            Refused::check(answer.error_code, None).map_err(|refused| refused.of(what()))?;
+            Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
+            let reply = response.responses.iter().flat_map(|topic| &topic.partitions).next();
+            let reply = reply.ok_or_else(|| missing().of(what()))?;
+            Refused::check(reply.error_code, None).map_err(|rejected| rejected.of(what()))?;
             let before = next;
-            let aborted = AbortedProducers::new(answer, isolation);
-            match answer.records.as_ref().and_then(|records| first(records, aborted, &mut next)) {
+            let aborted = AbortedProducers::new(reply, isolation);
+            match reply.records.as_ref().and_then(|records| first(records, aborted, &mut next)) {
                 Some(found) => return Ok(Some(found)),
                 // The response was empty.
                 None if next == before => return Ok(None),

@@ -72,7 +72,7 @@ async fn ask(
     let request = request(options, wanted);
     let limit = options.max_wait.saturating_add(client.options().connection.request_timeout);
     let response = connection.submit(&request, version)?.wait_at_most(limit).await?;
-    Refused::check(response.error_code, None).map_err(|refused| refused.of("fetching"))?;
+    Refused::check(response.error_code, None).map_err(|rejected| rejected.of("fetching"))?;
     Ok(response)
 }
 
@@ -114,13 +114,13 @@ fn milliseconds(wait: Duration) -> i32 {
 }
 
 fn read(
-    answer: &FetchPartitionResponse,
+    response: &FetchPartitionResponse,
     wanted: &FetchTarget,
     options: &ConsumerOptions,
 ) -> Result<FetchedPartition, ClientError> {
     let what = || format!("reading {} {}", wanted.key.0, wanted.key.1);
-    Refused::check(answer.error_code, None).map_err(|refused| refused.of(what()))?;
-    record::read(&wanted.key, wanted.offset, answer, options).map_err(|why| {
+    Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
+    record::read(&wanted.key, wanted.offset, response, options).map_err(|why| {
         ClientError::Unreadable { topic: wanted.key.0.to_string(), partition: wanted.key.1, why }
     })
 }

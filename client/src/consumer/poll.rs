@@ -289,8 +289,8 @@ impl Consumer {
                 continue;
             }
             let Some((node_id, epoch)) = metadata.leader(&key.0, key.1) else {
-                let refused = Refused { code: ErrorCode::LEADER_NOT_AVAILABLE, message: None };
-                assigned.fail(refused.of(format!("the leader of {} {}", key.0, key.1)));
+                let rejected = Refused { code: ErrorCode::LEADER_NOT_AVAILABLE, message: None };
+                assigned.fail(rejected.of(format!("the leader of {} {}", key.0, key.1)));
                 continue;
             };
             let (key, generation) = (key.clone(), assigned.generation);
@@ -343,18 +343,18 @@ impl Consumer {
         });
     }
 
-    /// Returns the error for a starting offset that was not found within the client's `patience`,
+    /// Returns the error for a starting offset that was not found within the client's `timeout`,
     /// at most once per such period.
     fn take_start_timeout(&mut self) -> Option<ClientError> {
-        let (now, patience) = (Instant::now(), self.client.options().patience);
+        let (now, timeout) = (Instant::now(), self.client.options().patience);
         let mut open = self.partitions.iter_mut().filter(|(_, one)| one.fetched.is_none());
         let (key, late) = open.find(|(_, one)| {
-            one.trouble.is_some() && now.duration_since(one.unplaced_at) >= patience
+            one.trouble.is_some() && now.duration_since(one.unplaced_at) >= timeout
         })?;
         late.unplaced_at = now;
         Some(ClientError::GaveUp {
             what: format!("the start of partition {} of topic {} was not found", key.1, key.0),
-            after: patience,
+            after: timeout,
             last: late.trouble.as_ref().map(ToString::to_string),
         })
     }
@@ -402,9 +402,9 @@ impl Consumer {
             Err(error) if error.is_retriable() => return Ok(()),
             Err(error) => return Err(error),
         };
-        let asked = self.partitions.iter_mut().filter(|(key, _)| topics.contains(&key.0));
+        let requested = self.partitions.iter_mut().filter(|(key, _)| topics.contains(&key.0));
         let mut missing = None;
-        for (key, assigned) in asked {
+        for (key, assigned) in requested {
             assigned.is_stale = false;
             let Some(topic) = metadata.topic(&key.0) else { continue };
             let count = topic.partitions.len();
@@ -416,8 +416,8 @@ impl Consumer {
         let trouble = topics.iter().find_map(|topic| {
             let code = *metadata.troubles.get(topic)?;
             let is_missing = code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-            let refused = Refused { code, message: None };
-            (is_missing || !code.is_retriable()).then(|| refused.of(format!("topic {topic}")))
+            let rejected = Refused { code, message: None };
+            (is_missing || !code.is_retriable()).then(|| rejected.of(format!("topic {topic}")))
         });
         missing.or(trouble).map_or(Ok(()), Err)
     }

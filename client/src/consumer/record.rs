@@ -71,10 +71,10 @@ pub(super) struct FetchedPartition {
 pub(crate) fn read_records(
     key: &Key,
     from: Offset,
-    answer: &FetchPartitionResponse,
+    response: &FetchPartitionResponse,
     options: &ConsumerOptions,
 ) -> Result<Vec<ConsumedRecord>, String> {
-    read(key, from, answer, options).map(|read| read.records)
+    read(key, from, response, options).map(|read| read.records)
 }
 
 /// Decodes the records from offset `from` on. Records before an unreadable batch are returned
@@ -85,11 +85,11 @@ pub(crate) fn read_records(
 pub(super) fn read(
     key: &Key,
     from: Offset,
-    answer: &FetchPartitionResponse,
+    response: &FetchPartitionResponse,
     options: &ConsumerOptions,
 ) -> Result<FetchedPartition, String> {
-    let bytes = answer.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
-    let mut aborted = AbortedProducers::new(answer, options.isolation);
+    let bytes = response.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
+    let mut aborted = AbortedProducers::new(response, options.isolation);
     let mut reading = RecordCollector { key, from, options, records: Vec::new() };
     let mut next = from;
     let mut batches = Batches::new(&bytes);
@@ -110,9 +110,9 @@ pub(super) fn read(
         return Err(format!("at offset {from}: {why}"));
     }
     let ends = Ends {
-        log_start_offset: answer.log_start_offset,
-        high_watermark: answer.high_watermark,
-        last_stable_offset: answer.last_stable_offset,
+        log_start_offset: response.log_start_offset,
+        high_watermark: response.high_watermark,
+        last_stable_offset: response.last_stable_offset,
     };
     Ok(FetchedPartition { records: reading.records, next, ends })
 }
@@ -143,22 +143,22 @@ impl RecordCollector<'_> {
     /// Verifies a batch and adds its records, unless they are filtered out.
     fn add_verified_batch(
         &mut self,
-        answer: &Bytes,
+        response: &Bytes,
         batch: &Batch<'_>,
         aborted: &mut AbortedProducers,
     ) -> Result<(), String> {
         if self.options.verify {
             batch.verify_crc().map_err(|error| error.to_string())?;
         }
-        if aborted.is_filtered(batch) { Ok(()) } else { self.add_batch(answer, batch) }
+        if aborted.is_filtered(batch) { Ok(()) } else { self.add_batch(response, batch) }
     }
 
     /// Adds a batch's records. Keys and values share the memory of the response, or of the batch's
     /// decompressed bytes.
-    fn add_batch(&mut self, answer: &Bytes, batch: &Batch<'_>) -> Result<(), String> {
+    fn add_batch(&mut self, response: &Bytes, batch: &Batch<'_>) -> Result<(), String> {
         let codec = batch.attributes().codec().ok_or("it has an unknown codec")?;
         let plain = if codec == Compression::None {
-            answer.slice_ref(batch.records_bytes())
+            response.slice_ref(batch.records_bytes())
         } else {
             let mut out = Vec::new();
             let limit = self.options.max_batch_bytes;
@@ -208,9 +208,9 @@ pub(crate) struct AbortedProducers {
 }
 
 impl AbortedProducers {
-    pub(crate) fn new(answer: &FetchPartitionResponse, isolation: Isolation) -> Self {
+    pub(crate) fn new(response: &FetchPartitionResponse, isolation: Isolation) -> Self {
         let mut ahead = match isolation {
-            Isolation::ReadCommitted => answer.aborted_transactions.clone().unwrap_or_default(),
+            Isolation::ReadCommitted => response.aborted_transactions.clone().unwrap_or_default(),
             Isolation::ReadUncommitted => Vec::new(),
         };
         ahead.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
@@ -265,7 +265,7 @@ mod tests {
         builder.build().expect("there is such a codec")
     }
 
-    fn answer(batches: &[Bytes], aborted: &[(i64, i64)]) -> FetchPartitionResponse {
+    fn respond(batches: &[Bytes], aborted: &[(i64, i64)]) -> FetchPartitionResponse {
         let aborted = aborted.iter().map(|(producer, first)| FetchAbortedTransaction {
             producer_id: ProducerId(*producer),
             first_offset: Offset(*first),
@@ -277,10 +277,11 @@ mod tests {
         }
     }
 
-    fn values(answer: &FetchPartitionResponse, isolation: Isolation, from: i64) -> Vec<String> {
+    fn values(response: &FetchPartitionResponse, isolation: Isolation, from: i64) -> Vec<String> {
         let key = (Arc::from("t"), PartitionIndex(0));
         let options = ConsumerOptions { isolation, ..Default::default() };
-        let fetched = read(&key, Offset(from), answer, &options).expect("the batches are complete");
+        let fetched =
+            read(&key, Offset(from), response, &options).expect("the batches are complete");
         let text = |record: &ConsumedRecord| {
             String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned()
         };
@@ -306,17 +307,17 @@ mod tests {
             abort(3, 1),
             batch(4, 1, true, &["later"]),
         ];
-        let answer = answer(&batches, &[(1, 0)]);
-        assert_eq!(values(&answer, Isolation::ReadCommitted, 0), ["other", "plain", "later"]);
+        let response = respond(&batches, &[(1, 0)]);
+        assert_eq!(values(&response, Isolation::ReadCommitted, 0), ["other", "plain", "later"]);
         let all = ["aborted", "other", "plain", "later"];
-        assert_eq!(values(&answer, Isolation::ReadUncommitted, 0), all);
+        assert_eq!(values(&response, Isolation::ReadUncommitted, 0), all);
     }
 
     /// A position in the middle of a batch must not return records twice.
     #[test]
     fn records_before_the_position_are_left_out() {
-        let answer = answer(&[batch(0, -1, false, &["a", "b", "c"])], &[]);
-        assert_eq!(values(&answer, Isolation::ReadUncommitted, 2), ["c"]);
+        let response = respond(&[batch(0, -1, false, &["a", "b", "c"])], &[]);
+        assert_eq!(values(&response, Isolation::ReadUncommitted, 2), ["c"]);
     }
 
     /// Corrupt records must not be returned as if they were intact.
@@ -325,10 +326,10 @@ mod tests {
         let mut bytes = batch(1, -1, false, &["a"]).to_vec();
         let last = bytes.len() - 3;
         bytes[last] ^= 1;
-        let answer = answer(&[Bytes::from(bytes)], &[]);
+        let response = respond(&[Bytes::from(bytes)], &[]);
         let key = (Arc::from("t"), PartitionIndex(0));
         let options = ConsumerOptions::default();
-        assert!(read(&key, Offset::ZERO, &answer, &options).is_err());
+        assert!(read(&key, Offset::ZERO, &response, &options).is_err());
     }
 
     /// The consumer reports unreadable bytes instead of fetching them in a loop.
@@ -346,10 +347,10 @@ mod tests {
             (Bytes::from(vec![0; 100]), "at offset 1: the broker returned zeros"),
             (Bytes::from(vec![9; 100]), "at offset 1: magic 9"),
         ] {
-            let alone = answer(std::slice::from_ref(&bytes), &[]);
+            let alone = respond(std::slice::from_ref(&bytes), &[]);
             let why = read(&key, Offset(1), &alone, &options).unwrap_err();
             assert!(why.starts_with(expected), "{why}");
-            let behind = answer(&[good.clone(), bytes], &[]);
+            let behind = respond(&[good.clone(), bytes], &[]);
             let fetched =
                 read(&key, Offset(1), &behind, &options).expect("the first batch is complete");
             assert_eq!((fetched.records.len(), fetched.next), (1, Offset(2)));
@@ -362,10 +363,10 @@ mod tests {
         let mut damaged = batch(2, -1, false, &["b"]).to_vec();
         let last = damaged.len() - 3;
         damaged[last] ^= 1;
-        let answer = answer(&[batch(1, -1, false, &["a"]), Bytes::from(damaged)], &[]);
-        assert_eq!(values(&answer, Isolation::ReadUncommitted, 1), ["a"]);
+        let response = respond(&[batch(1, -1, false, &["a"]), Bytes::from(damaged)], &[]);
+        assert_eq!(values(&response, Isolation::ReadUncommitted, 1), ["a"]);
         let key = (Arc::from("t"), PartitionIndex(0));
-        let whole = read(&key, Offset(1), &answer, &ConsumerOptions::default());
+        let whole = read(&key, Offset(1), &response, &ConsumerOptions::default());
         assert_eq!(whole.expect("the first batch is complete").next, Offset(2));
     }
 }

@@ -46,7 +46,7 @@ pub async fn resolve_starts(
     let mut also = ask(&client, isolation, node_id, &behind).await;
     let mut found = found;
     let outcome = |sought: StartLookup| {
-        let first = found.remove(&sought.key).unwrap_or_else(|| Err(unanswered(&sought)));
+        let first = found.remove(&sought.key).unwrap_or_else(|| Err(on_no_response(&sought)));
         let second = also.remove(&sought.key).transpose();
         let offset = first.and_then(|first| Ok(place(sought.start, first, second?)));
         (sought, offset)
@@ -84,7 +84,7 @@ fn place(start: Start, first: Offset, second: Option<Offset>) -> Offset {
     }
 }
 
-fn unanswered(sought: &StartLookup) -> ClientError {
+fn on_no_response(sought: &StartLookup) -> ClientError {
     missing().of(format!("offsets of {} {}", sought.key.0, sought.key.1))
 }
 
@@ -92,26 +92,26 @@ async fn ask(
     client: &Client,
     isolation: Isolation,
     node_id: NodeId,
-    asked: &[(&StartLookup, OffsetSpec)],
+    requested: &[(&StartLookup, OffsetSpec)],
 ) -> HashMap<Key, Result<Offset, ClientError>> {
-    if asked.is_empty() {
+    if requested.is_empty() {
         return HashMap::new();
     }
-    let request = request(isolation, asked);
+    let request = request(isolation, requested);
     let response = async { client.broker(node_id).await?.ask(&request).await }.await;
     let outcome = |sought: &StartLookup| {
         let response = response.as_ref().map_err(Clone::clone)?;
         let topics = response.topics.iter().filter(|topic| *topic.name == *sought.key.0);
-        let mut answers = topics.flat_map(|topic| &topic.partitions);
-        let answer = answers.find(|answer| answer.partition_index == sought.key.1);
-        let answer = answer.ok_or_else(|| unanswered(sought))?;
-        Ok(read(&sought.key.0, answer)?.offset)
+        let mut responses = topics.flat_map(|topic| &topic.partitions);
+        let reply = responses.find(|reply| reply.partition_index == sought.key.1);
+        let reply = reply.ok_or_else(|| on_no_response(sought))?;
+        Ok(read(&sought.key.0, reply)?.offset)
     };
-    asked.iter().map(|(sought, _)| (sought.key.clone(), outcome(sought))).collect()
+    requested.iter().map(|(sought, _)| (sought.key.clone(), outcome(sought))).collect()
 }
 
-fn request(isolation: Isolation, asked: &[(&StartLookup, OffsetSpec)]) -> ListOffsetsRequest {
-    let lookups = asked.iter().map(|(it, spec)| (&*it.key.0, it.key.1, it.epoch, *spec));
+fn request(isolation: Isolation, requested: &[(&StartLookup, OffsetSpec)]) -> ListOffsetsRequest {
+    let lookups = requested.iter().map(|(it, spec)| (&*it.key.0, it.key.1, it.epoch, *spec));
     offsets::request(lookups, isolation)
 }
 
@@ -126,7 +126,7 @@ mod tests {
 
     /// All partitions share one request, and each gets its own result.
     #[test]
-    fn one_request_asks_for_all() {
+    fn one_request_covers_all() {
         let sought = |topic: &str, partition, start| StartLookup {
             key: (Arc::from(topic), PartitionIndex(partition)),
             start,
@@ -138,21 +138,21 @@ mod tests {
             sought("a", 2, Start::End),
             sought("b", 0, Start::Time(Timestamp(5))),
         ];
-        let asked: Vec<_> = all.iter().map(|one| (one, first(one.start))).collect();
-        let request = request(Isolation::ReadUncommitted, &asked);
+        let requested: Vec<_> = all.iter().map(|one| (one, first(one.start))).collect();
+        let request = request(Isolation::ReadUncommitted, &requested);
         let partition =
             |partition: &ListOffsetsPartition| (partition.partition_index.0, partition.timestamp.0);
-        let told: Vec<(&str, Vec<(i32, i64)>)> = request
+        let reported: Vec<(&str, Vec<(i32, i64)>)> = request
             .topics
             .iter()
             .map(|topic| (&*topic.name, topic.partitions.iter().map(partition).collect()))
             .collect();
-        assert_eq!(told, [("a", vec![(0, -2), (2, -1)]), ("b", vec![(0, -1)])]);
+        assert_eq!(reported, [("a", vec![(0, -2), (2, -1)]), ("b", vec![(0, -1)])]);
     }
 
     /// A consumer starts neither before the first record nor after records that it requested.
     #[test]
-    fn two_answers_make_a_start() {
+    fn two_responses_make_a_start() {
         let place =
             |start, first, second: Option<i64>| place(start, Offset(first), second.map(Offset)).0;
         assert_eq!(place(Start::BeforeEnd(3), 10, Some(2)), 7);

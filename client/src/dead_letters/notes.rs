@@ -31,7 +31,7 @@ pub(super) async fn create_topic(client: &Client) -> Result<(), ClientError> {
     for (_, outcome) in Admin::new(client.clone()).create_topics(&[wanted], false).await? {
         match outcome {
             Err(Refused { code: ErrorCode::TOPIC_ALREADY_EXISTS, .. }) | Ok(_) => {}
-            Err(refused) => return Err(refused.of(format!("topic {NOTES_TOPIC}"))),
+            Err(error) => return Err(error.of(format!("topic {NOTES_TOPIC}"))),
         }
     }
     // With `true`, the client waits until all brokers know it.

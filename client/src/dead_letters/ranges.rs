@@ -57,7 +57,7 @@ mod tests {
 
     /// An error here would send a record back twice, or never.
     #[test]
-    fn notes_tell_exactly_what_was_sent() {
+    fn notes_record_exactly_what_was_sent() {
         let mut ranges = SentRanges::default();
         for offset in [5, 0, 7, 6, 1, 9, 5] {
             ranges.add(Offset(offset));

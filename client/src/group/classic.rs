@@ -61,7 +61,7 @@ pub struct ClassicMember {
     notices: u64,
     /// It has to join again as soon as the current join is complete.
     is_outdated: bool,
-    asked: Option<InFlightRequest>,
+    requested: Option<InFlightRequest>,
     leading: Option<GroupLeadership>,
     due_at: Instant,
     polled_at: Instant,
@@ -132,7 +132,7 @@ impl ClassicMember {
             releasing: None,
             notices: 0,
             is_outdated: false,
-            asked: None,
+            requested: None,
             leading: None,
             due_at: now,
             polled_at: now,
@@ -146,7 +146,7 @@ impl ClassicMember {
             return None;
         }
         let absent_at = self.polled_at + self.options.max_poll_interval;
-        let due_at = match (&self.asked, &self.phase) {
+        let due_at = match (&self.requested, &self.phase) {
             (Some(_), _) | (None, ClassicPhase::Assigning) => None,
             _ => Some(self.due_at),
         };
@@ -158,8 +158,8 @@ impl ClassicMember {
     /// Takes one step. Appends the resulting actions to `outputs`.
     pub fn step(&mut self, now: Instant, input: MemberInput, outputs: &mut Vec<MemberAction>) {
         match input {
-            MemberInput::Answered(reply) => self.answered(now, reply, outputs),
-            MemberInput::Unanswered => self.unanswered(now),
+            MemberInput::Answered(reply) => self.on_response(now, reply, outputs),
+            MemberInput::Unanswered => self.on_no_response(now),
             MemberInput::Counted(counts) => self.counted(now, counts, outputs),
             MemberInput::Released(number) => self.handle_released(now, number),
             MemberInput::Polled => {
@@ -182,7 +182,8 @@ impl ClassicMember {
                 self.phase = ClassicPhase::Leaving;
                 // The coordinator delays a join response until the other members have joined, and
                 // those may be waiting for this one to leave.
-                if self.asked.take_if(|asked| *asked == InFlightRequest::Join).is_some() {
+                if self.requested.take_if(|requested| *requested == InFlightRequest::Join).is_some()
+                {
                     outputs.push(MemberAction::HangUp);
                 }
             }
@@ -196,36 +197,36 @@ impl ClassicMember {
         self.ask(now, outputs);
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         now: Instant,
         reply: CoordinatorResponse,
         outputs: &mut Vec<MemberAction>,
     ) {
-        let asked = self.asked.take();
+        let requested = self.requested.take();
         let is_out =
             matches!(self.phase, ClassicPhase::Away | ClassicPhase::Leaving | ClassicPhase::Over);
-        match (asked, reply) {
-            (Some(InFlightRequest::Join), CoordinatorResponse::Join(answer)) => {
+        match (requested, reply) {
+            (Some(InFlightRequest::Join), CoordinatorResponse::Join(response)) => {
                 // Kept even while leaving: the LeaveGroup request needs the id.
-                if !answer.member_id.is_empty() {
-                    self.member_id = answer.member_id.to_string();
+                if !response.member_id.is_empty() {
+                    self.member_id = response.member_id.to_string();
                 }
                 if !is_out {
-                    self.joined(now, &answer, outputs);
+                    self.joined(now, &response, outputs);
                 }
             }
-            (Some(InFlightRequest::Sync), CoordinatorResponse::Sync(answer)) if !is_out => {
-                self.synced(now, &answer, outputs);
+            (Some(InFlightRequest::Sync), CoordinatorResponse::Sync(response)) if !is_out => {
+                self.synced(now, &response, outputs);
             }
-            (Some(InFlightRequest::Beat), CoordinatorResponse::Heartbeat(answer)) if !is_out => {
+            (Some(InFlightRequest::Beat), CoordinatorResponse::Heartbeat(response)) if !is_out => {
                 self.due_at = now + self.options.heartbeat_interval;
-                match answer.error_code {
+                match response.error_code {
                     ErrorCode::NONE => self.backoff.reset(),
                     // A member that is about to join already knows.
                     ErrorCode::REBALANCE_IN_PROGRESS if self.phase == ClassicPhase::Outside => {}
                     ErrorCode::REBALANCE_IN_PROGRESS => self.rejoin(now, outputs),
-                    code => self.refused(now, code, "heartbeat", outputs),
+                    code => self.rejected(now, code, "heartbeat", outputs),
                 }
             }
             (Some(InFlightRequest::Leave), _) => {
@@ -239,8 +240,8 @@ impl ClassicMember {
     }
 
     /// Handles a request that got no response. The coordinator may or may not have processed it.
-    fn unanswered(&mut self, now: Instant) {
-        match self.asked.take() {
+    fn on_no_response(&mut self, now: Instant) {
+        match self.requested.take() {
             // No retry of a leave request: the session will expire.
             Some(InFlightRequest::Leave) => self.member_id.clear(),
             // The group may have moved to another generation.
@@ -253,31 +254,31 @@ impl ClassicMember {
     fn joined(
         &mut self,
         now: Instant,
-        answer: &JoinGroupResponse,
+        response: &JoinGroupResponse,
         outputs: &mut Vec<MemberAction>,
     ) {
-        match answer.error_code {
+        match response.error_code {
             ErrorCode::NONE => {}
             // The coordinator has assigned the member id; the member joins again with it.
             ErrorCode::MEMBER_ID_REQUIRED => return self.due_at = now,
-            code => return self.refused(now, code, "joining", outputs),
+            code => return self.rejected(now, code, "joining", outputs),
         }
         self.backoff.reset();
-        self.generation = answer.generation_id;
-        self.protocol = answer.protocol_name.as_deref().unwrap_or_default().to_owned();
+        self.generation = response.generation_id;
+        self.protocol = response.protocol_name.as_deref().unwrap_or_default().to_owned();
         outputs.push(MemberAction::UpdateIdentity(self.standing()));
         self.leading = None;
         self.phase = ClassicPhase::Joined(GroupAssignment::new());
         self.due_at = now;
-        if *answer.leader != *self.member_id || answer.skip_assignment {
+        if *response.leader != *self.member_id || response.skip_assignment {
             return;
         }
         let mut known = self.options.classic_assignors.iter();
         let known = known.find(|known| known.name() == self.protocol);
         let Some(assignor) = known.copied() else {
-            return self.refused(now, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, "joining", outputs);
+            return self.rejected(now, ErrorCode::INCONSISTENT_GROUP_PROTOCOL, "joining", outputs);
         };
-        let members = answer.members.iter().map(|member| {
+        let members = response.members.iter().map(|member| {
             let mut candidate = embedded::read_subscription(&member.metadata);
             candidate.instance_id = member.group_instance_id.as_ref().map(ToString::to_string);
             (member.member_id.to_string(), candidate)
@@ -326,18 +327,18 @@ impl ClassicMember {
     fn synced(
         &mut self,
         now: Instant,
-        answer: &SyncGroupResponse,
+        response: &SyncGroupResponse,
         outputs: &mut Vec<MemberAction>,
     ) {
-        match answer.error_code {
+        match response.error_code {
             ErrorCode::NONE => {}
             ErrorCode::REBALANCE_IN_PROGRESS => return self.rejoin(now, outputs),
             code => {
                 self.phase = ClassicPhase::Outside;
-                return self.refused(now, code, "syncing the assignment", outputs);
+                return self.rejected(now, code, "syncing the assignment", outputs);
             }
         }
-        let share = embedded::read_assignment(&answer.assignment).unwrap_or_default();
+        let share = embedded::read_assignment(&response.assignment).unwrap_or_default();
         self.phase = ClassicPhase::In;
         self.due_at = now + self.options.heartbeat_interval;
         let leaving: BTreeSet<Key> = self.owned.difference(&share).cloned().collect();
@@ -382,7 +383,7 @@ impl ClassicMember {
         }
     }
 
-    fn refused(
+    fn rejected(
         &mut self,
         now: Instant,
         code: ErrorCode,
@@ -407,8 +408,8 @@ impl ClassicMember {
             ErrorCode::REBALANCE_IN_PROGRESS => {}
             code if code.is_retriable() => {}
             code => {
-                let refused = Refused { code, message: None };
-                let error = refused.of(format!("{what} in group {}", self.options.group));
+                let rejected = Refused { code, message: None };
+                let error = rejected.of(format!("{what} in group {}", self.options.group));
                 self.fail(error, outputs);
             }
         }
@@ -454,7 +455,7 @@ impl ClassicMember {
         if self.phase == ClassicPhase::Over {
             return outputs.push(MemberAction::End);
         }
-        if self.asked.is_some() {
+        if self.requested.is_some() {
             return;
         }
         let is_due = now >= self.due_at;
@@ -479,7 +480,7 @@ impl ClassicMember {
             }
             _ => return,
         };
-        self.asked = Some(match question {
+        self.requested = Some(match question {
             CoordinatorRequest::Join(_) | CoordinatorRequest::Report(_) => InFlightRequest::Join,
             CoordinatorRequest::Sync(_) => InFlightRequest::Sync,
             CoordinatorRequest::Heartbeat(_) => InFlightRequest::Beat,

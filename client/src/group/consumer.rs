@@ -85,7 +85,7 @@ pub struct GroupConsumer {
     options: GroupOptions,
     isolation: Isolation,
     reset: Reset,
-    wishes: mpsc::UnboundedSender<MemberInput>,
+    requests: mpsc::UnboundedSender<MemberInput>,
     notices: mpsc::UnboundedReceiver<MembershipNotice>,
     standing: watch::Receiver<MemberIdentity>,
     /// The partitions assigned by the group, each with the number of its assignment.
@@ -127,7 +127,7 @@ impl GroupConsumer {
         options: GroupOptions,
         reading: ConsumerOptions,
     ) -> Self {
-        let DriverHandle { wishes, notices, standing } =
+        let DriverHandle { requests, notices, standing } =
             driver::start(client, options.clone(), &reading.rack, wanted);
         let now = Instant::now();
         Self {
@@ -137,7 +137,7 @@ impl GroupConsumer {
             consumer: Consumer::new(client, reading),
             commit_at: now + options.auto_commit.unwrap_or_default(),
             options,
-            wishes,
+            requests,
             notices,
             standing,
             owned: BTreeMap::new(),
@@ -201,7 +201,7 @@ impl GroupConsumer {
 
     /// Changes the subscription.
     pub fn subscribe(&self, wanted: Subscription) {
-        let _ = self.wishes.send(MemberInput::Subscribed(wanted));
+        let _ = self.requests.send(MemberInput::Subscribed(wanted));
     }
 
     /// Commits the positions of all partitions and waits for the response.
@@ -317,7 +317,7 @@ impl GroupConsumer {
             true => Ok(()),
             false => Err(error),
         });
-        let _ = self.wishes.send(MemberInput::Leave);
+        let _ = self.requests.send(MemberInput::Leave);
         let over = async { while self.notices.recv().await.is_some() {} };
         // If the coordinator is gone, the session expires without it.
         let _ = timeout(self.client.options().patience, over).await;
@@ -364,7 +364,7 @@ impl GroupConsumer {
         let is_due = self.polled_at.is_none_or(|at| now >= at + self.poll_report_interval() / 2);
         if is_due {
             self.polled_at = Some(now);
-            let _ = self.wishes.send(MemberInput::Polled);
+            let _ = self.requests.send(MemberInput::Polled);
         }
     }
 
@@ -374,7 +374,7 @@ impl GroupConsumer {
             for key in std::mem::take(&mut self.leaving).keys() {
                 self.committed.remove(key);
             }
-            let _ = self.wishes.send(MemberInput::Released(number));
+            let _ = self.requests.send(MemberInput::Released(number));
         }
     }
 
@@ -435,18 +435,18 @@ impl GroupConsumer {
     fn revoke_partitions(&mut self, number: u64, keys: BTreeSet<Key>) {
         let positions = keys.iter().filter(|key| self.placed.contains(*key));
         let positions: Offsets = positions.filter_map(|key| self.position_of(key)).collect();
-        let told: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect();
+        let reported: BTreeSet<Key> = keys.intersection(&self.placed).cloned().collect();
         let open = self.uncommitted_offsets();
         self.forget(&keys);
-        if told.is_empty() {
+        if reported.is_empty() {
             // The application was never notified of these partitions.
-            let _ = self.wishes.send(MemberInput::Released(number));
+            let _ = self.requests.send(MemberInput::Released(number));
             return;
         }
         self.leaving.extend(positions);
         self.revoking = Some(number);
         if self.options.auto_commit.is_none() {
-            self.handle_task(OffsetTaskResult::Settled(number, told));
+            self.handle_task(OffsetTaskResult::Settled(number, reported));
             return;
         }
         let offsets: Offsets = open.into_iter().filter(|(key, _)| keys.contains(key)).collect();
@@ -454,7 +454,7 @@ impl GroupConsumer {
         self.tasks.spawn(async move {
             // If the commit fails, the new owner reads the records again.
             let _ = committer.commit(offsets).await;
-            OffsetTaskResult::Settled(number, told)
+            OffsetTaskResult::Settled(number, reported)
         });
     }
 
@@ -499,7 +499,7 @@ impl GroupConsumer {
 
     /// Starts reading at the committed offsets, or according to the reset policy.
     fn start_reading(&mut self, sought: BTreeMap<Key, u64>, mut found: Offsets) {
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         for (key, number) in sought {
             if self.owned.get(&key) != Some(&number) {
                 continue;
@@ -523,10 +523,10 @@ impl GroupConsumer {
             };
             self.consumer.assign(Arc::clone(&key.0), key.1, start);
             self.placed.insert(key.clone());
-            told.insert(key);
+            reported.insert(key);
         }
-        if !told.is_empty() {
-            self.events.push_back(Ok(GroupEvent::Assigned(told)));
+        if !reported.is_empty() {
+            self.events.push_back(Ok(GroupEvent::Assigned(reported)));
         }
     }
 }

@@ -34,7 +34,7 @@ const METADATA_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The application's end of the driver. Dropping it makes the member leave.
 #[derive(Debug)]
 pub struct DriverHandle {
-    pub wishes: mpsc::UnboundedSender<MemberInput>,
+    pub requests: mpsc::UnboundedSender<MemberInput>,
     pub notices: mpsc::UnboundedReceiver<MembershipNotice>,
     pub standing: watch::Receiver<MemberIdentity>,
 }
@@ -46,8 +46,8 @@ pub fn start(
     rack: &str,
     wanted: Subscription,
 ) -> DriverHandle {
-    let (wishes, wished) = mpsc::unbounded_channel();
-    let (tell, notices) = mpsc::unbounded_channel();
+    let (requests, requested) = mpsc::unbounded_channel();
+    let (report, notices) = mpsc::unbounded_channel();
     let (stand, standing) = watch::channel(MemberIdentity::default());
     let driver = MembershipDriver {
         // The coordinator may delay a request, which blocks every later one on its connection.
@@ -59,13 +59,13 @@ pub fn start(
         coordinator: None,
         tasks: JoinSet::new(),
         outputs: VecDeque::new(),
-        wished,
-        tell,
+        requested,
+        report,
         stand,
-        heard_at: Instant::now(),
+        last_contact_at: Instant::now(),
     };
     tokio::spawn(driver.run());
-    DriverHandle { wishes, notices, standing }
+    DriverHandle { requests, notices, standing }
 }
 
 /// A member of either protocol.
@@ -99,11 +99,11 @@ struct MembershipDriver {
     coordinator: Option<Arc<Connection>>,
     tasks: JoinSet<DriverEvent>,
     outputs: VecDeque<MemberAction>,
-    wished: mpsc::UnboundedReceiver<MemberInput>,
-    tell: mpsc::UnboundedSender<MembershipNotice>,
+    requested: mpsc::UnboundedReceiver<MemberInput>,
+    report: mpsc::UnboundedSender<MembershipNotice>,
     stand: watch::Sender<MemberIdentity>,
     /// When the coordinator last responded, or was last reported as unresponsive.
-    heard_at: Instant,
+    last_contact_at: Instant,
 }
 
 /// The result of a background task.
@@ -129,9 +129,9 @@ impl MembershipDriver {
                 }
             };
             let input = tokio::select! {
-                wish = self.wished.recv(), if !is_left => {
-                    is_left = matches!(wish, None | Some(MemberInput::Leave));
-                    wish.unwrap_or(MemberInput::Leave)
+                request = self.requested.recv(), if !is_left => {
+                    is_left = matches!(request, None | Some(MemberInput::Leave));
+                    request.unwrap_or(MemberInput::Leave)
                 }
                 Some(event) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     match event.map(|event| self.handle_event(event)) {
@@ -171,7 +171,7 @@ impl MembershipDriver {
                 true
             }
             (GroupProtocol::Consumer, Err(error)) => {
-                let _ = self.tell.send(MembershipNotice::Failed(error));
+                let _ = self.report.send(MembershipNotice::Failed(error));
                 false
             }
         }
@@ -183,7 +183,7 @@ impl MembershipDriver {
         match ClassicMember::new(options, &self.rack, wanted, Instant::now()) {
             Ok(member) => self.machine = Some(MemberStateMachine::Classic(member)),
             Err(error) => {
-                let _ = self.tell.send(MembershipNotice::Failed(error));
+                let _ = self.report.send(MembershipNotice::Failed(error));
                 return false;
             }
         }
@@ -220,7 +220,7 @@ impl MembershipDriver {
                     return self.begin_classic() && self.step(MemberInput::Tick);
                 }
                 // An application that has dropped its end has left.
-                MemberAction::Notify(notice) => drop(self.tell.send(notice)),
+                MemberAction::Notify(notice) => drop(self.report.send(notice)),
                 MemberAction::UpdateIdentity(standing) => {
                     self.stand.send_if_modified(|before| {
                         let is_new = *before != standing;
@@ -252,7 +252,7 @@ impl MembershipDriver {
         let known = self.coordinator.clone().filter(|coordinator| !coordinator.is_lost());
         let held = self.options.max_poll_interval;
         self.tasks.spawn(async move {
-            let answer = async {
+            let response = async {
                 let coordinator = match known {
                     Some(coordinator) => coordinator,
                     None => find(&client, &group).await?,
@@ -260,7 +260,7 @@ impl MembershipDriver {
                 let held = held.saturating_add(client.options().connection.request_timeout);
                 ask(&coordinator, question, held).await
             };
-            DriverEvent::Replied(answer.await)
+            DriverEvent::Replied(response.await)
         });
     }
 
@@ -269,7 +269,7 @@ impl MembershipDriver {
         match event {
             DriverEvent::Found(Ok(coordinator)) => {
                 self.coordinator = Some(coordinator);
-                self.heard_at = Instant::now();
+                self.last_contact_at = Instant::now();
                 Some(MemberInput::Tick)
             }
             DriverEvent::Found(Err(error)) if is_transient(&error) => {
@@ -278,12 +278,12 @@ impl MembershipDriver {
                 None
             }
             DriverEvent::Found(Err(error)) => {
-                let _ = self.tell.send(MembershipNotice::Failed(error));
-                self.wished.close();
+                let _ = self.report.send(MembershipNotice::Failed(error));
+                self.requested.close();
                 None
             }
             DriverEvent::Replied(Ok(reply)) => {
-                self.heard_at = Instant::now();
+                self.last_contact_at = Instant::now();
                 Some(MemberInput::Answered(reply))
             }
             DriverEvent::Replied(Err(error)) => {
@@ -291,8 +291,8 @@ impl MembershipDriver {
                 if is_transient(&error) {
                     self.report_trouble(error);
                 } else {
-                    let _ = self.tell.send(MembershipNotice::Failed(error));
-                    self.wished.close();
+                    let _ = self.report.send(MembershipNotice::Failed(error));
+                    self.requested.close();
                 }
                 Some(MemberInput::Unanswered)
             }
@@ -302,14 +302,14 @@ impl MembershipDriver {
     }
 
     /// Reports an unresponsive coordinator to the application, at most once per the client's
-    /// `patience`.
+    /// `timeout`.
     fn report_trouble(&mut self, error: ClientError) {
-        let patience = self.client.options().patience;
-        if self.heard_at.elapsed() >= patience {
-            self.heard_at = Instant::now();
-            let _ = self.tell.send(MembershipNotice::Troubled(ClientError::GaveUp {
+        let timeout = self.client.options().patience;
+        if self.last_contact_at.elapsed() >= timeout {
+            self.last_contact_at = Instant::now();
+            let _ = self.report.send(MembershipNotice::Troubled(ClientError::GaveUp {
                 what: format!("the coordinator of group {} did not respond", self.options.group),
-                after: patience,
+                after: timeout,
                 last: Some(error.to_string()),
             }));
         }
@@ -378,13 +378,13 @@ async fn ask(
         }
         CoordinatorRequest::Join(request) => {
             let version = coordinator.version_of::<JoinGroupRequest>()?;
-            let answer = coordinator.submit(&request, version)?;
-            Ok(CoordinatorResponse::Join(answer.wait_at_most(held).await?))
+            let response = coordinator.submit(&request, version)?;
+            Ok(CoordinatorResponse::Join(response.wait_at_most(held).await?))
         }
         CoordinatorRequest::Sync(request) => {
             let version = coordinator.version_of::<SyncGroupRequest>()?;
-            let answer = coordinator.submit(&request, version)?;
-            Ok(CoordinatorResponse::Sync(answer.wait_at_most(held).await?))
+            let response = coordinator.submit(&request, version)?;
+            Ok(CoordinatorResponse::Sync(response.wait_at_most(held).await?))
         }
         CoordinatorRequest::Heartbeat(request) => {
             Ok(CoordinatorResponse::Heartbeat(coordinator.ask(&request).await?))

@@ -108,12 +108,12 @@ mod tests {
         let bytes = write_assignment(&share);
         assert_eq!(read_assignment(&bytes), Some(share.clone()));
         let topics = BTreeSet::from(["a".into(), "b".into()]);
-        let told = write_subscription(&topics, &share, 7, Some("here"));
-        let candidate = read_subscription(&told);
+        let reported = write_subscription(&topics, &share, 7, Some("here"));
+        let candidate = read_subscription(&reported);
         assert_eq!((candidate.topics, candidate.owned), (topics, share));
         assert_eq!(candidate.generation, 7);
-        for length in 0..told.len() {
-            let _ = read_subscription(&told.slice(..length));
+        for length in 0..reported.len() {
+            let _ = read_subscription(&reported.slice(..length));
             let _ = read_assignment(&bytes.slice(..length.min(bytes.len() - 1)));
         }
         assert_eq!(read_assignment(&Bytes::new()), None);

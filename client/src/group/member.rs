@@ -61,7 +61,7 @@ pub struct ConsumerMember {
     /// The partitions that the application was notified to give up, with the number of that notice.
     releasing: Option<(u64, BTreeSet<TopicIdPartition>)>,
     notices: u64,
-    asked: Option<InFlightHeartbeat>,
+    requested: Option<InFlightHeartbeat>,
     /// What the coordinator knows of this member. Empty after a request that got no response.
     known: ReportedState,
     due_at: Instant,
@@ -116,7 +116,7 @@ impl ConsumerMember {
             is_naming: false,
             releasing: None,
             notices: 0,
-            asked: None,
+            requested: None,
             known: ReportedState::default(),
             due_at: now,
             polled_at: now,
@@ -128,7 +128,9 @@ impl ConsumerMember {
     pub fn deadline(&self) -> Option<Instant> {
         let absent_at = self.polled_at + self.options.max_poll_interval;
         match self.state {
-            MemberState::Joining | MemberState::Member if self.asked.is_some() => Some(absent_at),
+            MemberState::Joining | MemberState::Member if self.requested.is_some() => {
+                Some(absent_at)
+            }
             MemberState::Joining | MemberState::Member => Some(absent_at.min(self.due_at)),
             MemberState::Away | MemberState::Leaving | MemberState::Over => None,
         }
@@ -137,10 +139,10 @@ impl ConsumerMember {
     /// Takes one step. Appends the resulting actions to `outputs`.
     pub fn step(&mut self, now: Instant, input: MemberInput, outputs: &mut Vec<MemberAction>) {
         match input {
-            MemberInput::Answered(CoordinatorResponse::Report(answer)) => {
-                self.answered(now, &answer, outputs)
+            MemberInput::Answered(CoordinatorResponse::Report(response)) => {
+                self.on_response(now, &response, outputs)
             }
-            MemberInput::Unanswered => self.unanswered(now),
+            MemberInput::Unanswered => self.on_no_response(now),
             MemberInput::Named(names) => {
                 self.is_naming = false;
                 self.names.extend(names);
@@ -165,29 +167,29 @@ impl ConsumerMember {
         self.ask(now, outputs);
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         now: Instant,
-        answer: &ConsumerGroupHeartbeatResponse,
+        response: &ConsumerGroupHeartbeatResponse,
         outputs: &mut Vec<MemberAction>,
     ) {
-        let (owned, subscription) = match self.asked.take() {
+        let (owned, subscription) = match self.requested.take() {
             Some(InFlightHeartbeat::Report(owned, subscription)) => (owned, subscription),
             Some(InFlightHeartbeat::Leave) => return self.left(outputs),
             None => return,
         };
         let is_in = matches!(self.state, MemberState::Joining | MemberState::Member);
-        if !answer.error_code.is_none() {
+        if !response.error_code.is_none() {
             if is_in {
-                self.refused(now, answer, outputs);
+                self.rejected(now, response, outputs);
             } else {
                 self.epoch = JOINING;
             }
             return;
         }
         // Kept even while leaving: the leave request needs the id and the epoch.
-        self.epoch = answer.member_epoch;
-        if let Some(member_id) = answer.member_id.as_ref().filter(|id| !id.is_empty()) {
+        self.epoch = response.member_epoch;
+        if let Some(member_id) = response.member_id.as_ref().filter(|id| !id.is_empty()) {
             self.member_id = member_id.to_string();
         }
         if !is_in {
@@ -196,10 +198,10 @@ impl ConsumerMember {
         self.backoff.reset();
         self.known = ReportedState { is_known: true, owned, subscription: Some(subscription) };
         self.state = MemberState::Member;
-        let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or_default();
+        let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or_default();
         self.due_at = now + Duration::from_millis(interval).max(SHORTEST_INTERVAL);
         outputs.push(MemberAction::UpdateIdentity(self.standing()));
-        if let Some(assignment) = &answer.assignment {
+        if let Some(assignment) = &response.assignment {
             self.target = places(assignment);
         }
         self.reconcile(now, outputs);
@@ -210,8 +212,8 @@ impl ConsumerMember {
     }
 
     /// Handles a request that got no response. The coordinator may or may not have processed it.
-    fn unanswered(&mut self, now: Instant) {
-        if matches!(self.asked.take(), Some(InFlightHeartbeat::Leave)) {
+    fn on_no_response(&mut self, now: Instant) {
+        if matches!(self.requested.take(), Some(InFlightHeartbeat::Leave)) {
             // No retry of a leave request: the session will expire.
             self.epoch = JOINING;
         }
@@ -219,13 +221,13 @@ impl ConsumerMember {
         self.due_at = now + self.backoff.next_delay();
     }
 
-    fn refused(
+    fn rejected(
         &mut self,
         now: Instant,
-        answer: &ConsumerGroupHeartbeatResponse,
+        response: &ConsumerGroupHeartbeatResponse,
         outputs: &mut Vec<MemberAction>,
     ) {
-        let code = answer.error_code;
+        let code = response.error_code;
         self.known = ReportedState::default();
         self.due_at = now + self.backoff.next_delay();
         match code {
@@ -240,7 +242,7 @@ impl ConsumerMember {
             _ => {
                 self.reset_assignment(outputs);
                 self.state = MemberState::Over;
-                let message = answer.error_message.as_ref().map(ToString::to_string);
+                let message = response.error_message.as_ref().map(ToString::to_string);
                 let what = format!("membership in group {}", self.options.group);
                 let failed = Refused { code, message }.of(what);
                 outputs.push(MemberAction::Notify(MembershipNotice::Failed(failed)));
@@ -326,22 +328,22 @@ impl ConsumerMember {
     /// Sends a heartbeat if one is due and no request is in flight.
     fn ask(&mut self, now: Instant, outputs: &mut Vec<MemberAction>) {
         if self.state == MemberState::Over {
-            self.asked = None;
+            self.requested = None;
             outputs.push(MemberAction::End);
             return;
         }
-        if self.asked.is_some() {
+        if self.requested.is_some() {
             return;
         }
         match self.state {
             MemberState::Joining | MemberState::Member if now >= self.due_at => {
                 let request = self.report();
-                self.asked =
+                self.requested =
                     Some(InFlightHeartbeat::Report(self.owned.clone(), self.subscription.clone()));
                 outputs.push(MemberAction::Ask(CoordinatorRequest::Report(request)));
             }
             MemberState::Away | MemberState::Leaving if self.epoch > 0 => {
-                self.asked = Some(InFlightHeartbeat::Leave);
+                self.requested = Some(InFlightHeartbeat::Leave);
                 outputs.push(MemberAction::Ask(CoordinatorRequest::Report(self.leave_request())));
             }
             MemberState::Leaving => {

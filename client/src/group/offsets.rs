@@ -61,7 +61,7 @@ pub struct OffsetCommitter {
 }
 
 impl OffsetCommitter {
-    /// Commits offsets, retrying transient failures for up to the client's `patience`.
+    /// Commits offsets, retrying transient failures for up to the client's `time_limit`.
     ///
     /// # Errors
     /// When the coordinator does not respond or rejects the commit.
@@ -70,8 +70,8 @@ impl OffsetCommitter {
             return Ok(());
         }
         let what = format!("the offsets of group {} were not committed", self.group);
-        let patience = self.client.options().patience;
-        let deadline = Instant::now() + patience;
+        let time_limit = self.client.options().patience;
+        let deadline = Instant::now() + time_limit;
         let mut backoff = Backoff::default();
         loop {
             let error = match self.try_commit(&offsets).await {
@@ -86,7 +86,7 @@ impl OffsetCommitter {
             }
             if Instant::now() >= deadline {
                 let last = Some(error.to_string());
-                return Err(ClientError::GaveUp { what, after: patience, last });
+                return Err(ClientError::GaveUp { what, after: time_limit, last });
             }
             if is_stale {
                 // The heartbeat response may already have arrived.
@@ -151,27 +151,27 @@ fn check_response(group: &str, response: &OffsetCommitResponse) -> Result<(), Cl
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition)));
-    let refused = codes.filter(|(_, partition)| !partition.error_code.is_none());
-    let worst = refused.min_by_key(|(_, partition)| partition.error_code.is_retriable());
+    let rejected = codes.filter(|(_, partition)| !partition.error_code.is_none());
+    let worst = rejected.min_by_key(|(_, partition)| partition.error_code.is_retriable());
     let Some((topic, partition)) = worst else { return Ok(()) };
-    let refused = Refused { code: partition.error_code, message: None };
+    let rejected = Refused { code: partition.error_code, message: None };
     let place = format!("{topic} {}", partition.partition_index);
-    Err(refused.of(format!("committing the offset of {place} for group {group}")))
+    Err(rejected.of(format!("committing the offset of {place} for group {group}")))
 }
 
 /// Fetches the committed offsets of a group. Partitions without one are left out. With `stable`,
 /// waits for open transactions that may commit offsets.
 ///
 /// # Errors
-/// When the coordinator does not respond within the client's `patience`, or rejects the request.
+/// When the coordinator does not respond within the client's `timeout`, or rejects the request.
 pub async fn fetch(
     client: &Client,
     group: &str,
     wanted: &[Key],
     stable: bool,
 ) -> Result<Offsets, ClientError> {
-    let patience = client.options().patience;
-    let deadline = Instant::now() + patience;
+    let timeout = client.options().patience;
+    let deadline = Instant::now() + timeout;
     let mut backoff = Backoff::default();
     loop {
         match try_fetch(client, group, Some(wanted), stable).await {
@@ -181,7 +181,7 @@ pub async fn fetch(
             Err(error) if error.is_retriable() => {
                 let what = format!("the offsets of group {group} did not arrive");
                 let last = Some(error.to_string());
-                return Err(ClientError::GaveUp { what, after: patience, last });
+                return Err(ClientError::GaveUp { what, after: timeout, last });
             }
             settled => return settled,
         }
@@ -230,7 +230,7 @@ pub async fn try_fetch(
 fn read(group: &str, response: &OffsetFetchResponse) -> Result<Offsets, ClientError> {
     let check = |code| {
         Refused::check(code, None)
-            .map_err(|refused| refused.of(format!("the offsets of group {group}")))
+            .map_err(|rejected| rejected.of(format!("the offsets of group {group}")))
     };
     check(response.error_code)?;
     let mut offsets = Offsets::new();
@@ -246,9 +246,9 @@ fn read(group: &str, response: &OffsetFetchResponse) -> Result<Offsets, ClientEr
             offsets.insert((Arc::clone(&name), found.partition_index), committed);
         }
     }
-    for answer in &response.groups {
-        check(answer.error_code)?;
-        for topic in &answer.topics {
+    for reply in &response.groups {
+        check(reply.error_code)?;
+        for topic in &reply.topics {
             let name: Arc<str> = (*topic.name).into();
             for found in &topic.partitions {
                 check(found.error_code)?;

@@ -35,7 +35,7 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// The highest version of Produce in which the broker does not add partitions to a transaction.
 const LAST_EXPLICIT_VERSION: i16 = 11;
 /// How much longer than the broker's own replication timeout the client waits for a response.
-const ANSWER_SLACK: Duration = Duration::from_secs(5);
+const RESPONSE_SLACK: Duration = Duration::from_secs(5);
 
 /// Runs the sender until the producer is dropped.
 pub async fn run(shared: Arc<ProducerShared>) {
@@ -145,8 +145,8 @@ impl BatchSender {
                 self.stale.insert(Arc::clone(&key.0));
                 let code = metadata.troubles.get(&key.0).copied();
                 let code = code.unwrap_or(ErrorCode::LEADER_NOT_AVAILABLE);
-                let refused = Refused { code, message: None };
-                let error = refused.of(format!("the leader of {} {}", key.0, key.1));
+                let rejected = Refused { code, message: None };
+                let error = rejected.of(format!("the leader of {} {}", key.0, key.1));
                 if !error.is_retriable() || !lane.is_hindered() {
                     lane.hinder(&error);
                 }
@@ -254,11 +254,11 @@ impl BatchSender {
             true => LAST_EXPLICIT_VERSION,
             false => ProduceRequest::VERSIONS.max,
         };
-        let answer = submit(&connection, &request, self.shared.options.acks, last);
-        let limit = self.shared.options.request_timeout + ANSWER_SLACK;
+        let response = submit(&connection, &request, self.shared.options.acks, last);
+        let limit = self.shared.options.request_timeout + RESPONSE_SLACK;
         self.tasks.spawn(async move {
-            let outcome = match answer {
-                Ok(answer) => answer.wait_at_most(limit).await,
+            let outcome = match response {
+                Ok(response) => response.wait_at_most(limit).await,
                 Err(error) => Err(error),
             };
             SenderEvent::Answered(node_id, ready, outcome)
@@ -357,7 +357,7 @@ impl BatchSender {
     }
 
     fn settle(&mut self, load: LeaderBatches, response: &ProduceResponse) {
-        let unanswered = self.shared.options.acks == Acks::None;
+        let pending = self.shared.options.acks == Acks::None;
         let metadata = self.shared.client.metadata();
         for (key, batch) in load {
             let id = metadata.topic(&key.0).map_or(Uuid::ZERO, |topic| topic.id);
@@ -365,9 +365,9 @@ impl BatchSender {
                 base_offset: milena_protocol::ids::Offset::NONE,
                 ..Default::default()
             };
-            let answer = match find(response, &key, id) {
-                Some(answer) => answer,
-                None if unanswered => &default,
+            let reply = match find(response, &key, id) {
+                Some(reply) => reply,
+                None if pending => &default,
                 None => {
                     let why = Refused { code: ErrorCode::UNKNOWN_SERVER_ERROR, message: None };
                     let why = why.of(format!("no response for {} {}", key.0, key.1));
@@ -375,25 +375,25 @@ impl BatchSender {
                     continue;
                 }
             };
-            match batch.judge(answer.error_code, answer.error_message.as_deref()) {
+            match batch.judge(reply.error_code, reply.error_message.as_deref()) {
                 Ok(()) => {
                     self.backoff.reset();
                     let delivered = Delivered {
                         topic: Arc::clone(&key.0),
                         partition: key.1,
-                        offset: answer.base_offset,
-                        log_append_time: answer.log_append_time_ms,
+                        offset: reply.base_offset,
+                        log_append_time: reply.log_append_time_ms,
                     };
                     if let Some(lane) = lane::lock(&self.shared.lanes).lane(&key) {
                         lane.acknowledged(batch, delivered);
                     }
                 }
-                Err(refused) => {
-                    if refused.code.refreshes_metadata() {
+                Err(error) => {
+                    if error.code.refreshes_metadata() {
                         self.stale.insert(Arc::clone(&key.0));
                     }
                     let what = format!("writing to {} {}", key.0, key.1);
-                    self.return_batches(vec![(key, batch)], &refused.of(what));
+                    self.return_batches(vec![(key, batch)], &error.of(what));
                 }
             }
         }
@@ -453,12 +453,12 @@ impl BatchSender {
                 transaction_timeout_ms: i32::MAX,
                 ..Default::default()
             };
-            let outcome = client.ask_any(&request).await.and_then(|answer| {
-                Refused::check(answer.error_code, None)
-                    .map_err(|refused| refused.of("a producer id"))?;
+            let outcome = client.ask_any(&request).await.and_then(|response| {
+                Refused::check(response.error_code, None)
+                    .map_err(|rejected| rejected.of("a producer id"))?;
                 Ok(ProducerIdentity {
-                    producer_id: answer.producer_id,
-                    producer_epoch: answer.producer_epoch,
+                    producer_id: response.producer_id,
+                    producer_epoch: response.producer_epoch,
                 })
             });
             SenderEvent::Identified(outcome)
@@ -493,7 +493,7 @@ fn find<'a>(
         .responses
         .iter()
         .filter(|topic| *topic.name == *key.0 || (topic.name.is_empty() && topic.topic_id == id));
-    topics.flat_map(|topic| &topic.partition_responses).find(|answer| answer.index == key.1)
+    topics.flat_map(|topic| &topic.partition_responses).find(|reply| reply.index == key.1)
 }
 
 #[cfg(test)]
@@ -535,28 +535,28 @@ mod tests {
     /// An unauthorized producer fails with the reason instead of holding every record until it
     /// times out.
     #[tokio::test]
-    async fn a_refused_producer_id_is_told_at_once() {
+    async fn a_rejected_producer_id_is_reported_immediately() {
         let shared = shared();
         let delivery = append(&shared);
         let mut sender = BatchSender::new(shared);
         let code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        let refused = Refused { code, message: None };
-        sender.handle(SenderEvent::Identified(Err(refused.of("a producer id"))));
+        let rejected = Refused { code, message: None };
+        sender.handle(SenderEvent::Identified(Err(rejected.of("a producer id"))));
         assert_eq!(delivery.wait().await.unwrap_err().code(), Some(code));
     }
 
     /// The same applies to a topic that the producer may not write to. A topic that is only
     /// temporarily without a leader keeps its records.
     #[tokio::test]
-    async fn a_refused_topic_is_told_at_once() {
+    async fn a_rejected_topic_is_reported_immediately() {
         let shared = shared();
         let delivery = append(&shared);
         let mut sender = BatchSender::new(Arc::clone(&shared));
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         for error_code in [ErrorCode::LEADER_NOT_AVAILABLE, code] {
             let topic = MetadataTopic { error_code, name: Some("t".into()), ..Default::default() };
-            let answer = MetadataResponse { topics: vec![topic], ..Default::default() };
-            shared.client.learn(&answer, false);
+            let response = MetadataResponse { topics: vec![topic], ..Default::default() };
+            shared.client.learn(&response, false);
             let has_more = |lanes: &mut lane::RecordAccumulator| {
                 let key = ("t".into(), PartitionIndex(0));
                 lanes.lane(&key).is_some_and(|lane| lane.has_more())

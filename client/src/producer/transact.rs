@@ -19,7 +19,7 @@ use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use tokio::time::{Instant, sleep};
 
 use super::lane::ProducerIdentity;
-use super::transaction::{TransactionResult, refused};
+use super::transaction::{TransactionResult, rejected};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::connection::Connection;
@@ -111,11 +111,11 @@ impl CoordinatorClient {
         };
         let request = &request;
         self.with_retries("initialising transactions", |connection| async move {
-            let answer = connection.ask(request).await?;
-            self.check(answer.error_code, "initialising transactions")?;
+            let response = connection.ask(request).await?;
+            self.check(response.error_code, "initialising transactions")?;
             let identity = ProducerIdentity {
-                producer_id: answer.producer_id,
-                producer_epoch: answer.producer_epoch,
+                producer_id: response.producer_id,
+                producer_epoch: response.producer_epoch,
             };
             Ok((identity, is_implicit(&connection)))
         })
@@ -141,11 +141,11 @@ impl CoordinatorClient {
         };
         self.with_retries(what, |connection| async move {
             let version = version::<EndTxnRequest>(&connection, is_implicit, LAST_EXPLICIT_END)?;
-            let answer = connection.submit(request, version)?.wait().await?;
-            self.check(answer.error_code, what)?;
+            let response = connection.submit(request, version)?.wait().await?;
+            self.check(response.error_code, what)?;
             let next = ProducerIdentity {
-                producer_id: answer.producer_id,
-                producer_epoch: answer.producer_epoch,
+                producer_id: response.producer_id,
+                producer_epoch: response.producer_epoch,
             };
             Ok((next.producer_id != ProducerId::NONE).then_some(next))
         })
@@ -173,8 +173,8 @@ impl CoordinatorClient {
         self.with_retries(what, |connection| async move {
             let version = connection.version_of::<AddPartitionsToTxnRequest>()?;
             let version = version.min(LAST_ADD_PARTITIONS);
-            let answer = connection.submit(request, version)?.wait().await?;
-            let topics = answer.results_by_topic_v3_and_below.iter();
+            let response = connection.submit(request, version)?.wait().await?;
+            let topics = response.results_by_topic_v3_and_below.iter();
             let codes = topics.flat_map(|topic| &topic.results_by_partition);
             let codes = codes.map(|partition| partition.partition_error_code);
             // After one bad partition the broker does not try the others. The code of the bad one
@@ -210,8 +210,8 @@ impl CoordinatorClient {
             let last = LAST_EXPLICIT_OFFSETS;
             let version = version::<TxnOffsetCommitRequest>(&connection, is_implicit, last)?;
             let version = version.min(LAST_WITH_NAMES);
-            let answer = connection.submit(request, version)?.wait().await?;
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let response = connection.submit(request, version)?.wait().await?;
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let codes = partitions.map(|partition| partition.error_code);
             let worst = codes.filter(|code| !code.is_none()).max_by_key(|c| !c.is_retriable());
             self.check(worst.unwrap_or_default(), what)
@@ -233,15 +233,15 @@ impl CoordinatorClient {
         };
         let what = "adding the group to the transaction";
         self.with_retries(what, |connection| async move {
-            let answer = connection.ask(request).await?;
-            self.check(answer.error_code, what)
+            let response = connection.ask(request).await?;
+            self.check(response.error_code, what)
         })
         .await
     }
 
     fn check(&self, code: ErrorCode, what: &str) -> Result<(), ClientError> {
         Refused::check(code, None)
-            .map_err(|code| refused(code, &format!("{what} of transactional id {}", self.id)))
+            .map_err(|code| rejected(code, &format!("{what} of transactional id {}", self.id)))
     }
 
     async fn with_retries<T, A: Future<Output = Result<T, ClientError>>>(
@@ -261,7 +261,7 @@ impl CoordinatorClient {
         what: &str,
         ask: impl Fn(Arc<Connection>) -> A,
     ) -> Result<T, ClientError> {
-        let mut patience = RetryBudget::new(what, self.patience);
+        let mut timeout = RetryBudget::new(what, self.patience);
         loop {
             let tried = async {
                 let connection = match (self.known.find(group), group) {
@@ -277,7 +277,7 @@ impl CoordinatorClient {
                     if error.code() != Some(ErrorCode::CONCURRENT_TRANSACTIONS) {
                         self.known.forget(group);
                     }
-                    patience.wait(error).await?;
+                    timeout.wait(error).await?;
                 }
                 settled => return settled,
             }

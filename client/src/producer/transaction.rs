@@ -212,12 +212,12 @@ fn misused(what: &'static str) -> ClientError {
 }
 
 /// Converts a coordinator's error. Every code for an old epoch means that the producer is fenced.
-pub fn refused(refused: Refused, what: &str) -> ClientError {
-    let code = match refused.code {
+pub fn rejected(rejected: Refused, what: &str) -> ClientError {
+    let code = match rejected.code {
         ErrorCode::INVALID_PRODUCER_EPOCH => ErrorCode::PRODUCER_FENCED,
         code => code,
     };
-    Refused { code, message: refused.message }.of(what)
+    Refused { code, message: rejected.message }.of(what)
 }
 
 #[cfg(test)]
@@ -238,7 +238,7 @@ mod tests {
     }
 
     fn error(code: ErrorCode) -> ClientError {
-        refused(Refused { code, message: None }, "writing")
+        rejected(Refused { code, message: None }, "writing")
     }
 
     /// Records are never written outside of a transaction or under an old epoch.
@@ -281,7 +281,7 @@ mod tests {
 
     /// A commit that got no response may have succeeded, so it must not be followed by an abort.
     #[test]
-    fn an_end_without_an_answer_is_asked_for_again() {
+    fn an_end_without_a_response_is_retried() {
         let mut transaction = ready();
         transaction.begin().unwrap();
         transaction.take().unwrap();
@@ -296,19 +296,19 @@ mod tests {
         let mut transaction = ready();
         transaction.begin().unwrap();
         transaction.mark_failed(&error(ErrorCode::INVALID_PRODUCER_EPOCH));
-        for refused in [
+        for rejected in [
             transaction.take().unwrap_err(),
             transaction.end(TransactionResult::Abort).unwrap_err(),
             transaction.begin().unwrap_err(),
             transaction.may_initialise().unwrap_err(),
         ] {
-            assert_eq!(refused.code(), Some(ErrorCode::PRODUCER_FENCED));
+            assert_eq!(rejected.code(), Some(ErrorCode::PRODUCER_FENCED));
         }
     }
 
     /// A broker without KIP-890 rejects partitions that were not added.
     #[test]
-    fn partitions_are_added_anew_in_each_transaction() {
+    fn partitions_are_added_again_in_each_transaction() {
         let key: Key = ("t".into(), 0.into());
         let mut transaction = TransactionManager::default();
         transaction.initialised(FIRST, false);

@@ -283,22 +283,22 @@ mod tests {
 
     /// A mistake produces an error instead of falling back to the local broker.
     #[test]
-    fn what_is_missing_or_ambiguous_is_refused() {
+    fn what_is_missing_or_ambiguous_is_rejected() {
         let home = Home::new();
         fs::write(home.path("half.properties"), "security.protocol=SSL").unwrap();
-        let refused = |options: &[_], variables: &[_]| {
+        let rejected = |options: &[_], variables: &[_]| {
             home.try_find(options, variables).unwrap_err().to_string()
         };
         assert!(
-            refused(&[("profile", "none")], &[])
+            rejected(&[("profile", "none")], &[])
                 .contains("existing profiles: dev, file, half, prod")
         );
-        assert!(refused(&[("profile", "half")], &[]).contains("bootstrap.servers is missing"));
-        let both = refused(&[("profile", "dev"), ("file", "file.properties")], &[]);
+        assert!(rejected(&[("profile", "half")], &[]).contains("bootstrap.servers is missing"));
+        let both = rejected(&[("profile", "dev"), ("file", "file.properties")], &[]);
         assert!(both.contains("use only one of them"), "{both}");
-        assert!(refused(&[], &[("MILENA_PROFILE", "a/b")]).contains("MILENA_PROFILE: \"a/b\""));
+        assert!(rejected(&[], &[("MILENA_PROFILE", "a/b")]).contains("MILENA_PROFILE: \"a/b\""));
         fs::remove_file(home.path("prod.properties")).unwrap();
-        assert!(refused(&[], &[]).contains("`milena profile use`"));
+        assert!(rejected(&[], &[]).contains("`milena profile use`"));
     }
 
     /// A name cannot contain a path, and `profile list` shows only names that commands accept.
@@ -320,7 +320,10 @@ mod tests {
         let variables = [("MILENA_CLIENT_SSL_KEY_PASSWORD", "hidden")];
         let environment: Environment = variables.into_iter().collect();
         let settings = ClientSettings::find(NamedCluster::default(), &environment).unwrap();
-        let shown = format!("{settings:?} {environment:?}");
-        assert!(shown.contains("ssl.key.password") && !shown.contains("hidden"), "{shown}");
+        let displayed = format!("{settings:?} {environment:?}");
+        assert!(
+            displayed.contains("ssl.key.password") && !displayed.contains("hidden"),
+            "{displayed}"
+        );
     }
 }

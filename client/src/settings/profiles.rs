@@ -29,9 +29,9 @@ impl FromStr for ProfileName {
 
     fn from_str(text: &str) -> Result<Self, SettingsError> {
         let name = text.trim().to_ascii_lowercase();
-        let is_legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         let has_begin = name.starts_with(|c: char| c.is_ascii_alphanumeric());
-        if has_begin && name.chars().all(is_legal) && name.len() <= MAX_NAME_BYTES {
+        if has_begin && name.chars().all(is_valid) && name.len() <= MAX_NAME_BYTES {
             return Ok(Self(name));
         }
         Err(SettingsError::new(format!(

@@ -58,7 +58,7 @@ pub struct ShareConsumer {
     /// The first acknowledgement that failed since the last flush.
     lost: Option<ClientError>,
     /// The number of membership errors already reported to the application.
-    told_troubles: u64,
+    reported_troubles: u64,
     /// The leaders may have changed.
     is_stale: bool,
     is_refreshing: bool,
@@ -103,7 +103,7 @@ impl ShareConsumer {
             tasks: JoinSet::new(),
             ready: VecDeque::new(),
             lost: None,
-            told_troubles: 0,
+            reported_troubles: 0,
             is_stale: false,
             is_refreshing: false,
             refresh_at: Instant::now(),
@@ -208,7 +208,7 @@ impl ShareConsumer {
     }
 
     async fn acknowledge_all(&mut self, is_last: bool) -> Result<(), ClientError> {
-        let mut asked = JoinSet::new();
+        let mut requested = JoinSet::new();
         for (node_id, session) in &mut self.sessions {
             if !session.is_open() {
                 session.reset();
@@ -219,17 +219,18 @@ impl ShareConsumer {
             }
             let request = session.acknowledge(&self.who, is_last);
             let (client, node_id) = (self.client.clone(), *node_id);
-            asked.spawn(async move { (node_id, acknowledge(&client, node_id, &request).await) });
+            requested
+                .spawn(async move { (node_id, acknowledge(&client, node_id, &request).await) });
         }
         let mut outcome = Ok(());
-        while let Some(answered) = asked.join_next().await {
-            let Ok((node_id, answer)) = answered else { continue };
-            if answer.is_err()
+        while let Some(responded) = requested.join_next().await {
+            let Ok((node_id, response)) = responded else { continue };
+            if response.is_err()
                 && let Some(session) = self.sessions.get_mut(&node_id)
             {
                 session.reset();
             }
-            outcome = outcome.and(answer);
+            outcome = outcome.and(response);
         }
         outcome
     }
@@ -237,8 +238,8 @@ impl ShareConsumer {
     /// Sends a fetch to every idle leader. Returns when the next postponed fetch is due.
     fn send_requests(&mut self) -> Result<Option<Instant>, ClientError> {
         let standing = self.membership.standing();
-        let is_new = standing.troubles > self.told_troubles;
-        self.told_troubles = standing.troubles;
+        let is_new = standing.troubles > self.reported_troubles;
+        self.reported_troubles = standing.troubles;
         if let Some(trouble) = standing.trouble.filter(|_| is_new || standing.has_ended) {
             return Err(trouble);
         }
@@ -362,7 +363,7 @@ impl ShareConsumer {
         let metadata = self.client.metadata();
         let names: BTreeMap<Uuid, Arc<str>> =
             metadata.topics.values().map(|topic| (topic.id, Arc::clone(&topic.name))).collect();
-        let (mut has_records, mut is_refused, mut trouble) = (false, false, None);
+        let (mut has_records, mut is_rejected, mut trouble) = (false, false, None);
         for topic in &response.responses {
             let Some(name) = names.get(&topic.topic_id) else { continue };
             for partition in &topic.partitions {
@@ -370,15 +371,15 @@ impl ShareConsumer {
                 let key = (Arc::clone(name), partition.partition_index);
                 match self.take_records(node_id, &key, topic.topic_id, partition) {
                     Ok(()) => {}
-                    Err(error) if error.is_retriable() => is_refused = true,
+                    Err(error) if error.is_retriable() => is_rejected = true,
                     Err(error) => trouble = Some(error),
                 }
             }
         }
-        self.is_stale |= is_refused;
+        self.is_stale |= is_rejected;
         if let Some(session) = self.sessions.get_mut(&node_id) {
-            session.is_drained = !has_records && !is_refused && trouble.is_none();
-            if is_refused || trouble.is_some() {
+            session.is_drained = !has_records && !is_rejected && trouble.is_none();
+            if is_rejected || trouble.is_some() {
                 session.not_before = Instant::now() + session.backoff.next_delay();
             } else {
                 session.backoff.reset();
@@ -394,19 +395,19 @@ impl ShareConsumer {
         node_id: NodeId,
         key: &Key,
         topic_id: Uuid,
-        answer: &ShareFetchPartitionResponse,
+        response: &ShareFetchPartitionResponse,
     ) -> Result<(), ClientError> {
-        let place = TopicIdPartition::new(topic_id, answer.partition_index);
+        let place = TopicIdPartition::new(topic_id, response.partition_index);
         let acknowledged = Refused::check(
-            answer.acknowledge_error_code,
-            answer.acknowledge_error_message.as_deref(),
+            response.acknowledge_error_code,
+            response.acknowledge_error_message.as_deref(),
         );
-        if let (Err(refused), None) = (acknowledged, &self.lost) {
-            self.lost = Some(refused.of(ACKNOWLEDGING));
+        if let (Err(error), None) = (acknowledged, &self.lost) {
+            self.lost = Some(error.of(ACKNOWLEDGING));
         }
-        Refused::check(answer.error_code, answer.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("reading {} {}", key.0, key.1)))?;
-        let read = records::read(key, place, node_id, answer, &self.options);
+        Refused::check(response.error_code, response.error_message.as_deref())
+            .map_err(|error| error.of(format!("reading {} {}", key.0, key.1)))?;
+        let read = records::read(key, place, node_id, response, &self.options);
         let Some(session) = self.sessions.get_mut(&node_id) else { return Ok(()) };
         match read {
             Ok(acquired) => {
@@ -417,7 +418,7 @@ impl ShareConsumer {
                 Ok(())
             }
             Err(why) => {
-                for range in &answer.acquired_records {
+                for range in &response.acquired_records {
                     let released = (range.first_offset, range.last_offset);
                     session.noted.note_range(place, released, Acknowledgement::Release.number());
                 }
@@ -444,7 +445,7 @@ async fn fetch(
     let limit = wait.saturating_add(client.options().connection.request_timeout);
     let response = connection.submit(request, version)?.wait_at_most(limit).await?;
     Refused::check(response.error_code, response.error_message.as_deref())
-        .map_err(|refused| refused.of("fetching for a share group"))?;
+        .map_err(|rejected| rejected.of("fetching for a share group"))?;
     Ok(response)
 }
 
@@ -456,10 +457,10 @@ async fn acknowledge(
     let connection = client.broker(node_id).await?;
     let response: ShareAcknowledgeResponse = connection.ask(request).await?;
     Refused::check(response.error_code, response.error_message.as_deref())
-        .map_err(|refused| refused.of(ACKNOWLEDGING))?;
+        .map_err(|rejected| rejected.of(ACKNOWLEDGING))?;
     for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
         Refused::check(partition.error_code, partition.error_message.as_deref())
-            .map_err(|refused| refused.of(ACKNOWLEDGING))?;
+            .map_err(|rejected| rejected.of(ACKNOWLEDGING))?;
     }
     Ok(())
 }

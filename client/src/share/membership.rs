@@ -54,7 +54,7 @@ impl Membership {
         member_id: &str,
         topics: &BTreeSet<Arc<str>>,
     ) -> Self {
-        let (tell, standing) = watch::channel(MemberStanding::default());
+        let (report, standing) = watch::channel(MemberStanding::default());
         let (leaves, left) = watch::channel(false);
         let member = ShareMember {
             client: client.clone(),
@@ -64,8 +64,8 @@ impl Membership {
             topics: topics.iter().map(|topic| Text::from(&**topic)).collect(),
             epoch: 0,
             says_all: true,
-            heard_at: Instant::now(),
-            tell,
+            last_contact_at: Instant::now(),
+            report,
         };
         Self { standing, leaves, task: tokio::spawn(member.run(left)) }
     }
@@ -101,8 +101,8 @@ struct ShareMember {
     /// was lost.
     says_all: bool,
     /// When the coordinator last responded, or was last reported as unresponsive.
-    heard_at: Instant,
-    tell: watch::Sender<MemberStanding>,
+    last_contact_at: Instant,
+    report: watch::Sender<MemberStanding>,
 }
 
 impl ShareMember {
@@ -114,14 +114,14 @@ impl ShareMember {
                 let _ = left.wait_for(|leaves| *leaves).await;
             };
             let next = tokio::select! {
-                answer = self.beat() => match answer {
+                response = self.beat() => match response {
                     Ok(interval) => {
                         backoff.reset();
                         interval
                     }
                     Err(error) if self.bear(&error) => backoff.next_delay(),
                     Err(error) => {
-                        self.tell.send_modify(|standing| {
+                        self.report.send_modify(|standing| {
                             *standing = MemberStanding {
                                 trouble: Some(error),
                                 has_ended: true,
@@ -156,20 +156,20 @@ impl ShareMember {
         // Assume that the response is lost until it arrives.
         self.says_all = true;
         let (_, coordinator) = self.client.coordinator(&self.group).await?;
-        let answer = coordinator.ask(&request).await?;
-        let message = answer.error_message.as_deref();
-        Refused::check(answer.error_code, message)
-            .map_err(|refused| refused.of(format!("share group {}", self.group)))?;
+        let response = coordinator.ask(&request).await?;
+        let message = response.error_message.as_deref();
+        Refused::check(response.error_code, message)
+            .map_err(|rejected| rejected.of(format!("share group {}", self.group)))?;
         self.says_all = false;
-        self.hear(&answer);
-        let interval_ms = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
+        self.receive(&response);
+        let interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
         Ok(Duration::from_millis(interval_ms.max(1)))
     }
 
-    fn hear(&mut self, answer: &ShareGroupHeartbeatResponse) {
-        self.epoch = answer.member_epoch;
-        self.heard_at = Instant::now();
-        let told = answer.assignment.as_ref().map(|assignment| {
+    fn receive(&mut self, response: &ShareGroupHeartbeatResponse) {
+        self.epoch = response.member_epoch;
+        self.last_contact_at = Instant::now();
+        let reported = response.assignment.as_ref().map(|assignment| {
             let topics = assignment.topic_partitions.iter();
             topics
                 .flat_map(|it| {
@@ -177,12 +177,12 @@ impl ShareMember {
                 })
                 .collect::<BTreeSet<TopicIdPartition>>()
         });
-        self.tell.send_if_modified(|standing| {
-            let is_news = !standing.is_member || standing.trouble.is_some() || told.is_some();
+        self.report.send_if_modified(|standing| {
+            let is_news = !standing.is_member || standing.trouble.is_some() || reported.is_some();
             standing.is_member = true;
             standing.trouble = None;
-            if let Some(told) = told {
-                standing.partitions = Arc::new(told);
+            if let Some(reported) = reported {
+                standing.partitions = Arc::new(reported);
             }
             is_news
         });
@@ -211,26 +211,26 @@ impl ShareMember {
 
     fn begin_again(&mut self) {
         self.epoch = 0;
-        self.tell.send_modify(|standing| {
+        self.report.send_modify(|standing| {
             let troubles = standing.troubles;
             *standing = MemberStanding { troubles, ..MemberStanding::default() };
         });
     }
 
     /// Reports an unresponsive coordinator to the application, at most once per the client's
-    /// `patience`.
+    /// `timeout`.
     fn report_silence(&mut self, error: &ClientError) {
-        let patience = self.client.options().patience;
-        if self.heard_at.elapsed() < patience {
+        let timeout = self.client.options().patience;
+        if self.last_contact_at.elapsed() < timeout {
             return;
         }
-        self.heard_at = Instant::now();
+        self.last_contact_at = Instant::now();
         let trouble = ClientError::GaveUp {
             what: format!("the coordinator of share group {} did not respond", self.group),
-            after: patience,
+            after: timeout,
             last: Some(error.to_string()),
         };
-        self.tell.send_modify(|standing| {
+        self.report.send_modify(|standing| {
             standing.trouble = Some(trouble);
             standing.troubles += 1;
         });

@@ -51,10 +51,10 @@ pub(super) fn read(
     key: &Key,
     place: TopicIdPartition,
     node_id: NodeId,
-    answer: &ShareFetchPartitionResponse,
+    response: &ShareFetchPartitionResponse,
     options: &ShareOptions,
 ) -> Result<AcquiredPartition, String> {
-    let Some(first) = answer.acquired_records.iter().map(|range| range.first_offset).min() else {
+    let Some(first) = response.acquired_records.iter().map(|range| range.first_offset).min() else {
         return Ok(AcquiredPartition::default());
     };
     let reading = ConsumerOptions {
@@ -62,12 +62,13 @@ pub(super) fn read(
         verify: options.verify,
         ..ConsumerOptions::default()
     };
-    let fetched = FetchPartitionResponse { records: answer.records.clone(), ..Default::default() };
+    let fetched =
+        FetchPartitionResponse { records: response.records.clone(), ..Default::default() };
     let records = read_records(key, first, &fetched, &reading)?;
     let mut by_offset: BTreeMap<Offset, ConsumedRecord> =
         records.into_iter().map(|record| (record.offset, record)).collect();
     let mut acquired = AcquiredPartition::default();
-    for range in &answer.acquired_records {
+    for range in &response.acquired_records {
         let delivery_count = range.delivery_count;
         let mut rest = by_offset.split_off(&range.first_offset);
         let after = rest.split_off(&following(range.last_offset));

@@ -9,7 +9,7 @@ mod system;
 
 #[cfg(feature = "simulation")]
 pub use simulated::{
-    OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, cut, listen, mend, of_system,
+    OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, cut, listen, of_system, reconnect,
 };
 #[cfg(not(feature = "simulation"))]
 pub use system::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, of_system};

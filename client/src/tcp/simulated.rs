@@ -30,7 +30,7 @@ pub fn cut(host: IpAddr) {
 }
 
 /// Undoes one [`cut`].
-pub fn mend(host: IpAddr) {
+pub fn reconnect(host: IpAddr) {
     CUTS.with_borrow_mut(|cuts| {
         if let Some(count) = cuts.get_mut(&host) {
             *count -= 1;

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn what_is_no_network_is_rejected() {
         for text in
             ["10.0.0.0/33", "2001:db8::/129", "10.0.0/8", "10.0.0.0/ 8", "10.0.0.0/+8", "/8", "a/b"]
         {

@@ -176,14 +176,14 @@ fn compare(acls: &AclIndex, model: &[Acl], allows_without_acl: bool, random: &mu
         resource_name: random.one_of(&NAMES),
     };
     let expected = naive.allows(&request);
-    let shown = || format!("{request:?} with {model:?}");
-    assert_eq!(rules.allows(acls, &request), expected, "{}", shown());
-    assert_eq!(rules.decide(acls, &request).is_allowed, expected, "{}", shown());
+    let displayed = || format!("{request:?} with {model:?}");
+    assert_eq!(rules.allows(acls, &request), expected, "{}", displayed());
+    assert_eq!(rules.decide(acls, &request).is_allowed, expected, "{}", displayed());
     let AclRequest { subject, resource_type, resource_name, .. } = request;
     let bit = 1 << request.operation.code();
     let operations = rules.operations(acls, &subject, resource_type, resource_name);
     let supported = StandardAuthorizer::all_operations(resource_type);
-    assert_eq!(operations & bit != 0, expected && supported & bit != 0, "{}", shown());
+    assert_eq!(operations & bit != 0, expected && supported & bit != 0, "{}", displayed());
     let writes = rules.allows_write_to_some_topic(acls, &subject);
     assert_eq!(writes, naive.allows_write_to_some_topic(&subject), "{subject:?} with {model:?}");
 }

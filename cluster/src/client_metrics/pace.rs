@@ -28,7 +28,7 @@ pub struct AnnouncedPush {
 pub struct ClientPace {
     subscription_id: i32,
     interval: Duration,
-    asked_at: Option<MonotonicTime>,
+    requested_at: Option<MonotonicTime>,
     pushed_at: Option<MonotonicTime>,
     /// Whether the client has fetched its subscription since the last push, which exempts the next
     /// push from throttling.
@@ -68,7 +68,7 @@ impl ClientPace {
         if !self.is_due(now) && !told_to_ask.contains(&self.last_error) {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
-        self.asked_at = Some(now);
+        self.requested_at = Some(now);
         self.may_push = true;
         self.last_error = ErrorCode::NONE;
         Ok(())
@@ -126,7 +126,7 @@ impl ClientPace {
 
     /// Returns whether the interval has elapsed since the last request.
     fn is_due(&self, now: MonotonicTime) -> bool {
-        self.asked_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval)
+        self.requested_at.max(self.pushed_at).is_none_or(|last| now.since(last) >= self.interval)
     }
 }
 
@@ -173,17 +173,17 @@ mod tests {
             AnnouncedPush { subscription_id: 8, is_last: false, compression: 9, size_bytes: 101 };
         let mut client = client();
         let mut now = 100;
-        let mut refused = |push: &AnnouncedPush| {
+        let mut rejected = |push: &AnnouncedPush| {
             assert_eq!(client.ask(at(now)), Ok(()), "an error that tells to ask allows it");
-            let refused = client.push(at(now), push, 100).unwrap_err();
-            now += u64::from(refused == ErrorCode::TELEMETRY_TOO_LARGE) * 10;
-            refused
+            let rejected = client.push(at(now), push, 100).unwrap_err();
+            now += u64::from(rejected == ErrorCode::TELEMETRY_TOO_LARGE) * 10;
+            rejected
         };
-        assert_eq!(refused(&push), ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
+        assert_eq!(rejected(&push), ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
         push.subscription_id = 7;
-        assert_eq!(refused(&push), ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
+        assert_eq!(rejected(&push), ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
         push.compression = 1;
-        assert_eq!(refused(&push), ErrorCode::TELEMETRY_TOO_LARGE);
+        assert_eq!(rejected(&push), ErrorCode::TELEMETRY_TOO_LARGE);
         push.size_bytes = 100;
         assert_eq!(client.ask(at(now)), Ok(()));
         assert_eq!(client.push(at(now), &push, 100), Ok(()));

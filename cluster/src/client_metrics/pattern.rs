@@ -59,21 +59,21 @@ impl ClientPatterns {
         let mut patterns = BTreeMap::new();
         let mut budget = StepBudget::for_one_name();
         for pattern in elements(list) {
-            let illegal =
+            let invalid =
                 |why: &str| format!("Illegal client matching pattern: {pattern:.1000}: {why}");
             let (name, expression) = pattern.split_once('=').unwrap_or((pattern, ""));
             let (name, expression) = (name.trim(), expression.trim());
             if ClientAttributes::NONE.get(name).is_none() {
-                return Err(illegal(
+                return Err(invalid(
                     "the attributes are client_id, client_instance_id, client_software_name, \
                      client_software_version, client_source_address and client_source_port",
                 ));
             }
             if expression.is_empty() || expression.contains('=') {
-                return Err(illegal("it must be ATTRIBUTE=EXPRESSION, without another ="));
+                return Err(invalid("it must be ATTRIBUTE=EXPRESSION, without another ="));
             }
             let whole = NamePattern::compile(expression, Alphabet::Unicode, &mut budget)
-                .map_err(|error| illegal(&error.to_string()))?;
+                .map_err(|error| invalid(&error.to_string()))?;
             patterns.insert(name.to_owned(), whole);
         }
         Ok(Self(patterns))
@@ -120,7 +120,7 @@ mod tests {
 
     /// A typo must not create a subscription that matches no client, or all of them.
     #[test]
-    fn illegal_patterns_are_refused() {
+    fn invalid_patterns_are_rejected() {
         for list in [
             "client_id",
             "client_id=",
@@ -129,8 +129,8 @@ mod tests {
             "client_id=(",
             "client_id=a)|(b",
         ] {
-            let refused = ClientPatterns::read(list).unwrap_err();
-            assert!(refused.starts_with("Illegal client matching pattern: "), "{refused}");
+            let error = ClientPatterns::read(list).unwrap_err();
+            assert!(error.starts_with("Illegal client matching pattern: "), "{error}");
         }
     }
 }

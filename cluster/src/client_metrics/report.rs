@@ -92,26 +92,26 @@ impl ClientReport {
         if self.about.is_empty() {
             self.about = texts(point.resource).collect();
         }
-        let figure = ClientDataPoint {
+        let metric = ClientDataPoint {
             name: cut(point.name),
             attributes: texts(point.attributes).collect(),
             kind: point.kind,
             value: point.value,
         };
-        let text_bytes = self.text_bytes + figure.text_bytes();
+        let text_bytes = self.text_bytes + metric.text_bytes();
         if text_bytes <= MAX_TEXT_BYTES {
             self.text_bytes = text_bytes;
-            self.figures.push(figure);
+            self.figures.push(metric);
         }
     }
 
     /// Adds the accumulated deltas of the client's earlier pushes.
     pub(super) fn continue_from(&mut self, earlier: &Self) {
-        for sum in earlier.figures.iter().filter(|figure| figure.kind == PointKind::Delta) {
-            match self.figures.binary_search_by(|figure| figure.key().cmp(&sum.key())) {
+        for sum in earlier.figures.iter().filter(|metric| metric.kind == PointKind::Delta) {
+            match self.figures.binary_search_by(|metric| metric.key().cmp(&sum.key())) {
                 Ok(at) => {
-                    if let Some(figure) = self.figures.get_mut(at) {
-                        figure.value += sum.value;
+                    if let Some(metric) = self.figures.get_mut(at) {
+                        metric.value += sum.value;
                     }
                 }
                 Err(at) if self.figures.len() < MAX_DATA_POINTS => {
@@ -125,7 +125,7 @@ impl ClientReport {
 
     /// Returns the approximate memory usage of the report.
     pub(super) fn size_bytes(&self) -> usize {
-        let attributes = self.figures.iter().map(|figure| figure.attributes.len());
+        let attributes = self.figures.iter().map(|metric| metric.attributes.len());
         self.text_bytes
             + (self.figures.len() * size_of::<ClientDataPoint>())
             + attributes.sum::<usize>() * size_of::<(String, String)>()

@@ -77,19 +77,19 @@ impl Subscriptions {
             let prefixes = DEFAULT_METRICS.into_iter().map(Cow::Borrowed).collect();
             return RequestedMetrics { prefixes, interval };
         }
-        let mut asked = RequestedMetrics {
+        let mut requested = RequestedMetrics {
             prefixes: BTreeSet::new(),
             interval: client_metrics_keys::INTERVAL_MS.read(|_| None),
         };
         for one in matching {
-            asked.interval = asked.interval.min(one.interval);
-            asked.prefixes.extend(one.metrics.iter().cloned().map(Cow::Owned));
+            requested.interval = requested.interval.min(one.interval);
+            requested.prefixes.extend(one.metrics.iter().cloned().map(Cow::Owned));
         }
-        if asked.prefixes.contains(ALL) {
+        if requested.prefixes.contains(ALL) {
             // Some clients treat `*` as a literal prefix, but all of them support the empty prefix.
-            asked.prefixes = BTreeSet::from([Cow::Borrowed("")]);
+            requested.prefixes = BTreeSet::from([Cow::Borrowed("")]);
         }
-        asked
+        requested
     }
 }
 

@@ -229,8 +229,8 @@ mod tests {
         table.keep(at(3), id, report("now", PointKind::Gauge, 1.0));
         table.keep(at(4), id, report("then", PointKind::Gauge, 1.0));
         let known = table.reports(at(5)).remove(0);
-        let figures = known.2.figures.iter().map(|one| (one.name.as_str(), one.value));
-        assert_eq!(figures.collect::<Vec<_>>(), [("sum", 5.0), ("then", 1.0)]);
+        let metrics = known.2.figures.iter().map(|one| (one.name.as_str(), one.value));
+        assert_eq!(metrics.collect::<Vec<_>>(), [("sum", 5.0), ("then", 1.0)]);
         assert_eq!(known.1, Duration::from_secs(1));
     }
 }

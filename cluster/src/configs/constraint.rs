@@ -57,7 +57,7 @@ impl ValueConstraint {
     }
 
     /// Returns Kafka's error message for an invalid value, if it has a fixed one.
-    pub(super) fn refusal(self, kind: ConfigType, value: &str) -> Option<String> {
+    pub(super) fn rejection_reason(self, kind: ConfigType, value: &str) -> Option<String> {
         let is_number = matches!(
             kind,
             ConfigType::Int | ConfigType::Short | ConfigType::Long | ConfigType::Double
@@ -65,8 +65,8 @@ impl ValueConstraint {
         let Ok(number) = value.trim().parse::<f64>() else {
             return match self {
                 _ if is_number => {
-                    let (number, legal) = (kind.name().to_uppercase(), self.told(kind));
-                    Some(format!("Not a number of type {number}. It must be {legal}"))
+                    let (number, expected) = (kind.name().to_uppercase(), self.reported(kind));
+                    Some(format!("Not a number of type {number}. It must be {expected}"))
                 }
                 Self::OneOf(words) | Self::OneOrMoreOf(words) | Self::OneOfAnyCase(words) => {
                     Some(format!("String must be one of: {}", words.join(", ")))
@@ -86,7 +86,7 @@ impl ValueConstraint {
     }
 
     /// Describes the valid values for users.
-    pub(super) fn told(self, kind: ConfigType) -> String {
+    pub(super) fn reported(self, kind: ConfigType) -> String {
         let noun = match kind {
             ConfigType::Boolean => return "true or false".to_owned(),
             ConfigType::Int | ConfigType::Short | ConfigType::Long => "an integer",

@@ -56,7 +56,7 @@ pub struct ConfigDeclaration {
     /// The default; none if there is none, or if it comes from a coarser key.
     pub default: Option<&'static str>,
     /// The valid values.
-    pub legal: ValueConstraint,
+    pub valid: ValueConstraint,
     /// Alternative spellings of its words, each with the canonical word.
     pub aliases: &'static [(&'static str, &'static str)],
     /// When it can be changed.
@@ -103,7 +103,7 @@ impl ConfigDeclaration {
             name,
             kind,
             default: None,
-            legal: ValueConstraint::Any,
+            valid: ValueConstraint::Any,
             aliases: &[],
             scope: ConfigUpdateMode::ReadOnly,
             coarser: &[],
@@ -128,14 +128,14 @@ impl ConfigDeclaration {
 
     /// Allows numbers in this range, both ends included.
     pub(super) const fn between(self, least: i64, most: i64) -> Self {
-        Self { legal: ValueConstraint::Between { least, most, or_minus_one: false }, ..self }
+        Self { valid: ValueConstraint::Between { least, most, or_minus_one: false }, ..self }
     }
 
     /// Also allows −1, outside the range.
     pub(super) const fn or_minus_one(self) -> Self {
-        match self.legal {
+        match self.valid {
             ValueConstraint::Between { least, most, .. } => {
-                Self { legal: ValueConstraint::Between { least, most, or_minus_one: true }, ..self }
+                Self { valid: ValueConstraint::Between { least, most, or_minus_one: true }, ..self }
             }
             _ => panic!("only a range can have an exception"),
         }
@@ -143,47 +143,47 @@ impl ConfigDeclaration {
 
     /// Allows real numbers in this range, both ends included.
     pub(super) const fn fraction(self, least: f64, most: f64) -> Self {
-        Self { legal: ValueConstraint::Fraction(least, most), ..self }
+        Self { valid: ValueConstraint::Fraction(least, most), ..self }
     }
 
     /// Allows one of these words; in a list, each element must be one.
     pub(super) const fn one_of(self, words: &'static [&'static str]) -> Self {
-        Self { legal: ValueConstraint::OneOf(words), ..self }
+        Self { valid: ValueConstraint::OneOf(words), ..self }
     }
 
     /// Allows a list of at least one of these words.
     pub(super) const fn one_or_more_of(self, words: &'static [&'static str]) -> Self {
-        Self { legal: ValueConstraint::OneOrMoreOf(words), ..self }
+        Self { valid: ValueConstraint::OneOrMoreOf(words), ..self }
     }
 
     /// Allows one of these words in any case.
     pub(super) const fn one_of_any_case(self, words: &'static [&'static str]) -> Self {
-        Self { legal: ValueConstraint::OneOfAnyCase(words), ..self }
+        Self { valid: ValueConstraint::OneOfAnyCase(words), ..self }
     }
 
     /// Rejects an empty value.
     pub(super) const fn not_empty(self) -> Self {
-        Self { legal: ValueConstraint::NotEmpty, ..self }
+        Self { valid: ValueConstraint::NotEmpty, ..self }
     }
 
     /// Allows `*`, or pairs `partition:broker`.
     pub(super) const fn throttled_replicas(self) -> Self {
-        Self { legal: ValueConstraint::ThrottledReplicas, ..self }
+        Self { valid: ValueConstraint::ThrottledReplicas, ..self }
     }
 
     /// Allows `latest`, `earliest`, or `by_duration:` with an ISO 8601 duration.
     pub(super) const fn reset_strategy(self) -> Self {
-        Self { legal: ValueConstraint::ResetStrategy, ..self }
+        Self { valid: ValueConstraint::ResetStrategy, ..self }
     }
 
     /// Allows pairs `host:number`.
     pub(super) const fn host_limits(self) -> Self {
-        Self { legal: ValueConstraint::HostLimits, ..self }
+        Self { valid: ValueConstraint::HostLimits, ..self }
     }
 
     /// Rejects names with the prefix of internal topics.
     pub(super) const fn not_internal(self) -> Self {
-        Self { legal: ValueConstraint::NotInternal, ..self }
+        Self { valid: ValueConstraint::NotInternal, ..self }
     }
 
     /// Adds alternative spellings, each with the canonical word.
@@ -283,8 +283,8 @@ impl ConfigDeclaration {
 
     /// Describes the valid values for users.
     #[must_use]
-    pub fn legal_values(&self) -> String {
-        self.legal.told(self.kind)
+    pub fn valid_values(&self) -> String {
+        self.valid.reported(self.kind)
     }
 
     /// Checks a value and returns its canonical form.
@@ -295,8 +295,8 @@ impl ConfigDeclaration {
         if value.len() > MAX_VALUE_BYTES {
             return Err(ConfigValueError::Value(format!("at most {MAX_VALUE_BYTES} bytes")));
         }
-        let canonical = self.normalised(value).filter(|value| self.legal.allows(value));
-        let canonical = canonical.ok_or_else(|| ConfigValueError::Value(self.legal_values()))?;
+        let canonical = self.normalised(value).filter(|value| self.valid.allows(value));
+        let canonical = canonical.ok_or_else(|| ConfigValueError::Value(self.valid_values()))?;
         let is_harmless = canonical.is_empty()
             || self.default == Some(&*canonical)
             || self.built_in.iter().any(|value| *value == canonical);
@@ -313,12 +313,13 @@ impl ConfigDeclaration {
     /// # Errors
     /// A message with the key, the value and the valid values. Secret values are redacted.
     pub fn check_value<'a>(&self, value: &'a str) -> Result<Cow<'a, str>, String> {
-        self.parse(value).map_err(|illegal| match illegal {
-            ConfigValueError::Value(legal) => {
-                let shown = if self.is_sensitive() { "(hidden)" } else { value };
-                let why = self.legal.refusal(self.kind, value).filter(|_| !self.is_sensitive());
-                let why = why.unwrap_or_else(|| format!("must be {legal}"));
-                format!("Invalid value {shown} for configuration {}: {why}", self.name)
+        self.parse(value).map_err(|invalid| match invalid {
+            ConfigValueError::Value(expected) => {
+                let displayed = if self.is_sensitive() { "(hidden)" } else { value };
+                let why =
+                    self.valid.rejection_reason(self.kind, value).filter(|_| !self.is_sensitive());
+                let why = why.unwrap_or_else(|| format!("must be {expected}"));
+                format!("Invalid value {displayed} for configuration {}: {why}", self.name)
             }
             ConfigValueError::Unprotected(advice) => {
                 format!("{} cannot be set: {advice}", self.name)
@@ -366,7 +367,7 @@ impl ConfigDeclaration {
                 words.push(word);
             }
         }
-        if self.legal == ValueConstraint::ThrottledReplicas
+        if self.valid == ValueConstraint::ThrottledReplicas
             && words.len() > 1
             && words.contains(&"*")
         {
@@ -379,7 +380,7 @@ impl ConfigDeclaration {
     fn word<'a>(&self, word: &'a str) -> Option<&'a str> {
         let alias = self.aliases.iter().find(|(alias, _)| *alias == word);
         let word = alias.map_or(word, |(_, meant)| *meant);
-        let is_legal = match self.legal {
+        let is_valid = match self.valid {
             ValueConstraint::OneOf(words) | ValueConstraint::OneOrMoreOf(words) => {
                 words.contains(&word)
             }
@@ -393,7 +394,7 @@ impl ConfigDeclaration {
             }
             _ => true,
         };
-        is_legal.then_some(word)
+        is_valid.then_some(word)
     }
 
     /// Returns the value of this key according to `set`, or else that of a coarser key, converted

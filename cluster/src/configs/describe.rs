@@ -122,13 +122,13 @@ pub fn describe_topic_with<'a>(
     own: impl Fn(&str) -> Option<&'a Text>,
     wanted: Option<&[Text]>,
 ) -> Vec<ConfigDescription> {
-    let shown = |declaration: &&&'static ConfigDeclaration| {
+    let displayed = |declaration: &&&'static ConfigDeclaration| {
         is_wanted(declaration.name, wanted)
             && (!declaration.is_unlisted || own(declaration.name).is_some())
     };
     of_topics()
         .iter()
-        .filter(shown)
+        .filter(displayed)
         .map(|declaration| {
             let set = own(declaration.name);
             let set =
@@ -255,7 +255,7 @@ pub fn describe_client_metrics(
 }
 
 fn is_wanted(name: &str, wanted: Option<&[Text]>) -> bool {
-    wanted.is_none_or(|wanted| wanted.iter().any(|asked| asked == name))
+    wanted.is_none_or(|wanted| wanted.iter().any(|requested| requested == name))
 }
 
 #[cfg(test)]
@@ -339,9 +339,9 @@ mod tests {
     /// The default replication factor becomes 3 once the cluster has three brokers, and
     /// DescribeConfigs reports it.
     #[test]
-    fn topics_get_three_copies_where_there_are_three_brokers() {
+    fn topics_get_three_replicas_where_there_are_three_brokers() {
         let key = broker_keys::DEFAULT_REPLICATION_FACTOR;
-        let shown = |brokers: i32, static_values: &StaticValues| {
+        let displayed = |brokers: i32, static_values: &StaticValues| {
             let mut image = MetadataImage::default();
             for broker_id in (1..=brokers).map(NodeId) {
                 let broker = RegisterBrokerRecord { broker_id, ..Default::default() };
@@ -354,19 +354,19 @@ mod tests {
             (resolver.broker(key), described.source)
         };
         let untouched = StaticValues::new();
-        assert_eq!(shown(2, &untouched), (1, ConfigValueSource::Default));
-        assert_eq!(shown(3, &untouched), (3, ConfigValueSource::Default));
-        assert_eq!(shown(5, &untouched), (3, ConfigValueSource::Default));
+        assert_eq!(displayed(2, &untouched), (1, ConfigValueSource::Default));
+        assert_eq!(displayed(3, &untouched), (3, ConfigValueSource::Default));
+        assert_eq!(displayed(5, &untouched), (3, ConfigValueSource::Default));
         let set = StaticValues::from([(key.name().to_owned(), "1".to_owned())]);
-        assert_eq!(shown(3, &set), (1, ConfigValueSource::StaticBroker));
+        assert_eq!(displayed(3, &set), (1, ConfigValueSource::StaticBroker));
     }
 
     /// As in Apache Kafka, throttled rates are listed only if they are set.
     #[test]
-    fn dynamic_only_keys_are_shown_if_set() {
+    fn dynamic_only_keys_are_displayed_if_set() {
         let rate = "leader.replication.throttled.rate";
         let static_values = StaticValues::new();
-        let shown = |image: &MetadataImage, only_defaults| {
+        let displayed = |image: &MetadataImage, only_defaults| {
             let resolver = ConfigResolver { node: NodeId(7), static_values: &static_values, image };
             let all = describe_broker(&resolver, only_defaults, None);
             let named = all.into_iter().filter(|entry| entry.name.contains("throttled"));
@@ -375,15 +375,15 @@ mod tests {
             };
             named.map(facts).collect::<Vec<_>>()
         };
-        assert!(shown(&MetadataImage::default(), false).is_empty());
+        assert!(displayed(&MetadataImage::default(), false).is_empty());
         let one = image(&[(4, "7", rate, "5"), (4, "8", rate, "6")]);
         let expected = [(Some("5".to_owned()), ConfigValueSource::DynamicBroker, false, 1)];
-        assert_eq!(shown(&one, false), expected);
-        assert!(shown(&one, true).is_empty());
+        assert_eq!(displayed(&one, false), expected);
+        assert!(displayed(&one, true).is_empty());
         let all = image(&[(4, "", rate, "4")]);
         let expected = [(Some("4".to_owned()), ConfigValueSource::DynamicDefaultBroker, false, 1)];
-        assert_eq!(shown(&all, false), expected);
-        assert_eq!(shown(&all, true), expected);
+        assert_eq!(displayed(&all, false), expected);
+        assert_eq!(displayed(&all, true), expected);
     }
 
     #[test]

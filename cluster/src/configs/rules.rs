@@ -169,13 +169,13 @@ pub fn broken_group_rules(
             let bound = table::broker(&format!("group.{kind}.{side}.{rest}"))?;
             Some((bound.name, number(resolver, bound)?))
         };
-        let mut refuse = |bound, how: &str, limit: i64| {
+        let mut reject = |bound, how: &str, limit: i64| {
             let why = format!("{name} must be {how} or equal to {bound}, which is {limit}");
             broken.push(BrokenRule { keys: vec![name, bound], why });
         };
         match (bound("min"), bound("max")) {
-            (Some((bound, min)), _) if set < min => refuse(bound, "greater than", min),
-            (_, Some((bound, max))) if set > max => refuse(bound, "less than", max),
+            (Some((bound, min)), _) if set < min => reject(bound, "greater than", min),
+            (_, Some((bound, max))) if set > max => reject(bound, "less than", max),
             _ => {}
         }
         if rest == "session.timeout.ms"

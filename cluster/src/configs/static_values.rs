@@ -60,9 +60,11 @@ impl<const N: usize> From<[(String, String); N]> for StaticValues {
 
 impl fmt::Debug for StaticValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = |name: &String, value| if self.is_secret(name) { HIDDEN } else { value };
+        let displayed = |name: &String, value| if self.is_secret(name) { HIDDEN } else { value };
         f.debug_map()
-            .entries(self.values.iter().map(|(name, value)| (name, shown(name, value.as_str()))))
+            .entries(
+                self.values.iter().map(|(name, value)| (name, displayed(name, value.as_str()))),
+            )
             .finish()
     }
 }

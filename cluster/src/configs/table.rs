@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_legal_and_canonical() {
+    fn defaults_are_valid_and_canonical() {
         for declaration in [of_brokers(), of_topics(), of_groups()].into_iter().flatten() {
             // In Kafka an empty list means that nothing is set.
             if let Some(default) = declaration.default.filter(|default| !default.is_empty()) {

@@ -38,8 +38,11 @@ impl Controller {
         acls: Vec<Acl>,
     ) -> ControllerDecision<Vec<Result<AclCreation, ControllerError>>> {
         if acls.len() > MAX_ACLS {
-            let refused = Err(too_many("create"));
-            return ControllerDecision { records: Vec::new(), answer: vec![refused; acls.len()] };
+            let rejected = Err(too_many("create"));
+            return ControllerDecision {
+                records: Vec::new(),
+                response: vec![rejected; acls.len()],
+            };
         }
         // A request may itself contain duplicates.
         let mut known = self.image.acls().clone();
@@ -54,8 +57,8 @@ impl Controller {
             known.insert(acl);
             Ok(AclCreation::Added)
         };
-        let answer = acls.into_iter().map(&mut create).collect();
-        ControllerDecision { records, answer }
+        let response = acls.into_iter().map(&mut create).collect();
+        ControllerDecision { records, response }
     }
 
     /// Rejects network ACLs until all nodes support them. An older node would never match such an
@@ -82,7 +85,7 @@ impl Controller {
         filters: &[AclFilter],
     ) -> ControllerDecision<Result<Vec<Vec<Acl>>, ControllerError>> {
         let mut deleted: BTreeSet<Uuid> = BTreeSet::new();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let (mut comparisons, mut matches) = (0, 0_usize);
         for filter in filters {
             let selected = self.image.acls().select_counting(filter, &mut comparisons);
@@ -90,21 +93,24 @@ impl Controller {
             // The response repeats an ACL for each filter that matches it.
             let repeats = matches.saturating_sub(deleted.len() + selected.len());
             if comparisons > MAX_ACL_COMPARISONS || repeats > MAX_ACLS {
-                let answer = Err(invalid(format!(
+                let response = Err(invalid(format!(
                     "The filters of one request may be compared with at most {MAX_ACL_COMPARISONS} \
                      ACLs, and match at most {MAX_ACLS} of them repeatedly. Use several requests."
                 )));
-                return ControllerDecision { records: Vec::new(), answer };
+                return ControllerDecision { records: Vec::new(), response };
             }
             deleted.extend(selected.iter().map(|acl| acl.id()));
             if deleted.len() > MAX_ACLS {
-                return ControllerDecision { records: Vec::new(), answer: Err(too_many("delete")) };
+                return ControllerDecision {
+                    records: Vec::new(),
+                    response: Err(too_many("delete")),
+                };
             }
-            answer.push(selected.into_iter().cloned().collect());
+            response.push(selected.into_iter().cloned().collect());
         }
         let record = |id| MetadataRecord::from(RemoveAccessControlEntryRecord { id });
         let records = deleted.into_iter().map(record).collect();
-        ControllerDecision { records, answer: Ok(answer) }
+        ControllerDecision { records, response: Ok(response) }
     }
 }
 
@@ -194,10 +200,10 @@ mod tests {
     }
 
     fn create(controller: &mut Controller, acls: Vec<Acl>) -> Vec<Result<AclCreation, ErrorCode>> {
-        let ControllerDecision { records, answer } = controller.create_acls(acls);
+        let ControllerDecision { records, response } = controller.create_acls(acls);
         let next = controller.image().offset().plus(1);
         controller.replay(next, LeaderEpoch(1), &records).unwrap();
-        answer.into_iter().map(|result| result.map_err(|refused| refused.code)).collect()
+        response.into_iter().map(|result| result.map_err(|rejected| rejected.code)).collect()
     }
 
     fn filter(principal: Option<&str>, topic: Option<&str>) -> AclFilter {
@@ -216,9 +222,9 @@ mod tests {
     #[test]
     fn an_entry_is_created_once() {
         let mut controller = controller();
-        let asked = vec![acl(1, "User:a", "t"), acl(2, "User:a", "t"), acl(3, "User:b", "t")];
+        let requested = vec![acl(1, "User:a", "t"), acl(2, "User:a", "t"), acl(3, "User:b", "t")];
         let (added, existed) = (Ok(AclCreation::Added), Ok(AclCreation::Existed));
-        assert_eq!(create(&mut controller, asked), [added, existed, added]);
+        assert_eq!(create(&mut controller, requested), [added, existed, added]);
         assert_eq!(create(&mut controller, vec![acl(4, "User:b", "t")]), [existed]);
         assert_eq!(controller.image().acls().len(), 2);
     }
@@ -231,21 +237,21 @@ mod tests {
             let record = AccessControlEntryRecord { host: host.into(), ..record(1, "User:a", "t") };
             vec![Acl::from(&record)]
         };
-        let refused = create(&mut controller, network("10.0.0.0/8"));
-        assert_eq!(refused, [Err(ErrorCode::UNSUPPORTED_VERSION)]);
+        let rejected = create(&mut controller, network("10.0.0.0/8"));
+        assert_eq!(rejected, [Err(ErrorCode::UNSUPPORTED_VERSION)]);
         let level = FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: 32 };
         let next = controller.image().offset().plus(1);
         controller.replay(next, LeaderEpoch(1), &[level.into()]).unwrap();
         assert_eq!(create(&mut controller, network("10.0.0.0/8")), [Ok(AclCreation::Added)]);
         for host in ["10.0.0.0/33", "a/b", ""] {
-            let refused = create(&mut controller, network(host));
-            assert_eq!(refused, [Err(ErrorCode::INVALID_REQUEST)], "{host:?}");
+            let rejected = create(&mut controller, network(host));
+            assert_eq!(rejected, [Err(ErrorCode::INVALID_REQUEST)], "{host:?}");
         }
     }
 
     /// An ACL that can never match is rejected without affecting the rest of the request.
     #[test]
-    fn senseless_entries_are_refused_alone() {
+    fn senseless_entries_are_rejected_alone() {
         let mut controller = controller();
         let broken: [fn(&mut AccessControlEntryRecord); 8] = [
             |acl| acl.resource_type = 1,
@@ -257,13 +263,13 @@ mod tests {
             |acl| acl.resource_type = AclResourceType::Cluster.code(),
             |acl| acl.principal = "alice".into(),
         ];
-        let mut asked = vec![acl(1, "User:a", "t")];
-        asked.extend(broken.iter().zip(2..).map(|(spoil, id)| {
+        let mut requested = vec![acl(1, "User:a", "t")];
+        requested.extend(broken.iter().zip(2..).map(|(spoil, id)| {
             let mut record = record(id, "User:a", "u");
             spoil(&mut record);
             Acl::from(&record)
         }));
-        let results = create(&mut controller, asked);
+        let results = create(&mut controller, requested);
         assert_eq!(results[0], Ok(AclCreation::Added));
         assert!(
             results[1..].iter().all(|it| *it == Err(ErrorCode::INVALID_REQUEST)),
@@ -276,12 +282,12 @@ mod tests {
     #[test]
     fn each_filter_names_what_it_deletes() {
         let mut controller = controller();
-        let asked = vec![acl(1, "User:a", "t"), acl(2, "User:b", "t"), acl(3, "User:b", "u")];
-        create(&mut controller, asked);
+        let requested = vec![acl(1, "User:a", "t"), acl(2, "User:b", "t"), acl(3, "User:b", "u")];
+        create(&mut controller, requested);
         let filters =
             [filter(None, Some("t")), filter(Some("User:b"), None), filter(Some("User:c"), None)];
-        let ControllerDecision { records, answer } = controller.delete_acls(&filters);
-        let ids = answer.unwrap().into_iter().map(|acls| {
+        let ControllerDecision { records, response } = controller.delete_acls(&filters);
+        let ids = response.unwrap().into_iter().map(|acls| {
             let mut ids: Vec<Uuid> = acls.iter().map(|acl| acl.id()).collect();
             ids.sort_unstable();
             ids
@@ -304,8 +310,8 @@ mod tests {
         let all = [filter(None, None)];
         assert_eq!(controller.delete_acls(&all).records.len(), 10_000);
         create(&mut controller, many(10_000..10_001));
-        let ControllerDecision { records, answer } = controller.delete_acls(&all);
-        assert_eq!(answer.unwrap_err().code, ErrorCode::INVALID_REQUEST);
+        let ControllerDecision { records, response } = controller.delete_acls(&all);
+        assert_eq!(response.unwrap_err().code, ErrorCode::INVALID_REQUEST);
         assert!(records.is_empty());
     }
 }

@@ -71,15 +71,15 @@ impl Controller {
         validate_only: bool,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
         if let Err(error) = check_count(alterations.iter().map(|it| &it.resource)) {
-            let answer = vec![Err(error); alterations.len()];
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = vec![Err(error); alterations.len()];
+            return ControllerDecision { records: Vec::new(), response };
         }
         let mut records = Vec::new();
         let mut counts: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
         for alteration in alterations {
             *counts.entry(&alteration.resource).or_default() += 1;
         }
-        let answer = alterations
+        let response = alterations
             .iter()
             .map(|alteration| {
                 if counts.get(&alteration.resource).is_some_and(|count| *count > 1) {
@@ -90,7 +90,7 @@ impl Controller {
                 Ok(())
             })
             .collect();
-        ControllerDecision { records: if validate_only { Vec::new() } else { records }, answer }
+        ControllerDecision { records: if validate_only { Vec::new() } else { records }, response }
     }
 
     /// Replaces all overrides of each resource. Keys that are not given return to their defaults.
@@ -101,8 +101,8 @@ impl Controller {
         validate_only: bool,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
         if let Err(error) = check_count(alterations.iter().map(|(resource, _)| resource)) {
-            let answer = vec![Err(error); alterations.len()];
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = vec![Err(error); alterations.len()];
+            return ControllerDecision { records: Vec::new(), response };
         }
         let full: Vec<ConfigAlteration> = alterations
             .iter()
@@ -320,20 +320,20 @@ impl Controller {
     }
 
     fn check_resource(&self, resource: &ConfigResource) -> Result<(), ControllerError> {
-        let refuse = |code, message: String| Err(ControllerError::new(code, message));
-        let invalid = |message: String| refuse(ErrorCode::INVALID_REQUEST, message);
+        let reject = |code, message: String| Err(ControllerError::new(code, message));
+        let invalid = |message: String| reject(ErrorCode::INVALID_REQUEST, message);
         let name = &resource.name;
         match resource.kind {
             ConfigResource::TOPIC if name.is_empty() => {
                 invalid("Default topic resources are not allowed. Specify a topic.".to_owned())
             }
             ConfigResource::TOPIC => {
-                check_name(name).or_else(|why| refuse(ErrorCode::INVALID_TOPIC_EXCEPTION, why))?;
+                check_name(name).or_else(|why| reject(ErrorCode::INVALID_TOPIC_EXCEPTION, why))?;
                 if self.image.topic(name).is_some() {
                     return Ok(());
                 }
                 let message = format!("The topic '{name}' does not exist.");
-                refuse(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
+                reject(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
             }
             ConfigResource::BROKER if name.is_empty() => Ok(()),
             ConfigResource::BROKER => match name.parse().map(NodeId) {
@@ -493,16 +493,16 @@ fn check_dynamic(
     name: &str,
     resource: &ConfigResource,
 ) -> Result<(), ControllerError> {
-    let refused = |why: &str| {
+    let rejected = |why: &str| {
         let message = format!("Cannot update these configs dynamically: [{name}]. It {why}.");
         Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message))
     };
     match declaration.scope {
         ConfigUpdateMode::ReadOnly | ConfigUpdateMode::Internal => {
-            refused("is only read at startup")
+            rejected("is only read at startup")
         }
         ConfigUpdateMode::PerBroker if resource.name.is_empty() => {
-            refused("can only be set per broker")
+            rejected("can only be set per broker")
         }
         ConfigUpdateMode::PerBroker | ConfigUpdateMode::Cluster => Ok(()),
     }
@@ -549,10 +549,10 @@ mod tests {
             let changes = vec![(name.clone(), Some(operation), value.map(Text::from))];
             let alteration = ConfigAlteration { resource: resource.clone(), changes };
             let mut decided = controller.incremental_alter_configs(&[alteration], false);
-            (decided.answer.remove(0), decided.records.len())
+            (decided.response.remove(0), decided.records.len())
         };
-        let (refused, _) = alter(ConfigOperation::Set, Some("none"));
-        assert!(refused.unwrap_err().message.contains("only read at startup"));
+        let (rejected, _) = alter(ConfigOperation::Set, Some("none"));
+        assert!(rejected.unwrap_err().message.contains("only read at startup"));
         assert_eq!(alter(ConfigOperation::Delete, None), (Ok(()), 1));
     }
 }

@@ -84,12 +84,12 @@ impl Controller {
         application: &UncheckedRegistration,
         sessions: &BrokerSessions,
     ) -> ControllerDecision<Result<BrokerEpoch, ControllerError>> {
-        if let Err(refused) = self.check_application(now, application, sessions) {
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+        if let Err(error) = self.check_application(now, application, sessions) {
+            return ControllerDecision { records: Vec::new(), response: Err(error) };
         }
         let UncheckedRegistration { registration, features, .. } = application;
-        let ControllerDecision { records, answer } = self.register(registration, features);
-        ControllerDecision { records, answer: Ok(answer) }
+        let ControllerDecision { records, response } = self.register(registration, features);
+        ControllerDecision { records, response: Ok(response) }
     }
 
     /// Returns the previous registration with this id, if it belongs to a different process.
@@ -223,7 +223,7 @@ impl Controller {
         if same.is_none() {
             records.extend(self.after_restart(registration));
         }
-        ControllerDecision { records, answer: epoch }
+        ControllerDecision { records, response: epoch }
     }
 
     /// Returns the partition changes for a restarted broker. Only the epoch of its latest
@@ -246,8 +246,8 @@ impl Controller {
     ) -> ControllerDecision<Result<(), ControllerError>> {
         if self.image.metadata_version() < CONTROLLER_REGISTRATION {
             let message = format!("{METADATA_VERSION} is too low for controllers to register");
-            let refused = ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message);
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+            let rejected = ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message);
+            return ControllerDecision { records: Vec::new(), response: Err(rejected) };
         }
         let endpoints = registration.endpoints.iter();
         let features = registration.features.iter();
@@ -271,7 +271,7 @@ impl Controller {
                 })
                 .collect(),
         };
-        ControllerDecision { records: vec![record.into()], answer: Ok(()) }
+        ControllerDecision { records: vec![record.into()], response: Ok(()) }
     }
 
     /// Unregisters a broker. If it still runs, it has to register again. In a secure cluster its
@@ -280,8 +280,8 @@ impl Controller {
     pub fn unregister_broker(&self, id: NodeId) -> ControllerDecision<Result<(), ControllerError>> {
         let Some(broker) = self.image.broker(id) else {
             let message = format!("Broker ID {id} is not currently registered");
-            let refused = ControllerError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message);
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+            let rejected = ControllerError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message);
+            return ControllerDecision { records: Vec::new(), response: Err(rejected) };
         };
         let mut records = coordinator_epochs::on_unregistration(&self.image, id);
         records.extend(self.without_broker(id));
@@ -290,7 +290,7 @@ impl Controller {
             broker_epoch: broker.epoch,
         }));
         records.extend(TrustRegistry::decide(&self.image, |it| it.on_broker_unregistered(id.0)).0);
-        ControllerDecision { records, answer: Ok(()) }
+        ControllerDecision { records, response: Ok(()) }
     }
 
     /// Removes the registration of a permanently removed controller. The caller has checked that it
@@ -300,28 +300,28 @@ impl Controller {
         &self,
         id: NodeId,
     ) -> ControllerDecision<Result<(), ControllerError>> {
-        let refused = |code, message: String| ControllerDecision {
+        let rejected = |code, message: String| ControllerDecision {
             records: Vec::new(),
-            answer: Err(ControllerError::new(code, message)),
+            response: Err(ControllerError::new(code, message)),
         };
         if self.image.feature(METADATA_VERSION) < UNREGISTER_CONTROLLER_LEVEL {
             let message = format!(
                 "Unregistering controllers requires {METADATA_VERSION} \
                  {UNREGISTER_CONTROLLER_LEVEL} or later. Upgrade it once all nodes support it."
             );
-            return refused(ErrorCode::UNSUPPORTED_VERSION, message);
+            return rejected(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         if id == self.node {
             let message =
                 format!("Controller {id} is the active controller and cannot be unregistered");
-            return refused(ErrorCode::INVALID_REQUEST, message);
+            return rejected(ErrorCode::INVALID_REQUEST, message);
         }
         if !self.image.controllers().any(|controller| controller.controller_id == id) {
             let message = format!("Controller ID {id} is not currently registered");
-            return refused(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message);
+            return rejected(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message);
         }
         let record = UnregisterControllerRecord { controller_id: id };
-        ControllerDecision { records: vec![record.into()], answer: Ok(()) }
+        ControllerDecision { records: vec![record.into()], response: Ok(()) }
     }
 }
 

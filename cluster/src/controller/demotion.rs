@@ -23,6 +23,6 @@ impl Controller {
                 && target.isr.len() >= self.min_insync_replicas(topic, partition);
             (is_writable && !target.is_unclean).then_some(target)
         });
-        ControllerDecision { answer: records.len(), records }
+        ControllerDecision { response: records.len(), records }
     }
 }

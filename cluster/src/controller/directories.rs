@@ -35,17 +35,17 @@ impl Controller {
         epoch: BrokerEpoch,
         placed: &[DirectoryAssignment],
     ) -> ControllerDecision<Result<DirectoryAssignmentResults, ControllerError>> {
-        let refuse = |refused| ControllerDecision { records: Vec::new(), answer: Err(refused) };
+        let reject = |rejected| ControllerDecision { records: Vec::new(), response: Err(rejected) };
         if self.image.metadata_version() < DIRECTORIES {
             let message = "metadata.version is too low for replica directories";
-            return refuse(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message));
+            return reject(ControllerError::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
         let broker = match self.registered(broker, epoch) {
             Ok(broker) => broker,
-            Err(refused) => return refuse(refused),
+            Err(rejected) => return reject(rejected),
         };
         let mut records = Vec::new();
-        let answer = placed
+        let response = placed
             .iter()
             .map(|it| {
                 let (topic, partition) = self.check_placed(broker.id, it)?;
@@ -53,7 +53,7 @@ impl Controller {
                 Ok(())
             })
             .collect();
-        ControllerDecision { records, answer: Ok(answer) }
+        ControllerDecision { records, response: Ok(response) }
     }
 
     fn check_placed(

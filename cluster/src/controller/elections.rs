@@ -69,18 +69,18 @@ impl Controller {
             }
         };
         let mut records = Vec::new();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         for (name, index) in wanted {
             let result = self.election(name, *index, unclean);
             let result = result.map(|record| records.push(self.completed(record)));
             let is_idle = result
                 .as_ref()
-                .is_err_and(|refused| refused.code == ErrorCode::ELECTION_NOT_NEEDED);
+                .is_err_and(|rejected| rejected.code == ErrorCode::ELECTION_NOT_NEEDED);
             if partitions.is_some() || !is_idle {
-                answer.push((name.clone(), *index, result));
+                response.push((name.clone(), *index, result));
             }
         }
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     /// Decides on an election for one partition, if it is needed and possible.
@@ -259,7 +259,7 @@ impl Controller {
             self.allows_unclean(topic).then(|| self.unclean_target(topic, partition)).flatten()
         });
         records.truncate(limit);
-        ControllerDecision { answer: records.len(), records }
+        ControllerDecision { response: records.len(), records }
     }
 
     /// Moves leadership back to in-sync preferred replicas (`auto.leader.rebalance.enable`). A
@@ -295,7 +295,7 @@ impl Controller {
             Some(PartitionTarget { leader, ..PartitionTarget::same(partition) })
         });
         records.truncate(limit);
-        ControllerDecision { answer: records.len(), records }
+        ControllerDecision { response: records.len(), records }
     }
 
     /// Returns the change records for all matching partitions whose state changes.

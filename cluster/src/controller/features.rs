@@ -148,8 +148,8 @@ impl Controller {
     ) -> ControllerDecision<Vec<(String, Result<(), ControllerError>)>> {
         let results: Vec<(String, Result<(), ControllerError>)> =
             updates.iter().map(|update| (update.name.clone(), self.check_update(update))).collect();
-        let refused = results.iter().any(|(_, result)| result.is_err());
-        let records = if refused || validate_only {
+        let rejected = results.iter().any(|(_, result)| result.is_err());
+        let records = if rejected || validate_only {
             Vec::new()
         } else {
             let changed =
@@ -159,7 +159,7 @@ impl Controller {
             let records = updates.iter().filter(changed).flat_map(|it| self.level_records(it));
             records.chain(epochs).collect()
         };
-        ControllerDecision { records, answer: results }
+        ControllerDecision { records, response: results }
     }
 
     /// The record of a level and the configuration that it requires: eligible leader replicas need
@@ -187,7 +187,7 @@ impl Controller {
 
     fn check_update(&self, update: &FeatureUpdate) -> Result<(), ControllerError> {
         if update.name == KRAFT_VERSION {
-            return refuse(
+            return reject(
                 update,
                 "This feature is managed by the quorum, not stored in the metadata.",
             );
@@ -207,7 +207,7 @@ impl Controller {
             Some((min, max)) => format!("only supports versions {min}-{max}"),
             None => "does not support this feature".to_owned(),
         };
-        refuse(update, format!("Broker {} {supported}. Upgrade it first.", broker.id))
+        reject(update, format!("Broker {} {supported}. Upgrade it first.", broker.id))
     }
 
     /// Checks that controller-only voters support a new level of `milena.version`.
@@ -230,7 +230,7 @@ impl Controller {
         };
         let mut others = voters.iter().filter(|id| **id != self.node);
         match others.find(|id| self.image.broker(**id).is_none() && !has_support(**id)) {
-            Some(id) => refuse(
+            Some(id) => reject(
                 update,
                 format!("Controller {id} does not support this level. Upgrade it first."),
             ),
@@ -253,12 +253,12 @@ pub fn check_kraft_version(
 ) -> Result<bool, ControllerError> {
     check_level(update, current, node)?;
     if update.level < current {
-        refuse(update, "Can't downgrade the version of this feature.")?;
+        reject(update, "Can't downgrade the version of this feature.")?;
     }
     Ok(update.level != current)
 }
 
-fn refuse(update: &FeatureUpdate, why: impl fmt::Display) -> Result<(), ControllerError> {
+fn reject(update: &FeatureUpdate, why: impl fmt::Display) -> Result<(), ControllerError> {
     let message =
         format!("Invalid update version {} for feature {}. {why}", update.level, update.name);
     Err(ControllerError::new(ErrorCode::INVALID_UPDATE_VERSION, message))
@@ -267,21 +267,21 @@ fn refuse(update: &FeatureUpdate, why: impl fmt::Display) -> Result<(), Controll
 /// Checks that a feature supports the level and that the upgrade type allows the change.
 fn check_level(update: &FeatureUpdate, current: i16, node: NodeId) -> Result<(), ControllerError> {
     let Some(direction) = FeatureUpgradeType::from_number(update.upgrade_type) else {
-        return refuse(update, "The controller does not support the given upgrade type.");
+        return reject(update, "The controller does not support the given upgrade type.");
     };
     if update.level < 0 {
-        return refuse(update, "A feature version cannot be less than 0.");
+        return reject(update, "A feature version cannot be less than 0.");
     }
     let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == update.name) else {
         let known = SUPPORTED.iter().map(|feature| feature.name).collect::<Vec<_>>().join(", ");
         let why = format!(
             "Local controller {node} does not support this feature. Supported features: {known}."
         );
-        return refuse(update, why);
+        return reject(update, why);
     };
     let (min, max) = (feature.min_level, feature.max_level);
     if !(min..=max).contains(&update.level) {
-        return refuse(
+        return reject(
             update,
             format!("Local controller {node} only supports versions {min}-{max}"),
         );
@@ -303,7 +303,7 @@ fn check_direction(
         Err(ControllerError::new(ErrorCode::INVALID_UPDATE_VERSION, message))
     };
     match direction {
-        FeatureUpgradeType::Upgrade if is_downgrade => refuse(
+        FeatureUpgradeType::Upgrade if is_downgrade => reject(
             update,
             "Can't downgrade the version of this feature without setting the upgrade type to \
              either safe or unsafe downgrade.",
@@ -311,12 +311,12 @@ fn check_direction(
         FeatureUpgradeType::SafeDowngrade | FeatureUpgradeType::UnsafeDowngrade
             if *level > current =>
         {
-            refuse(update, "Can't downgrade to a newer version.")
+            reject(update, "Can't downgrade to a newer version.")
         }
         FeatureUpgradeType::SafeDowngrade | FeatureUpgradeType::UnsafeDowngrade
             if name == MILENA_VERSION && is_downgrade =>
         {
-            refuse(
+            reject(
                 update,
                 "It cannot be downgraded: data may already be stored in the new formats.",
             )

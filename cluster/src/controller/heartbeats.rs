@@ -86,8 +86,8 @@ impl Controller {
     ) -> ControllerDecision<Result<HeartbeatAnswer, ControllerError>> {
         let broker = match self.registered(beat.id, beat.epoch) {
             Ok(broker) => broker,
-            Err(refused) => {
-                return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+            Err(error) => {
+                return ControllerDecision { records: Vec::new(), response: Err(error) };
             }
         };
         let mut records = self.without_directories(broker, &beat.offline_log_dirs);
@@ -103,8 +103,8 @@ impl Controller {
         };
         let is_caught_up = has_read_registration(broker, beat);
         let should_shut_down = next == BrokerTransition::MayStop;
-        let answer = HeartbeatAnswer { is_caught_up, is_fenced, should_shut_down };
-        ControllerDecision { records, answer: Ok(answer) }
+        let response = HeartbeatAnswer { is_caught_up, is_fenced, should_shut_down };
+        ControllerDecision { records, response: Ok(response) }
     }
 
     fn next(
@@ -176,7 +176,7 @@ impl Controller {
             let led = self.with_broker(id).into_iter();
             records.extend(led.map(|record| self.completed(record)));
         }
-        ControllerDecision { records, answer: () }
+        ControllerDecision { records, response: () }
     }
 
     /// Fences a broker, for example because its session timed out.
@@ -187,7 +187,7 @@ impl Controller {
             records.push(registration_change(broker, FENCE, 0));
             records.extend(self.without_broker(id));
         }
-        ControllerDecision { records, answer: () }
+        ControllerDecision { records, response: () }
     }
 
     /// Fences the broker with the oldest heartbeat if its session has expired. Call it again after
@@ -199,9 +199,9 @@ impl Controller {
         sessions: &BrokerSessions,
     ) -> ControllerDecision<Option<NodeId>> {
         let Some(id) = sessions.find_expired_broker(now) else {
-            return ControllerDecision { records: Vec::new(), answer: None };
+            return ControllerDecision { records: Vec::new(), response: None };
         };
-        ControllerDecision { records: self.fence_broker(id).records, answer: Some(id) }
+        ControllerDecision { records: self.fence_broker(id).records, response: Some(id) }
     }
 }
 

@@ -44,7 +44,7 @@ pub struct LeaderAndIsr {
 }
 
 /// The result of each proposal, in order.
-pub type AlterPartitionAnswer = Vec<Result<LeaderAndIsr, ControllerError>>;
+pub type AlterPartitionOutcome = Vec<Result<LeaderAndIsr, ControllerError>>;
 
 impl Controller {
     /// Handles a broker's proposals for partitions that it leads. If the broker epoch is stale, the
@@ -55,13 +55,13 @@ impl Controller {
         broker: NodeId,
         broker_epoch: BrokerEpoch,
         changes: &[IsrChange],
-    ) -> ControllerDecision<Result<AlterPartitionAnswer, ControllerError>> {
+    ) -> ControllerDecision<Result<AlterPartitionOutcome, ControllerError>> {
         let mut records = Vec::new();
-        if let Err(refused) = self.registered(broker, broker_epoch) {
-            return ControllerDecision { records, answer: Err(refused) };
+        if let Err(error) = self.registered(broker, broker_epoch) {
+            return ControllerDecision { records, response: Err(error) };
         }
         let mut seen = BTreeSet::new();
-        let answer = changes
+        let response = changes
             .iter()
             .map(|wanted| {
                 if !seen.insert((wanted.topic_id, wanted.partition)) {
@@ -78,7 +78,7 @@ impl Controller {
                 altered
             })
             .collect();
-        ControllerDecision { records, answer: Ok(answer) }
+        ControllerDecision { records, response: Ok(response) }
     }
 
     fn check_isr_change(
@@ -154,23 +154,23 @@ fn check_epochs(
     partition: &PartitionImage,
     wanted: &IsrChange,
 ) -> Result<(), ControllerError> {
-    let refuse = |code, message: &str| Err(ControllerError::new(code, message));
+    let reject = |code, message: &str| Err(ControllerError::new(code, message));
     if wanted.leader_epoch > partition.leader_epoch
         || wanted.partition_epoch > partition.partition_epoch
     {
-        return refuse(
+        return reject(
             ErrorCode::NOT_CONTROLLER,
             "the proposal has a newer epoch than this controller",
         );
     }
     if wanted.leader_epoch < partition.leader_epoch {
-        return refuse(ErrorCode::FENCED_LEADER_EPOCH, "a newer leader epoch has started");
+        return reject(ErrorCode::FENCED_LEADER_EPOCH, "a newer leader epoch has started");
     }
     if broker != partition.leader {
-        return refuse(ErrorCode::INVALID_REQUEST, "only the leader can propose an ISR");
+        return reject(ErrorCode::INVALID_REQUEST, "only the leader can propose an ISR");
     }
     if wanted.partition_epoch < partition.partition_epoch {
-        return refuse(
+        return reject(
             ErrorCode::INVALID_UPDATE_VERSION,
             "the partition has changed since this proposal",
         );
@@ -183,19 +183,19 @@ fn check_members(
     partition: &PartitionImage,
     wanted: &IsrChange,
 ) -> Result<(), ControllerError> {
-    let refuse = |message: &str| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
+    let reject = |message: &str| Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
     let ids: BTreeSet<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
     if ids.len() != wanted.isr.len() || !ids.iter().all(|id| partition.replicas.contains(id)) {
-        return refuse("the ISR contains a duplicate node or a node without a replica");
+        return reject("the ISR contains a duplicate node or a node without a replica");
     }
     if !ids.contains(&broker) {
-        return refuse("the ISR must contain the leader");
+        return reject("the ISR must contain the leader");
     }
     if wanted.is_recovering && ids.len() > 1 {
-        return refuse("only the leader can be in the ISR until it has recovered");
+        return reject("only the leader can be in the ISR until it has recovered");
     }
     if wanted.is_recovering && partition.leader_recovery_state == 0 {
-        return refuse("a leader that has recovered cannot be recovering again");
+        return reject("a leader that has recovered cannot be recovering again");
     }
     Ok(())
 }
@@ -297,7 +297,7 @@ mod tests {
         let epoch = BrokerEpoch(100 + i64::from(broker));
         let decided = controller().alter_partitions(NodeId(broker), epoch, &[wanted]);
         assert!(decided.records.is_empty());
-        decided.answer.unwrap()[0].as_ref().unwrap_err().code
+        decided.response.unwrap()[0].as_ref().unwrap_err().code
     }
 
     #[test]
@@ -305,7 +305,7 @@ mod tests {
         let mut controller = controller();
         let (broker, epoch) = (NodeId(1), BrokerEpoch(101));
         let decided = controller.alter_partitions(broker, epoch, &[proposal(&[3, 1, 2])]);
-        let altered = decided.answer.unwrap()[0].clone().unwrap();
+        let altered = decided.response.unwrap()[0].clone().unwrap();
         assert_eq!(altered.isr, [1, 2, 3].map(NodeId));
         assert_eq!((altered.partition_epoch, altered.leader_epoch), (10, LeaderEpoch(7)));
         controller.replay(Offset(50), LeaderEpoch(1), &decided.records).unwrap();
@@ -321,18 +321,18 @@ mod tests {
         let mut controller = controller();
         let (broker, epoch) = (NodeId(1), BrokerEpoch(101));
         let decided = controller.alter_partitions(broker, epoch, &[proposal(&[1, 2])]);
-        let altered = decided.answer.unwrap()[0].clone().unwrap();
+        let altered = decided.response.unwrap()[0].clone().unwrap();
         assert_eq!((altered.isr, altered.partition_epoch), ([1, 2].map(NodeId).to_vec(), 10));
         controller.replay(Offset(50), LeaderEpoch(1), &decided.records).unwrap();
         let late = controller.alter_partitions(broker, epoch, &[proposal(&[1, 2, 3])]);
-        let refused = late.answer.unwrap()[0].clone().unwrap_err();
-        assert_eq!(refused.code, ErrorCode::INVALID_UPDATE_VERSION);
+        let error = late.response.unwrap()[0].clone().unwrap_err();
+        assert_eq!(error.code, ErrorCode::INVALID_UPDATE_VERSION);
         let partition = controller.image().partition(TOPIC, PartitionIndex(0)).unwrap();
         assert_eq!((partition.partition_epoch, partition.leader_epoch), (10, LeaderEpoch(7)));
     }
 
     #[test]
-    fn a_proposal_with_outdated_epochs_is_refused() {
+    fn a_proposal_with_outdated_epochs_is_rejected() {
         let with = |leader_epoch, partition_epoch| IsrChange {
             leader_epoch: LeaderEpoch(leader_epoch),
             partition_epoch,
@@ -344,7 +344,7 @@ mod tests {
         assert_eq!(code(1, with(7, 10)), ErrorCode::NOT_CONTROLLER);
         assert_eq!(code(2, proposal(&[1, 2])), ErrorCode::INVALID_REQUEST);
         let stale = controller().alter_partitions(NodeId(1), BrokerEpoch(99), &[]);
-        assert_eq!(stale.answer.unwrap_err().code, ErrorCode::STALE_BROKER_EPOCH);
+        assert_eq!(stale.response.unwrap_err().code, ErrorCode::STALE_BROKER_EPOCH);
     }
 
     /// A replica that lost records in a restart must not count as in sync (KIP-903).

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_does_not_fit_is_refused() {
+    fn a_record_that_does_not_fit_is_rejected() {
         let mut ledger = ledger();
         let again = AppendedBatch { base_offset: Offset(2), end_offset: Offset(3), ..topic(1) };
         assert_eq!(ledger.append(again), Err(ReplayError::DuplicateTopic("t1".into())));

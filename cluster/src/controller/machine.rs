@@ -22,7 +22,7 @@ pub struct ControllerDecision<A> {
     /// Records to append as one atomic batch; none if nothing changes.
     pub records: Vec<MetadataRecord>,
     /// The response to send once they are committed.
-    pub answer: A,
+    pub response: A,
 }
 
 /// An error code with a human-readable message.
@@ -119,21 +119,21 @@ impl Controller {
         broker: NodeId,
         epoch: BrokerEpoch,
     ) -> ControllerDecision<Result<(i64, i64), ControllerError>> {
-        if let Err(refused) = self.registered(broker, epoch) {
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+        if let Err(error) = self.registered(broker, epoch) {
+            return ControllerDecision { records: Vec::new(), response: Err(error) };
         }
         let first = self.image.next_producer_id().0;
         let Some(end) = first.checked_add(PRODUCER_ID_BLOCK) else {
             let message = "producer ids are exhausted";
-            let refused = ControllerError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message);
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+            let error = ControllerError::new(ErrorCode::UNKNOWN_SERVER_ERROR, message);
+            return ControllerDecision { records: Vec::new(), response: Err(error) };
         };
         let record = MetadataRecord::ProducerIds(ProducerIdsRecord {
             broker_id: broker,
             broker_epoch: epoch,
             next_producer_id: ProducerId(end),
         });
-        ControllerDecision { records: vec![record], answer: Ok((first, end)) }
+        ControllerDecision { records: vec![record], response: Ok((first, end)) }
     }
 
     /// The registered broker with this id and epoch.

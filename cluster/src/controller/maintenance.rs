@@ -18,16 +18,16 @@ impl Controller {
     /// (`unclean.leader.election.enable`). Returns the number of partitions with a new leader.
     #[must_use]
     pub fn run_maintenance(&self) -> ControllerDecision<usize> {
-        let ControllerDecision { mut records, answer: elected } =
+        let ControllerDecision { mut records, response: elected } =
             self.elect_where_unclean_is_allowed(MAX_CHANGES);
         let resolver = self.resolver();
         if !resolver.broker(broker_keys::AUTO_LEADER_REBALANCE_ENABLE) {
-            return ControllerDecision { records, answer: elected };
+            return ControllerDecision { records, response: elected };
         }
-        let ControllerDecision { records: more, answer: balanced } =
+        let ControllerDecision { records: more, response: balanced } =
             self.balance_leaders(NO_IMBALANCE, MAX_CHANGES - elected);
         records.extend(more);
-        ControllerDecision { records, answer: elected + balanced }
+        ControllerDecision { records, response: elected + balanced }
     }
 
     /// The delay until the next run, given the number of partitions that the last one changed
@@ -82,12 +82,12 @@ mod tests {
 
     #[test]
     fn every_partition_returns_to_its_preferred_leader() {
-        assert_eq!(controller(StaticValues::new()).run_maintenance().answer, 1);
+        assert_eq!(controller(StaticValues::new()).run_maintenance().response, 1);
     }
 
     #[test]
     fn no_leader_changes_if_balancing_is_off() {
         let off = ("auto.leader.rebalance.enable".to_owned(), "false".to_owned());
-        assert_eq!(controller(StaticValues::from([off])).run_maintenance().answer, 0);
+        assert_eq!(controller(StaticValues::from([off])).run_maintenance().response, 0);
     }
 }

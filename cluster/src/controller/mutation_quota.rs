@@ -94,8 +94,8 @@ mod tests {
         // 11 windows of 2 partitions are free.
         assert!(first.spend(30).is_ok());
         assert_eq!(first.wait(), Duration::ZERO);
-        let refused = first.spend(1).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
+        let error = first.spend(1).unwrap_err();
+        assert_eq!(error.code, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         assert_eq!(first.wait(), Duration::from_secs(4));
         let mut later = quota(first.meter().unwrap(), 4_000, true);
         assert!(later.spend(1).is_ok());

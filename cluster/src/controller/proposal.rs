@@ -88,7 +88,7 @@ mod tests {
 
     /// It must be possible to free space on a full disk.
     #[test]
-    fn deletions_and_settings_need_no_room() {
+    fn deletions_and_settings_need_no_free_space() {
         let removal = MetadataRecord::from(RemoveTopicRecord { topic_id: Uuid::from_u128(1) });
         let proposal = |records| MetadataProposal::encode(records, LEVEL).unwrap();
         let config = MetadataRecord::from(ConfigRecord {
@@ -108,7 +108,7 @@ mod tests {
 
     /// A failed append would terminate the process.
     #[test]
-    fn records_that_fit_no_segment_are_refused() {
+    fn records_that_fit_no_segment_are_rejected() {
         let proposal = MetadataProposal::encode(vec![topic(); 10], LEVEL).unwrap();
         let bytes = proposal.bytes();
         assert_eq!(proposal.check_size(2 * bytes), Ok(()));

@@ -58,13 +58,13 @@ impl Controller {
         let alter = |(entity, alteration): (&Result<QuotaEntity, _>, QuotaAlteration)| {
             let entity = entity.as_ref().map_err(Clone::clone)?;
             if counts.get(entity).is_some_and(|count| *count > 1) {
-                return invalid(format!("Ignoring duplicate entity {}", shown(entity)));
+                return invalid(format!("Ignoring duplicate entity {}", display(entity)));
             }
             records.extend(self.quota_records(entity, alteration.changes)?);
             Ok(())
         };
-        let answer = entities.iter().zip(alterations).map(alter).collect();
-        ControllerDecision { records: if validate_only { Vec::new() } else { records }, answer }
+        let response = entities.iter().zip(alterations).map(alter).collect();
+        ControllerDecision { records: if validate_only { Vec::new() } else { records }, response }
     }
 
     /// Returns the records that change an entity's quotas, skipping values that are unchanged.
@@ -179,7 +179,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), Contro
 }
 
 /// Formats an entity for messages.
-fn shown(entity: &QuotaEntity) -> String {
+fn display(entity: &QuotaEntity) -> String {
     let part = |(entity_type, name): &(Text, Option<Text>)| match name {
         Some(name) => format!("{entity_type} {name}"),
         None => format!("default {entity_type}"),
@@ -274,19 +274,23 @@ mod tests {
             let decided = self.0.alter_quotas(alterations, false);
             let base = self.0.image().offset().plus(1);
             self.0.replay(base, LeaderEpoch(1), &decided.records).unwrap();
-            let refused = decided.answer.into_iter().filter_map(Result::err);
-            let message = |refused: ControllerError| {
-                assert_eq!(refused.code, ErrorCode::INVALID_REQUEST);
-                refused.message
+            let rejected = decided.response.into_iter().filter_map(Result::err);
+            let message = |rejected: ControllerError| {
+                assert_eq!(rejected.code, ErrorCode::INVALID_REQUEST);
+                rejected.message
             };
-            (decided.records.len(), refused.map(message).collect())
+            (decided.records.len(), rejected.map(message).collect())
         }
 
-        fn refusal(&mut self, parts: &[(&str, Option<&str>)], change: (&str, f64)) -> String {
-            let (count, refusals) =
+        fn rejection_reason(
+            &mut self,
+            parts: &[(&str, Option<&str>)],
+            change: (&str, f64),
+        ) -> String {
+            let (count, rejections) =
                 self.alter(vec![alteration(parts, &[(change.0, Some(change.1))])]);
             assert_eq!(count, 0);
-            refusals.concat()
+            rejections.concat()
         }
     }
 
@@ -303,11 +307,11 @@ mod tests {
         let removal = [("producer_byte_rate", None), ("consumer_byte_rate", None)];
         assert_eq!(cluster.alter(vec![alteration(&alice, &removal)]), (1, vec![]));
         let dry = cluster.0.alter_quotas(vec![alteration(&alice, &rates)], true);
-        assert!(dry.records.is_empty() && dry.answer[0].is_ok());
+        assert!(dry.records.is_empty() && dry.response[0].is_ok());
     }
 
     #[test]
-    fn invalid_quotas_are_refused() {
+    fn invalid_quotas_are_rejected() {
         let mut cluster = Cluster::new();
         let alice = [("user", Some("alice"))];
         let rate = ("producer_byte_rate", 1.0);
@@ -326,19 +330,19 @@ mod tests {
             (&[("ip", None)], ("connection_creation_rate", 3e9), "too large"),
         ];
         for (parts, change, expected) in cases {
-            let refusal = cluster.refusal(parts, change);
-            assert!(refusal.contains(expected), "{parts:?} {change:?}: {refusal:?}");
+            let rejection = cluster.rejection_reason(parts, change);
+            assert!(rejection.contains(expected), "{parts:?} {change:?}: {rejection:?}");
         }
     }
 
     #[test]
-    fn an_entity_named_twice_is_refused_alone() {
+    fn an_entity_named_twice_is_rejected_alone() {
         let mut cluster = Cluster::new();
         let change = [("request_percentage", Some(1.0))];
         let twice = || alteration(&[("user", Some("twice"))], &change);
         let once = alteration(&[("user", Some("once"))], &change);
-        let (count, refusals) = cluster.alter(vec![twice(), once, twice()]);
-        assert_eq!((count, refusals.len()), (1, 2));
+        let (count, rejections) = cluster.alter(vec![twice(), once, twice()]);
+        assert_eq!((count, rejections.len()), (1, 2));
     }
 
     #[test]

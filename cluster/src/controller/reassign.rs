@@ -103,7 +103,7 @@ impl Controller {
             *counts.entry((it.topic.as_str(), it.partition)).or_default() += 1;
         }
         let mut records = Vec::new();
-        let answer = wanted
+        let response = wanted
             .iter()
             .map(|it| {
                 if counts.get(&(it.topic.as_str(), it.partition)).is_some_and(|count| *count > 1) {
@@ -114,7 +114,7 @@ impl Controller {
                 Ok(())
             })
             .collect();
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     fn reassignment(

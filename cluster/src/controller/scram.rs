@@ -82,7 +82,7 @@ impl Controller {
             by_user.entry(change.user().clone()).or_default().push(change);
         }
         let mut records = Vec::new();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let mut revoked = BTreeSet::new();
         for (user, mut changes) in by_user {
             let result = match (changes.pop(), changes.is_empty()) {
@@ -99,10 +99,10 @@ impl Controller {
                     "A user credential cannot be altered twice in the same request",
                 )),
             };
-            answer.push((user, result));
+            response.push((user, result));
         }
         records.extend(self.remove_tokens_of(&revoked));
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     fn revokes_password(&self, change: &CredentialChange) -> bool {
@@ -121,7 +121,7 @@ impl Controller {
             value: Some(random),
         };
         let record = needs_decoy_secret(&self.image).then(|| MetadataRecord::from(record));
-        ControllerDecision { records: record.into_iter().collect(), answer: () }
+        ControllerDecision { records: record.into_iter().collect(), response: () }
     }
 
     fn check_credential(
@@ -129,38 +129,38 @@ impl Controller {
         change: &CredentialChange,
         is_reserved: bool,
     ) -> Result<(), ControllerError> {
-        let refuse = |code, message: &str| Err(ControllerError::new(code, message));
+        let reject = |code, message: &str| Err(ControllerError::new(code, message));
         let mechanism = match change {
             CredentialChange::Set(record) => record.mechanism,
             CredentialChange::Remove(record) => record.mechanism,
         };
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
             let message = "The current metadata.version does not support SCRAM. Upgrade it first.";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, message);
+            return reject(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         if change.user().is_empty() {
-            return refuse(ErrorCode::UNACCEPTABLE_CREDENTIAL, "Username must not be empty");
+            return reject(ErrorCode::UNACCEPTABLE_CREDENTIAL, "Username must not be empty");
         }
         if !MECHANISMS.contains(&mechanism) {
-            return refuse(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism");
+            return reject(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism");
         }
         match change {
             CredentialChange::Set(_) if is_reserved => {
                 let message =
                     "This user can only authenticate with a certificate. Choose another name.";
-                refuse(ErrorCode::UNACCEPTABLE_CREDENTIAL, message)
+                reject(ErrorCode::UNACCEPTABLE_CREDENTIAL, message)
             }
             CredentialChange::Set(record) if !ITERATIONS.contains(&record.iterations) => {
                 let few = if record.iterations < *ITERATIONS.start() { "few" } else { "many" };
                 let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
                 let message = format!("Too {few} iterations: choose {least} to {most}");
-                refuse(ErrorCode::UNACCEPTABLE_CREDENTIAL, &message)
+                reject(ErrorCode::UNACCEPTABLE_CREDENTIAL, &message)
             }
             CredentialChange::Remove(record)
                 if self.image.credential(mechanism, &record.name).is_none() =>
             {
                 let message = "Attempt to delete a user credential that does not exist";
-                refuse(ErrorCode::RESOURCE_NOT_FOUND, message)
+                reject(ErrorCode::RESOURCE_NOT_FOUND, message)
             }
             _ => Ok(()),
         }
@@ -213,9 +213,9 @@ mod tests {
             let decided = self.0.alter_credentials(changes, |user| user == "node");
             self.replay(&decided.records);
             let code = |result: Result<(), ControllerError>| {
-                result.err().map_or(ErrorCode::NONE, |refused| refused.code)
+                result.err().map_or(ErrorCode::NONE, |rejected| rejected.code)
             };
-            decided.answer.into_iter().map(|(user, it)| (user.to_string(), code(it))).collect()
+            decided.response.into_iter().map(|(user, it)| (user.to_string(), code(it))).collect()
         }
 
         fn code(&mut self, change: CredentialChange) -> ErrorCode {
@@ -240,7 +240,7 @@ mod tests {
 
     /// Weak or unusable credentials must not be stored.
     #[test]
-    fn unfit_credentials_are_refused() {
+    fn unfit_credentials_are_rejected() {
         let mut cluster = Cluster::new();
         let unacceptable = [set("a", 1, 4095), set("a", 2, 16385), set("", 1, 4096)];
         for change in unacceptable {
@@ -253,7 +253,7 @@ mod tests {
 
     /// The duplicated user is not changed at all, and the other users are not affected.
     #[test]
-    fn a_user_named_twice_is_refused_alone() {
+    fn a_user_named_twice_is_rejected_alone() {
         let mut cluster = Cluster::new();
         let changes = vec![set("twice", 1, 4096), set("once", 1, 4096), set("twice", 2, 4096)];
         let codes = cluster.alter(changes);
@@ -266,7 +266,7 @@ mod tests {
     /// A client must not be able to authenticate as the nodes' principal. The other users in the
     /// request are still changed.
     #[test]
-    fn a_reserved_user_is_refused_alone() {
+    fn a_reserved_user_is_rejected_alone() {
         let mut cluster = Cluster::new();
         let codes = cluster.alter(vec![set("node", 1, 4096), set("alice", 1, 4096)]);
         let expected =
@@ -283,8 +283,8 @@ mod tests {
     /// Logs and errors must not reveal the keys derived from a password.
     #[test]
     fn keys_are_hidden() {
-        let shown = format!("{:?}", set("alice", 1, 4096));
-        assert!(shown.contains("alice") && shown.contains("salt: [hidden]"), "{shown}");
-        assert!(shown.contains("stored_key: [hidden], server_key: [hidden]"), "{shown}");
+        let displayed = format!("{:?}", set("alice", 1, 4096));
+        assert!(displayed.contains("alice") && displayed.contains("salt: [hidden]"), "{displayed}");
+        assert!(displayed.contains("stored_key: [hidden], server_key: [hidden]"), "{displayed}");
     }
 }

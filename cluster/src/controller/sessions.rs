@@ -31,7 +31,7 @@ struct BrokerSession {
     is_stopping: bool,
     /// The time of the last heartbeat, or `None` if there was none yet or the broker's process has
     /// exited.
-    heard_at: Option<MonotonicTime>,
+    last_contact_at: Option<MonotonicTime>,
     /// How much the session has been extended since the last heartbeat.
     excused: Duration,
     /// The offset of the last metadata record that the broker has read.
@@ -43,12 +43,12 @@ struct BrokerSession {
 }
 
 impl BrokerSession {
-    fn of(broker: &BrokerImage, heard_at: Option<MonotonicTime>) -> Self {
+    fn of(broker: &BrokerImage, last_contact_at: Option<MonotonicTime>) -> Self {
         Self {
             epoch: broker.epoch,
             is_fenced: broker.fenced,
             is_stopping: broker.in_controlled_shutdown,
-            heard_at,
+            last_contact_at,
             excused: Duration::ZERO,
             metadata_offset: Offset::NONE,
             stops_after: None,
@@ -57,7 +57,7 @@ impl BrokerSession {
     }
 
     fn is_live(&self, now: MonotonicTime, timeout: Duration) -> bool {
-        self.heard_at.is_some_and(|heard_at| now.since(heard_at) < timeout)
+        self.last_contact_at.is_some_and(|last_contact_at| now.since(last_contact_at) < timeout)
     }
 }
 
@@ -86,8 +86,8 @@ impl BrokerSessions {
                 .brokers
                 .entry(broker.id)
                 .or_insert_with(|| BrokerSession::of(broker, Some(now)));
-            if known.is_fenced && !broker.fenced && known.heard_at.is_none() {
-                known.heard_at = Some(now);
+            if known.is_fenced && !broker.fenced && known.last_contact_at.is_none() {
+                known.last_contact_at = Some(now);
             }
             known.is_fenced = broker.fenced;
             known.is_stopping = broker.in_controlled_shutdown;
@@ -106,7 +106,7 @@ impl BrokerSessions {
         read: Offset,
     ) {
         if let Some(known) = self.brokers.get_mut(&id).filter(|known| known.epoch == epoch) {
-            known.heard_at = Some(now);
+            known.last_contact_at = Some(now);
             known.excused = Duration::ZERO;
             known.metadata_offset = read;
         }
@@ -122,7 +122,8 @@ impl BrokerSessions {
             let left = self.timeout.saturating_sub(known.excused);
             let span = if is_first { span } else { span.min(left) };
             known.excused += span;
-            known.heard_at = known.heard_at.map(|heard_at| heard_at.plus(span).min(now));
+            known.last_contact_at =
+                known.last_contact_at.map(|last_contact_at| last_contact_at.plus(span).min(now));
         }
     }
 
@@ -130,7 +131,7 @@ impl BrokerSessions {
     /// reconnecting fails with "connection refused".
     pub fn expire(&mut self, id: NodeId) {
         if let Some(known) = self.brokers.get_mut(&id) {
-            known.heard_at = None;
+            known.last_contact_at = None;
         }
     }
 
@@ -146,7 +147,9 @@ impl BrokerSessions {
     /// Returns whether the process of an unfenced broker has exited.
     #[must_use]
     pub fn has_ended(&self, id: NodeId) -> bool {
-        self.brokers.get(&id).is_some_and(|known| !known.is_fenced && known.heard_at.is_none())
+        self.brokers
+            .get(&id)
+            .is_some_and(|known| !known.is_fenced && known.last_contact_at.is_none())
     }
 
     /// Whether a broker, fenced or not, has sent a heartbeat within its session.
@@ -161,14 +164,16 @@ impl BrokerSessions {
     #[must_use]
     pub fn find_expired_broker(&self, now: MonotonicTime) -> Option<NodeId> {
         let silent = self.unfenced().filter(|(_, known)| !known.is_live(now, self.timeout));
-        silent.min_by_key(|(_, known)| known.heard_at).map(|(id, _)| *id)
+        silent.min_by_key(|(_, known)| known.last_contact_at).map(|(id, _)| *id)
     }
 
     /// When the next session times out; none if all brokers are fenced.
     #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let lapses = |known: &BrokerSession| {
-            known.heard_at.map_or(MonotonicTime::default(), |heard_at| heard_at.plus(self.timeout))
+            known.last_contact_at.map_or(MonotonicTime::default(), |last_contact_at| {
+                last_contact_at.plus(self.timeout)
+            })
         };
         self.unfenced().map(|(_, known)| lapses(known)).min()
     }
@@ -246,11 +251,11 @@ mod tests {
             self.sessions.check_invariants(&self.image);
         }
 
-        fn hear(&mut self, seconds: u64, id: i32) {
-            self.hear_epoch(seconds, id, 100 + i64::from(id));
+        fn receive(&mut self, seconds: u64, id: i32) {
+            self.receive_epoch(seconds, id, 100 + i64::from(id));
         }
 
-        fn hear_epoch(&mut self, seconds: u64, id: i32, epoch: i64) {
+        fn receive_epoch(&mut self, seconds: u64, id: i32, epoch: i64) {
             self.sessions.record_heartbeat(
                 at(seconds),
                 NodeId(id),
@@ -287,9 +292,9 @@ mod tests {
     #[test]
     fn the_longest_silent_is_fenced_first() {
         let mut stage = SessionsFixture::new();
-        stage.hear(4, 1);
-        stage.hear(2, 2);
-        stage.hear(3, 3);
+        stage.receive(4, 1);
+        stage.receive(2, 2);
+        stage.receive(3, 3);
         assert_eq!(stage.sessions.deadline(), Some(at(11)));
         assert_eq!(stage.stale(10), None);
         assert_eq!(stage.stale(14), Some(2));
@@ -315,9 +320,9 @@ mod tests {
     #[test]
     fn silence_does_not_count_while_the_controller_is_paused() {
         let mut stage = SessionsFixture::new();
-        stage.hear(4, 1);
-        stage.hear(10, 2);
-        stage.hear(10, 3);
+        stage.receive(4, 1);
+        stage.receive(10, 2);
+        stage.receive(10, 3);
         stage.sessions.extend_sessions(at(30), Duration::from_secs(18));
         assert_eq!(stage.stale(30), None, "1 was silent for 8 s that count");
         assert_eq!(stage.stale(31), Some(1));
@@ -331,8 +336,8 @@ mod tests {
         let mut stage = SessionsFixture::new();
         let fenced = (1..60).find(|second| {
             stage.sessions.extend_sessions(at(*second), Duration::from_secs(1));
-            stage.hear(*second, 2);
-            stage.hear(*second, 3);
+            stage.receive(*second, 2);
+            stage.receive(*second, 3);
             stage.stale(*second) == Some(1)
         });
         assert_eq!(fenced, Some(18), "a session, and as much again");
@@ -342,7 +347,7 @@ mod tests {
     #[test]
     fn an_ended_process_is_stale_at_once() {
         let mut stage = SessionsFixture::new();
-        stage.hear(1, 2);
+        stage.receive(1, 2);
         stage.sessions.expire(NodeId(2));
         assert!(!stage.sessions.is_live(at(1), NodeId(2)));
         assert!(stage.sessions.has_ended(NodeId(2)) && !stage.sessions.has_ended(NodeId(3)));
@@ -350,7 +355,7 @@ mod tests {
         // Only a heartbeat revives the session, not records about other brokers.
         stage.replay(1, change(3, 1, 0));
         assert_eq!(stage.stale(1), Some(2));
-        stage.hear(1, 2);
+        stage.receive(1, 2);
         assert_eq!(stage.stale(1), None);
     }
 
@@ -358,16 +363,16 @@ mod tests {
     #[test]
     fn only_heartbeats_with_the_registered_epoch_count() {
         let mut stage = SessionsFixture::new();
-        stage.hear_epoch(5, 1, 99);
+        stage.receive_epoch(5, 1, 99);
         assert_eq!(stage.stale(9), Some(1));
         stage.replay(9, registration(1, 200, true));
         assert!(
             stage.sessions.is_live(at(17), NodeId(1)),
             "a fenced broker is live after it registers"
         );
-        stage.hear(17, 1);
+        stage.receive(17, 1);
         assert!(!stage.sessions.is_live(at(18), NodeId(1)));
-        stage.hear_epoch(18, 1, 200);
+        stage.receive_epoch(18, 1, 200);
         assert!(stage.sessions.is_live(at(18), NodeId(1)), "a fenced broker has a session too");
     }
 
@@ -375,18 +380,18 @@ mod tests {
     #[test]
     fn a_broker_stops_after_all_others_have_read_of_it() {
         let mut stage = SessionsFixture::new();
-        (1..=3).for_each(|id| stage.hear(1, id));
+        (1..=3).for_each(|id| stage.receive(1, id));
         assert!(!stage.sessions.may_stop(NodeId(1)));
         stage.replay(2, change(1, 0, 1));
         assert!(!stage.sessions.may_stop(NodeId(1)));
-        stage.hear(3, 2);
+        stage.receive(3, 2);
         assert!(!stage.sessions.may_stop(NodeId(1)));
-        stage.hear(3, 3);
+        stage.receive(3, 3);
         assert!(stage.sessions.may_stop(NodeId(1)));
         // Later records do not delay it.
         stage.replay(4, change(2, 0, 1));
         assert!(stage.sessions.may_stop(NodeId(1)) && !stage.sessions.may_stop(NodeId(2)));
-        stage.hear(5, 3);
+        stage.receive(5, 3);
         assert!(stage.sessions.may_stop(NodeId(2)));
     }
 }

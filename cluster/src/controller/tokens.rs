@@ -88,10 +88,10 @@ impl Controller {
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
             let message = "The current metadata.version does not support delegation tokens. \
                 Upgrade it first.";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, message);
+            return reject(ErrorCode::UNSUPPORTED_VERSION, message);
         }
         let longest = self.resolver().broker(broker_keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
-        let max_lifetime = token.max_lifetime.map_or(longest, |asked| asked.min(longest));
+        let max_lifetime = token.max_lifetime.map_or(longest, |requested| requested.min(longest));
         let max_timestamp = after(now, max_lifetime);
         keep(DelegationTokenRecord {
             owner: token.owner,
@@ -116,8 +116,8 @@ impl Controller {
     ) -> TokenDecision {
         let token = match self.token_for(id, requester, now) {
             Ok((token, false)) => token,
-            Ok((_, true)) => return refuse(ErrorCode::DELEGATION_TOKEN_EXPIRED, ""),
-            Err(code) => return refuse(code, ""),
+            Ok((_, true)) => return reject(ErrorCode::DELEGATION_TOKEN_EXPIRED, ""),
+            Err(code) => return reject(code, ""),
         };
         let expiration_timestamp = self.renewed(now, period).min(token.max_timestamp);
         keep(DelegationTokenRecord { expiration_timestamp, ..token.clone() })
@@ -135,14 +135,14 @@ impl Controller {
     ) -> TokenDecision {
         let (token, is_expired) = match self.token_for(id, requester, now) {
             Ok(found) => found,
-            Err(code) => return refuse(code, ""),
+            Err(code) => return reject(code, ""),
         };
         match period {
             None => ControllerDecision {
                 records: vec![removal(token)],
-                answer: Ok(DelegationTokenRecord { expiration_timestamp: now, ..token.clone() }),
+                response: Ok(DelegationTokenRecord { expiration_timestamp: now, ..token.clone() }),
             },
-            Some(_) if is_expired => refuse(ErrorCode::DELEGATION_TOKEN_EXPIRED, ""),
+            Some(_) if is_expired => reject(ErrorCode::DELEGATION_TOKEN_EXPIRED, ""),
             Some(period) => {
                 let expiration_timestamp = after(now, period).min(token.max_timestamp);
                 keep(DelegationTokenRecord { expiration_timestamp, ..token.clone() })
@@ -180,7 +180,7 @@ impl Controller {
     pub fn remove_expired_tokens(&self, now: Timestamp) -> ControllerDecision<usize> {
         let expired = self.image.tokens().filter(|token| is_expired(token, now));
         let records: Vec<MetadataRecord> = expired.take(MAX_REMOVALS).map(removal).collect();
-        ControllerDecision { answer: records.len(), records }
+        ControllerDecision { response: records.len(), records }
     }
 
     /// Returns the delay until the next check for expired tokens, given how many the last one
@@ -218,12 +218,12 @@ fn after(now: Timestamp, span: Duration) -> Timestamp {
     Timestamp(now.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-fn refuse(code: ErrorCode, message: &str) -> TokenDecision {
-    ControllerDecision { records: Vec::new(), answer: Err(ControllerError::new(code, message)) }
+fn reject(code: ErrorCode, message: &str) -> TokenDecision {
+    ControllerDecision { records: Vec::new(), response: Err(ControllerError::new(code, message)) }
 }
 
 fn keep(token: DelegationTokenRecord) -> TokenDecision {
-    ControllerDecision { records: vec![token.clone().into()], answer: Ok(token) }
+    ControllerDecision { records: vec![token.clone().into()], response: Ok(token) }
 }
 
 fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
@@ -274,7 +274,7 @@ mod tests {
         /// When the token expires after a decision.
         fn apply(&mut self, decided: TokenDecision) -> Result<i64, ErrorCode> {
             self.replay(&decided.records);
-            decided.answer.map(|it| it.expiration_timestamp.0).map_err(|it| it.code)
+            decided.response.map(|it| it.expiration_timestamp.0).map_err(|it| it.code)
         }
 
         fn renew(&mut self, now: i64, who: &str, hours: Option<u64>) -> Result<i64, ErrorCode> {
@@ -308,10 +308,10 @@ mod tests {
     #[test]
     fn only_owner_and_renewers_change_a_token() {
         let mut cluster = Cluster::with_token(None);
-        let stranger = "User:carol";
+        let outsider = "User:carol";
         let mismatch = Err(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
-        assert_eq!(cluster.renew(0, stranger, None), mismatch);
-        assert_eq!(cluster.expire(0, stranger, None), mismatch);
+        assert_eq!(cluster.renew(0, outsider, None), mismatch);
+        assert_eq!(cluster.expire(0, outsider, None), mismatch);
         assert_eq!(cluster.expire(5, "User:bob", None), Ok(5));
         assert_eq!(cluster.renew(5, ALICE, None), Err(ErrorCode::DELEGATION_TOKEN_NOT_FOUND));
     }
@@ -389,9 +389,9 @@ mod tests {
         let expired = Err(ErrorCode::DELEGATION_TOKEN_EXPIRED);
         assert_eq!(cluster.renew(late, ALICE, None), expired);
         assert_eq!(cluster.expire(late, ALICE, Some(1)), expired);
-        assert_eq!(cluster.0.remove_expired_tokens(Timestamp(24 * HOUR)).answer, 0);
+        assert_eq!(cluster.0.remove_expired_tokens(Timestamp(24 * HOUR)).response, 0);
         let removed = cluster.0.remove_expired_tokens(Timestamp(late));
-        assert_eq!(removed.answer, 1);
+        assert_eq!(removed.response, 1);
         cluster.replay(&removed.records);
         assert_eq!(cluster.0.image().tokens().count(), 0);
     }

@@ -124,8 +124,8 @@ impl Controller {
             || self.partitions_wanted(topics) > MAX_PARTITIONS_PER_REQUEST as i64
         {
             // Reject the whole request, as Kafka does.
-            let answer = topics.iter().map(|_| Err(too_many_partitions())).collect();
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = topics.iter().map(|_| Err(too_many_partitions())).collect();
+            return ControllerDecision { records: Vec::new(), response };
         }
         let mut unlimited = MutationQuota::unlimited();
         let mut run = TopicCreation {
@@ -136,7 +136,7 @@ impl Controller {
             next_broker: topics.first().map_or(0, |topic| usize::from(topic.id.0[15])),
         };
         let counts = counts(topics.iter().map(|topic| topic.name.as_str()));
-        let answer = topics
+        let response = topics
             .iter()
             .map(|topic| {
                 if counts.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
@@ -146,7 +146,7 @@ impl Controller {
             })
             .collect();
         let records = if validate_only { Vec::new() } else { run.records };
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     /// The effective configuration of a new topic, for the response to its creation.
@@ -201,7 +201,7 @@ impl Controller {
             *counts.entry(topic.id()).or_default() += 1;
         }
         let mut records = Vec::new();
-        let answer = found
+        let response = found
             .into_iter()
             .map(|topic| {
                 let topic = topic?;
@@ -214,7 +214,7 @@ impl Controller {
                 Ok((topic.name().clone(), topic.id()))
             })
             .collect();
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     /// Adds partitions to topics.
@@ -237,12 +237,12 @@ impl Controller {
         quota: &mut MutationQuota,
     ) -> ControllerDecision<Vec<Result<(), ControllerError>>> {
         if self.partitions_added(topics) > MAX_PARTITIONS_PER_REQUEST {
-            let answer = topics.iter().map(|_| Err(too_many_partitions())).collect();
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = topics.iter().map(|_| Err(too_many_partitions())).collect();
+            return ControllerDecision { records: Vec::new(), response };
         }
         let counts = counts(topics.iter().map(|topic| topic.name.as_str()));
         let mut records = Vec::new();
-        let answer = topics
+        let response = topics
             .iter()
             .map(|wanted| {
                 if counts.get(wanted.name.as_str()).is_some_and(|count| *count > 1) {
@@ -257,7 +257,7 @@ impl Controller {
             })
             .collect();
         let records = if validate_only { Vec::new() } else { records };
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     fn find(&self, wanted: &TopicRef) -> Result<&TopicImage, ControllerError> {

@@ -56,7 +56,7 @@ pub struct ProducerIdentity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnFailure {
     /// The machine has not changed: requests that wait for the append get the error.
-    Refuse,
+    Reject,
     /// The machine has changed already, so it is dropped and rebuilt from the log.
     Rebuild,
 }
@@ -67,7 +67,7 @@ pub enum CoordinatorOutput<A, E> {
     /// Append the records, then replay them.
     Append(AtomicAppend),
     /// Send the response once every earlier append is committed.
-    Answer(RequestTicket, A),
+    Reply(RequestTicket, A),
     /// Execute an effect of this kind of coordinator once every earlier append is committed, and
     /// not at all if one fails. The result comes back as a request.
     Effect(E),
@@ -75,7 +75,7 @@ pub enum CoordinatorOutput<A, E> {
 
 /// The outputs of one step.
 pub type CoordinatorOutputs<M> =
-    Vec<CoordinatorOutput<<M as CoordinatorMachine>::Answer, <M as CoordinatorMachine>::Effect>>;
+    Vec<CoordinatorOutput<<M as CoordinatorMachine>::Reply, <M as CoordinatorMachine>::Effect>>;
 
 /// A record read from the log.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +112,7 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
     /// A request to the coordinator.
     type Request: Send + 'static;
     /// A response from the coordinator.
-    type Answer: Send + 'static;
+    type Reply: Send + 'static;
     /// An action other than an append or a response.
     type Effect: Send + 'static;
 

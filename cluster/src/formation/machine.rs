@@ -56,7 +56,7 @@ pub enum FormationOutput {
 pub struct ClusterFormation {
     vote: FormationVote,
     /// The last response of each server in the list.
-    answers: Vec<BootstrapResponse>,
+    responses: Vec<BootstrapResponse>,
     /// The number of responses from each server since all servers became new nodes and none is the
     /// candidate.
     without_candidate: Vec<u8>,
@@ -66,8 +66,8 @@ impl ClusterFormation {
     /// A node with its persisted vote and the length of its bootstrap list.
     #[must_use]
     pub fn new(vote: FormationVote, server_count: usize) -> Self {
-        let answers = vec![BootstrapResponse::Silence; server_count];
-        Self { vote, answers, without_candidate: vec![0; server_count] }
+        let responses = vec![BootstrapResponse::Silence; server_count];
+        Self { vote, responses, without_candidate: vec![0; server_count] }
     }
 
     #[must_use]
@@ -77,26 +77,26 @@ impl ClusterFormation {
 
     /// Returns the last response of each server in the list.
     #[must_use]
-    pub fn answers(&self) -> &[BootstrapResponse] {
-        &self.answers
+    pub fn responses(&self) -> &[BootstrapResponse] {
+        &self.responses
     }
 
     /// Returns whether a response came from this node itself, which may be in its own list.
     #[must_use]
-    pub fn is_own(&self, answer: &BootstrapResponse) -> bool {
-        matches!(answer, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
+    pub fn is_own(&self, response: &BootstrapResponse) -> bool {
+        matches!(response, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
     }
 
     /// Handles a server's response.
     pub fn step(
         &mut self,
         server: usize,
-        answer: BootstrapResponse,
+        response: BootstrapResponse,
         outputs: &mut Vec<FormationOutput>,
     ) {
-        let Some(last) = self.answers.get_mut(server) else { return };
-        *last = answer;
-        if answer == BootstrapResponse::Member {
+        let Some(last) = self.responses.get_mut(server) else { return };
+        *last = response;
+        if response == BootstrapResponse::Member {
             return outputs.push(FormationOutput::Join { server });
         }
         // Without a majority of new nodes the vote could move to a node that never returns.
@@ -141,7 +141,8 @@ impl ClusterFormation {
     /// lost before other nodes joined it, else those would belong to its cluster.
     fn miss_candidate(&mut self, server: usize, outputs: &mut Vec<FormationOutput>) {
         let is_there = self.votes().any(|vote| vote.voter == self.vote.candidate);
-        let are_new = self.answers.iter().all(|answer| matches!(answer, BootstrapResponse::New(_)));
+        let are_new =
+            self.responses.iter().all(|response| matches!(response, BootstrapResponse::New(_)));
         if is_there || !are_new {
             return self.without_candidate.fill(0);
         }
@@ -154,25 +155,25 @@ impl ClusterFormation {
     }
 
     fn is_listed(&self) -> bool {
-        self.answers.iter().any(|answer| self.is_own(answer))
+        self.responses.iter().any(|response| self.is_own(response))
     }
 
     /// The known votes: one of each server that is a new node, and this node's own, even if the
     /// list omits it.
     fn votes(&self) -> impl Iterator<Item = FormationVote> {
         let own = (!self.is_listed()).then_some(self.vote);
-        let heard = self.answers.iter().filter_map(|answer| match answer {
+        let received = self.responses.iter().filter_map(|response| match response {
             // Its own response may be outdated.
-            answer if self.is_own(answer) => Some(self.vote),
+            response if self.is_own(response) => Some(self.vote),
             BootstrapResponse::New(vote) => Some(*vote),
             BootstrapResponse::Silence | BootstrapResponse::Member => None,
         });
-        heard.chain(own)
+        received.chain(own)
     }
 
     /// Returns whether a majority of the listed nodes, counting this one, has a matching vote.
     fn is_majority(&self, is_such: impl Fn(&FormationVote) -> bool) -> bool {
-        let size = self.answers.len() + usize::from(!self.is_listed());
+        let size = self.responses.len() + usize::from(!self.is_listed());
         2 * self.votes().filter(is_such).count() > size
     }
 }

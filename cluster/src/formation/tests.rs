@@ -31,7 +31,7 @@ impl FormingNode {
         Self { vote, cluster: None, is_up: false, machine: None }
     }
 
-    fn answer(&self) -> BootstrapResponse {
+    fn respond(&self) -> BootstrapResponse {
         match (&self.cluster, self.is_up) {
             (_, false) => BootstrapResponse::Silence,
             (Some(_), true) => BootstrapResponse::Member,
@@ -88,14 +88,14 @@ impl FormationModel {
         self.wipes += 1;
     }
 
-    fn answer_of(&self, node: usize, place: usize) -> BootstrapResponse {
-        self.nodes[self.lists[node][place]].answer()
+    fn response_of(&self, node: usize, place: usize) -> BootstrapResponse {
+        self.nodes[self.lists[node][place]].respond()
     }
 
-    fn hear(&mut self, node: usize, place: usize, answer: BootstrapResponse) {
+    fn receive(&mut self, node: usize, place: usize, response: BootstrapResponse) {
         let Some(machine) = &mut self.nodes[node].machine else { return };
         let mut outputs = Vec::new();
-        machine.step(place, answer, &mut outputs);
+        machine.step(place, response, &mut outputs);
         for output in outputs {
             let cluster = match output {
                 FormationOutput::PersistVote(vote) => {
@@ -145,17 +145,17 @@ impl FormationModel {
                 continue;
             }
             for place in 0..self.lists[node].len() {
-                after(&|world| world.hear(node, place, BootstrapResponse::Silence));
+                after(&|world| world.receive(node, place, BootstrapResponse::Silence));
                 match self.on_their_way[node][place] {
                     None if rules.has_delays => after(&|world| {
-                        world.on_their_way[node][place] = Some(world.answer_of(node, place));
+                        world.on_their_way[node][place] = Some(world.response_of(node, place));
                     }),
                     None => after(&|world| {
-                        world.hear(node, place, world.answer_of(node, place));
+                        world.receive(node, place, world.response_of(node, place));
                     }),
-                    Some(answer) => after(&|world| {
+                    Some(response) => after(&|world| {
                         world.on_their_way[node][place] = None;
-                        world.hear(node, place, answer);
+                        world.receive(node, place, response);
                     }),
                 }
             }
@@ -186,7 +186,7 @@ impl FormationModel {
             }
             for node in 0..self.nodes.len() {
                 for place in 0..self.lists[node].len() {
-                    self.hear(node, place, self.answer_of(node, place));
+                    self.receive(node, place, self.response_of(node, place));
                 }
             }
         }
@@ -220,7 +220,7 @@ const PROMPT: FaultModel = FaultModel { has_delays: false, wipes: 0 };
 fn a_node_that_is_alone_in_its_list_begins_at_once() {
     let mut world = FormationModel::new(&[&[0]]);
     world.start(0);
-    world.hear(0, 0, world.answer_of(0, 0));
+    world.receive(0, 0, world.response_of(0, 0));
     assert!(world.nodes[0].cluster.is_some());
 }
 
@@ -256,11 +256,11 @@ fn five_nodes_form_one_cluster_in_random_orders() {
                 world.start(node);
             } else if chance(50) == 0 {
                 world.kill(node);
-            } else if let Some(answer) = world.on_their_way[node][place].take() {
-                let answer = if chance(20) == 0 { BootstrapResponse::Silence } else { answer };
-                world.hear(node, place, answer);
+            } else if let Some(response) = world.on_their_way[node][place].take() {
+                let response = if chance(20) == 0 { BootstrapResponse::Silence } else { response };
+                world.receive(node, place, response);
             } else {
-                world.on_their_way[node][place] = Some(world.answer_of(node, place));
+                world.on_their_way[node][place] = Some(world.response_of(node, place));
             }
             assert!(world.clusters().len() <= 1, "two clusters: {world:#?}");
         }
@@ -284,7 +284,7 @@ fn a_majority_is_needed_and_enough() {
     let mut world = FormationModel::new(&[all, all, all]);
     let exchange = |world: &mut FormationModel| {
         for (node, place) in (0..3).flat_map(|node| (0..3).map(move |place| (node, place))) {
-            world.hear(node, place, world.answer_of(node, place));
+            world.receive(node, place, world.response_of(node, place));
         }
     };
     world.start(2);

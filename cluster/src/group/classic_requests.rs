@@ -10,7 +10,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::coordinator::{GroupCoordinator, GroupOutputs};
-use super::request::{Answer, GroupRequestContext};
+use super::request::{GroupRequestContext, Reply};
 use super::{classic, consumer};
 use crate::coordinator::{CoordinatorOutput, OnFailure, RequestTicket};
 use crate::time::ClockReading;
@@ -33,12 +33,12 @@ impl GroupCoordinator {
         };
         let Some(decision) = self.with_consumer(id, decide) else { return };
         // It may replace the last member that used the consumer protocol.
-        self.conclude(now, id, decision.records, OnFailure::Refuse, outputs);
-        let answer = match decision.answer {
-            Ok(answer) => Answer::Join(answer),
-            Err(refused) => classic::join_error_response(refused.code, request.member_id.clone()),
+        self.conclude(now, id, decision.records, OnFailure::Reject, outputs);
+        let response = match decision.response {
+            Ok(response) => Reply::Join(response),
+            Err(error) => classic::join_error_response(error.code, request.member_id.clone()),
         };
-        outputs.push(CoordinatorOutput::Answer(ticket, answer));
+        outputs.push(CoordinatorOutput::Reply(ticket, response));
     }
 
     /// Handles SyncGroup for a consumer group; none if this is not one.
@@ -52,8 +52,8 @@ impl GroupCoordinator {
         let topics = Arc::clone(&self.topics);
         let sync =
             self.with_consumer(id, |group| group.sync_classic(now, request, &topics, &settings))?;
-        let refused = |error_code| SyncGroupResponse { error_code, ..Default::default() };
-        Some(sync.unwrap_or_else(refused))
+        let rejected = |error_code| SyncGroupResponse { error_code, ..Default::default() };
+        Some(sync.unwrap_or_else(rejected))
     }
 
     /// Handles a classic Heartbeat for a consumer group; none if this is not one.
@@ -80,8 +80,8 @@ impl GroupCoordinator {
         let leave = |group: &mut consumer::ConsumerGroup| {
             group.leave_classic(now, leaving, &topics, &settings)
         };
-        let (records, answers) = self.with_consumer(id, leave)?;
-        self.conclude(now, id, records, OnFailure::Refuse, outputs);
-        Some(answers)
+        let (records, responses) = self.with_consumer(id, leave)?;
+        self.conclude(now, id, records, OnFailure::Reject, outputs);
+        Some(responses)
     }
 }

@@ -12,7 +12,7 @@ use milena_protocol::error_code::ErrorCode;
 use super::consumer;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::registry::HostedGroup;
-use super::request::{Answer, GroupRequestContext};
+use super::request::{GroupRequestContext, Reply};
 use crate::coordinator::{CoordinatorOutput, OnFailure, RequestTicket};
 use crate::time::ClockReading;
 
@@ -25,9 +25,9 @@ impl GroupCoordinator {
         request: &ConsumerGroupHeartbeatRequest,
         outputs: &mut GroupOutputs,
     ) {
-        let answer = self.try_heartbeat(now, caller, request, outputs);
-        let answer = answer.unwrap_or_else(|refused| refused.to_response());
-        outputs.push(CoordinatorOutput::Answer(ticket, Answer::ConsumerHeartbeat(answer)));
+        let response = self.try_heartbeat(now, caller, request, outputs);
+        let response = response.unwrap_or_else(|rejected| rejected.to_response());
+        outputs.push(CoordinatorOutput::Reply(ticket, Reply::ConsumerHeartbeat(response)));
     }
 
     fn try_heartbeat(
@@ -44,16 +44,16 @@ impl GroupCoordinator {
             group.heartbeat(now, caller, request, &topics, &settings)
         };
         if let Some(decision) = self.with_consumer(id, decide) {
-            self.conclude(now, id, decision.records, OnFailure::Refuse, outputs);
-            return decision.answer;
+            self.conclude(now, id, decision.records, OnFailure::Reject, outputs);
+            return decision.response;
         }
         // Run the request against the new group first, so that nothing changes if it is rejected.
         let mut beginning = self.beginning(now, request, &settings)?;
         let decision = decide(&mut beginning.group);
-        if decision.answer.is_ok() {
+        if decision.response.is_ok() {
             self.begin_consumer(id, beginning, decision.records, outputs);
         }
-        decision.answer
+        decision.response
     }
 
     pub(super) fn tick_consumer(

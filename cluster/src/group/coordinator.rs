@@ -17,7 +17,7 @@ use milena_protocol::ids::Offset;
 use super::offsets::GroupOffsets;
 use super::record::{self, ClassicGroupRecord};
 use super::registry::{GroupRegistry, HostedGroup};
-use super::request::{Answer, GroupRequest, GroupRequestContext};
+use super::request::{GroupRequest, GroupRequestContext, Reply};
 use super::settings::GroupSettings;
 use super::states_change::GroupEffect;
 use super::{classic, consumer, share, streams};
@@ -34,7 +34,7 @@ const MAX_PROTOCOLS: usize = 1_000;
 /// The first version of SyncGroup that names the protocol of its generation (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
-pub(super) type GroupOutputs = Vec<CoordinatorOutput<Answer, GroupEffect>>;
+pub(super) type GroupOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
 
 /// The coordinator of the groups in one partition of `__consumer_offsets`.
 #[derive(Debug)]
@@ -96,8 +96,8 @@ impl GroupCoordinator {
         let settings = Arc::clone(&self.settings);
         let group_id = request.group_id.clone();
         if let Err(why) = self.check_join(&request) {
-            let refused = classic::join_error_response(why, request.member_id);
-            outputs.push(CoordinatorOutput::Answer(ticket, refused));
+            let rejected = classic::join_error_response(why, request.member_id);
+            outputs.push(CoordinatorOutput::Reply(ticket, rejected));
             return;
         }
         let mut named = BTreeSet::new();
@@ -176,21 +176,21 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let group_id = request.group_id.clone();
-        let refused =
-            |error_code| Answer::Sync(SyncGroupResponse { error_code, ..Default::default() });
+        let rejected =
+            |error_code| Reply::Sync(SyncGroupResponse { error_code, ..Default::default() });
         let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
         if caller.version >= NAMES_PROTOCOL && !names_protocol {
-            let why = refused(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-            outputs.push(CoordinatorOutput::Answer(ticket, why));
+            let why = rejected(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+            outputs.push(CoordinatorOutput::Reply(ticket, why));
             return;
         }
         if group_id.is_empty() {
-            let why = refused(ErrorCode::INVALID_GROUP_ID);
-            outputs.push(CoordinatorOutput::Answer(ticket, why));
+            let why = rejected(ErrorCode::INVALID_GROUP_ID);
+            outputs.push(CoordinatorOutput::Reply(ticket, why));
             return;
         }
-        if let Some(answer) = self.sync_with_consumers(now, &request) {
-            outputs.push(CoordinatorOutput::Answer(ticket, Answer::Sync(answer)));
+        if let Some(response) = self.sync_with_consumers(now, &request) {
+            outputs.push(CoordinatorOutput::Reply(ticket, Reply::Sync(response)));
             return;
         }
         let settings = Arc::clone(&self.settings);
@@ -198,8 +198,8 @@ impl GroupCoordinator {
             group.sync(now, ticket, request, &settings, outputs);
         });
         if done.is_none() {
-            let why = refused(ErrorCode::UNKNOWN_MEMBER_ID);
-            outputs.push(CoordinatorOutput::Answer(ticket, why));
+            let why = rejected(ErrorCode::UNKNOWN_MEMBER_ID);
+            outputs.push(CoordinatorOutput::Reply(ticket, why));
         }
     }
 
@@ -208,10 +208,10 @@ impl GroupCoordinator {
         now: ClockReading,
         request: &LeaveGroupRequest,
         outputs: &mut GroupOutputs,
-    ) -> Answer {
+    ) -> Reply {
         if request.group_id.is_empty() {
             let error_code = ErrorCode::INVALID_GROUP_ID;
-            return Answer::Leave(LeaveGroupResponse { error_code, ..Default::default() });
+            return Reply::Leave(LeaveGroupResponse { error_code, ..Default::default() });
         }
         let leaving = &request.members;
         let settings = Arc::clone(&self.settings);
@@ -224,7 +224,7 @@ impl GroupCoordinator {
             error_code: ErrorCode::UNKNOWN_MEMBER_ID,
         };
         let members = left.unwrap_or_else(|| leaving.iter().map(unknown).collect());
-        Answer::Leave(LeaveGroupResponse { members, ..Default::default() })
+        Reply::Leave(LeaveGroupResponse { members, ..Default::default() })
     }
 
     /// Drops a group that was created for a request that was then rejected.
@@ -302,7 +302,7 @@ impl GroupCoordinator {
 
 impl CoordinatorMachine for GroupCoordinator {
     type Request = GroupRequest;
-    type Answer = Answer;
+    type Reply = Reply;
     type Effect = GroupEffect;
 
     fn on_metadata_update(&mut self, metadata: &Arc<MetadataImage>) {
@@ -325,7 +325,7 @@ impl CoordinatorMachine for GroupCoordinator {
         request: GroupRequest,
         outputs: &mut GroupOutputs,
     ) {
-        let answer = match request {
+        let response = match request {
             GroupRequest::Join(caller, request) => {
                 let id = request.group_id.clone();
                 self.join(now, ticket, &caller, request, outputs);
@@ -336,22 +336,22 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             GroupRequest::Heartbeat(request) => {
                 let id = &request.group_id;
-                let heard = self.with_classic(id, |group| group.heartbeat(now, &request));
-                let heard = heard.or_else(|| self.heartbeat_among_consumers(now, &request));
+                let received = self.with_classic(id, |group| group.heartbeat(now, &request));
+                let received = received.or_else(|| self.heartbeat_among_consumers(now, &request));
                 let unknown = if id.is_empty() {
                     ErrorCode::INVALID_GROUP_ID
                 } else {
                     ErrorCode::UNKNOWN_MEMBER_ID
                 };
-                let error_code = heard.unwrap_or(unknown);
-                Answer::Heartbeat(HeartbeatResponse { error_code, ..Default::default() })
+                let error_code = received.unwrap_or(unknown);
+                Reply::Heartbeat(HeartbeatResponse { error_code, ..Default::default() })
             }
             GroupRequest::Leave(request) => self.leave(now, &request, outputs),
             GroupRequest::ConsumerHeartbeat(caller, request) => {
                 return self.consumer_heartbeat(now, ticket, &caller, &request, outputs);
             }
             GroupRequest::ConsumerDescribe(id) => {
-                Answer::ConsumerDescribe(self.describe_consumer(id))
+                Reply::ConsumerDescribe(self.describe_consumer(id))
             }
             GroupRequest::Commit(caller, request) => {
                 return self.commit(now, ticket, &caller, request, outputs);
@@ -359,36 +359,34 @@ impl CoordinatorMachine for GroupCoordinator {
             GroupRequest::CommitInTransaction(caller, request) => {
                 return self.commit_in_transaction(now, ticket, &caller, request, outputs);
             }
-            GroupRequest::Fetch(request, waits) => Answer::Fetch(self.fetch(request, waits)),
+            GroupRequest::Fetch(request, waits) => Reply::Fetch(self.fetch(request, waits)),
             GroupRequest::DeleteOffsets(request) => {
                 return self.delete_offsets(ticket, request, outputs);
             }
-            GroupRequest::Describe(caller, id) => Answer::Describe(self.describe(&caller, id)),
-            GroupRequest::List { states, types } => Answer::List(self.list(&states, &types)),
+            GroupRequest::Describe(caller, id) => Reply::Describe(self.describe(&caller, id)),
+            GroupRequest::List { states, types } => Reply::List(self.list(&states, &types)),
             GroupRequest::Progress { behind, max_rows } => {
-                Answer::Progress(self.progress(behind.as_ref(), max_rows))
+                Reply::Progress(self.progress(behind.as_ref(), max_rows))
             }
             GroupRequest::Delete(id) => return self.delete(ticket, id, outputs),
             GroupRequest::TopicsDeleted(topics) => {
                 self.forget_topics(&topics, outputs);
                 self.forget_topics_of_share_groups(outputs);
-                Answer::TopicsDeleted
+                Reply::TopicsDeleted
             }
             GroupRequest::ShareHeartbeat(caller, request) => {
                 return self.share_heartbeat(now, ticket, caller, request, outputs);
             }
             GroupRequest::StreamsHeartbeat(caller, request) => {
-                let answer = self.streams_heartbeat(now, &caller, &request, outputs);
-                Answer::StreamsHeartbeat(answer)
+                let response = self.streams_heartbeat(now, &caller, &request, outputs);
+                Reply::StreamsHeartbeat(response)
             }
-            GroupRequest::StreamsDescribe(id) => Answer::StreamsDescribe(self.describe_streams(id)),
+            GroupRequest::StreamsDescribe(id) => Reply::StreamsDescribe(self.describe_streams(id)),
             GroupRequest::StreamsTopology(request) => {
-                Answer::StreamsTopology(self.describe_topology(&request))
+                Reply::StreamsTopology(self.describe_topology(&request))
             }
-            GroupRequest::ShareDescribe(id) => Answer::ShareDescribe(self.describe_share(id)),
-            GroupRequest::SharePartitions(id) => {
-                Answer::SharePartitions(self.share_partitions(&id))
-            }
+            GroupRequest::ShareDescribe(id) => Reply::ShareDescribe(self.describe_share(id)),
+            GroupRequest::SharePartitions(id) => Reply::SharePartitions(self.share_partitions(&id)),
             GroupRequest::AlterShareOffsets(request) => {
                 return self.alter_share_offsets(now, ticket, request, outputs);
             }
@@ -397,10 +395,10 @@ impl CoordinatorMachine for GroupCoordinator {
             }
             GroupRequest::ShareStatesChanged(report) => {
                 self.share_states_changed(now, &report, outputs);
-                Answer::ShareStatesChanged
+                Reply::ShareStatesChanged
             }
         };
-        outputs.push(CoordinatorOutput::Answer(ticket, answer));
+        outputs.push(CoordinatorOutput::Reply(ticket, response));
     }
 
     fn tick(&mut self, now: ClockReading, outputs: &mut GroupOutputs) {

@@ -27,15 +27,15 @@ pub struct GroupDecision<A> {
     /// changes or the request is rejected.
     pub records: Vec<CoordinatorRecord>,
     /// The response to send once they are committed.
-    pub answer: Result<A, GroupError>,
+    pub response: Result<A, GroupError>,
 }
 
 impl<A> GroupDecision<A> {
     /// The records and response of an accepted request, or the error of a rejected one.
     pub(super) fn of(result: Result<(Vec<CoordinatorRecord>, A), GroupError>) -> Self {
         match result {
-            Ok((records, response)) => Self { records, answer: Ok(response) },
-            Err(error) => Self { records: Vec::new(), answer: Err(error) },
+            Ok((records, response)) => Self { records, response: Ok(response) },
+            Err(error) => Self { records: Vec::new(), response: Err(error) },
         }
     }
 }

@@ -81,7 +81,7 @@ impl GroupCoordinator {
         let PendingConsumerGroup { group, mut records } = beginning;
         records.extend(decided);
         let was_there = self.groups.get(id).is_some();
-        append(records, if was_there { OnFailure::Rebuild } else { OnFailure::Refuse }, outputs);
+        append(records, if was_there { OnFailure::Rebuild } else { OnFailure::Reject }, outputs);
         if let Some(HostedGroup::Classic(classic)) = self.groups.get(id) {
             classic.request_rejoin(outputs);
         }

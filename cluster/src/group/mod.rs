@@ -30,8 +30,8 @@ pub use coordinator::GroupCoordinator;
 pub use decision::{GroupDecision, GroupError};
 pub use membership::{MemberState, MembershipSettings, OffsetCommitter};
 pub use request::{
-    Answer, CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
-    OffsetCommitResults, SharePartitions,
+    CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
+    OffsetCommitResults, Reply, SharePartitions,
 };
 pub use settings::GroupSettings;
 pub use states_change::{GroupEffect, ShareStatesChange, ShareStatesEffect, ShareStatesReport};

@@ -22,7 +22,7 @@ use super::membership::OffsetCommitter;
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{Answer, GroupRequestContext, OffsetCommitResults};
+use super::request::{GroupRequestContext, OffsetCommitResults, Reply};
 use crate::coordinator::{
     AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, ProducerIdentity, RequestTicket,
 };
@@ -191,7 +191,7 @@ impl GroupCoordinator {
         match self.groups.get(group) {
             Some(HostedGroup::Consumer(group)) => {
                 let committer = as_of_consumers(&committer, version);
-                return group.check_commit(&committer).map_err(|refused| refused.code);
+                return group.check_commit(&committer).map_err(|rejected| rejected.code);
             }
             Some(HostedGroup::Streams(group)) => {
                 return group.check_commit(&as_of_consumers(&committer, version));
@@ -219,7 +219,7 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let mut records = Vec::new();
-        let mut answers: OffsetCommitResults = Vec::new();
+        let mut responses: OffsetCommitResults = Vec::new();
         for (topic, topic_id, partitions) in &commits.topics {
             let decide = |commit: &PartitionCommit| {
                 let record =
@@ -227,17 +227,17 @@ impl GroupCoordinator {
                 let code = record.map(|record| records.push(record)).err();
                 (commit.partition, code.unwrap_or(ErrorCode::NONE))
             };
-            answers.push((topic.clone(), partitions.iter().map(decide).collect()));
+            responses.push((topic.clone(), partitions.iter().map(decide).collect()));
         }
         if !records.is_empty() {
-            let (transaction, on_failure) = (commits.transaction, OnFailure::Refuse);
+            let (transaction, on_failure) = (commits.transaction, OnFailure::Reject);
             outputs.push(CoordinatorOutput::Append(AtomicAppend {
                 records,
                 transaction,
                 on_failure,
             }));
         }
-        outputs.push(CoordinatorOutput::Answer(ticket, Answer::Commit(answers)));
+        outputs.push(CoordinatorOutput::Reply(ticket, Reply::Commit(responses)));
     }
 
     fn stored(
@@ -279,14 +279,14 @@ impl GroupCoordinator {
         {
             return OffsetFetchResponseGroup { group_id: group, error_code, ..Default::default() };
         }
-        let refused = match self.groups.get(&group) {
+        let rejected = match self.groups.get(&group) {
             Some(HostedGroup::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(HostedGroup::Streams(known)) => {
                 known.check_fetch(request.member_id.as_deref(), request.member_epoch)
             }
             _ => Ok(()),
         };
-        if let Err(error_code) = refused {
+        if let Err(error_code) = rejected {
             return OffsetFetchResponseGroup { group_id: group, error_code, ..Default::default() };
         }
         let unstable = if waits_for_transactions {
@@ -294,7 +294,7 @@ impl GroupCoordinator {
         } else {
             Default::default()
         };
-        let answer = |place: &TopicPartition, committed: Option<&StoredOffset>| {
+        let response = |place: &TopicPartition, committed: Option<&StoredOffset>| {
             if unstable.contains(place) {
                 return partition(place.partition, None, ErrorCode::UNSTABLE_OFFSET_COMMIT);
             }
@@ -302,11 +302,11 @@ impl GroupCoordinator {
         };
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         match request.topics {
-            Some(asked) => topics.extend(asked.into_iter().map(|topic| {
+            Some(requested) => topics.extend(requested.into_iter().map(|topic| {
                 let find = |index: &PartitionIndex| {
                     let place = TopicPartition::new(topic.name.clone(), *index);
                     let committed = self.offsets.get(&group, &place);
-                    answer(&place, committed.filter(|known| is_of(known, topic.topic_id)))
+                    response(&place, committed.filter(|known| is_of(known, topic.topic_id)))
                 };
                 OffsetFetchResponseTopics {
                     partitions: topic.partition_indexes.iter().map(find).collect(),
@@ -325,7 +325,7 @@ impl GroupCoordinator {
                         topics.push(OffsetFetchResponseTopics { name, ..Default::default() });
                     }
                     if let Some(last) = topics.last_mut() {
-                        last.partitions.push(answer(place, Some(committed)));
+                        last.partitions.push(response(place, Some(committed)));
                     }
                 }
             }
@@ -343,7 +343,7 @@ impl GroupCoordinator {
             Err(error_code) => OffsetDeleteResponse { error_code, ..Default::default() },
             Ok(()) => self.delete_each_offset(request, outputs),
         };
-        outputs.push(CoordinatorOutput::Answer(ticket, Answer::DeleteOffsets(response)));
+        outputs.push(CoordinatorOutput::Reply(ticket, Reply::DeleteOffsets(response)));
     }
 
     fn check_offset_delete(&self, id: &Text) -> Result<(), ErrorCode> {
@@ -373,8 +373,8 @@ impl GroupCoordinator {
             let is_read = group.and_then(|group| group.subscribes(&topic.name)).unwrap_or(false);
             let error_code =
                 if is_read { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE };
-            let partitions = topic.partitions.iter().map(|asked| {
-                let place = TopicPartition::new(topic.name.clone(), asked.partition_index);
+            let partitions = topic.partitions.iter().map(|requested| {
+                let place = TopicPartition::new(topic.name.clone(), requested.partition_index);
                 if !is_read && self.offsets.at(&id, &place).next().is_some() {
                     records.extend(record::no_offset(&id, &place.topic, place.partition).ok());
                 }
@@ -385,7 +385,7 @@ impl GroupCoordinator {
         });
         let topics = topics.collect();
         if !records.is_empty() {
-            let on_failure = OnFailure::Refuse;
+            let on_failure = OnFailure::Reject;
             outputs.push(CoordinatorOutput::Append(AtomicAppend {
                 records,
                 transaction: None,

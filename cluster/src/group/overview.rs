@@ -15,7 +15,7 @@ use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::offsets::StoredOffset;
 use super::record;
 use super::registry::HostedGroup;
-use super::request::{Answer, GroupRequestContext};
+use super::request::{GroupRequestContext, Reply};
 use crate::coordinator::{
     AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure, RequestTicket,
 };
@@ -92,7 +92,7 @@ impl GroupCoordinator {
         let group_id = id.clone();
         let error_code = self.try_delete(&id, outputs).err().unwrap_or(ErrorCode::NONE);
         let result = DeleteGroupsResult { group_id, error_code, error_message: None };
-        outputs.push(CoordinatorOutput::Answer(ticket, Answer::Delete(result)));
+        outputs.push(CoordinatorOutput::Reply(ticket, Reply::Delete(result)));
     }
 
     fn try_delete(&mut self, id: &Text, outputs: &mut GroupOutputs) -> Result<(), ErrorCode> {
@@ -223,7 +223,7 @@ impl GroupCoordinator {
 fn forget(mut records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
     while !records.is_empty() {
         let rest = records.split_off(records.len().min(MAX_EXPIRED));
-        let (transaction, on_failure) = (None, OnFailure::Refuse);
+        let (transaction, on_failure) = (None, OnFailure::Reject);
         outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
         records = rest;
     }

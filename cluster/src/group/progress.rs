@@ -23,12 +23,12 @@ impl GroupCoordinator {
         let begun = behind.map(|row| &row.group);
         for id in self.ids_from(begun) {
             let seen = behind.filter(|row| row.group == *id);
-            let is_told = seen.is_some_and(|row| row.committed.is_none());
+            let is_notified = seen.is_some_and(|row| row.committed.is_none());
             let place = seen.and_then(|row| row.committed.as_ref()).map(place);
             let room = max_rows.saturating_sub(page.rows.len());
             if self.offsets.count(id) == 0 {
                 match room {
-                    _ if is_told => {}
+                    _ if is_notified => {}
                     0 => page.left += 1,
                     _ => page.rows.push(self.row(id, None)),
                 }

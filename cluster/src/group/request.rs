@@ -155,22 +155,22 @@ pub struct GroupProgressPage {
 pub type OffsetCommitResults = Vec<(Text, Vec<(PartitionIndex, ErrorCode)>)>;
 
 /// Declares the response enum, with a conversion for each response type.
-macro_rules! answers {
-    ($($kind:ident($answer:ty),)*) => {
+macro_rules! replies {
+    ($($kind:ident($reply:ty),)*) => {
         /// A response from the group coordinator.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum Answer {
-            $($kind($answer),)*
+        pub enum Reply {
+            $($kind($reply),)*
             TopicsDeleted,
             ShareStatesChanged,
         }
 
-        $(impl TryFrom<Answer> for $answer {
-            type Error = Answer;
+        $(impl TryFrom<Reply> for $reply {
+            type Error = Reply;
 
-            fn try_from(answer: Answer) -> Result<Self, Answer> {
-                match answer {
-                    Answer::$kind(it) => Ok(it),
+            fn try_from(response: Reply) -> Result<Self, Reply> {
+                match response {
+                    Reply::$kind(it) => Ok(it),
                     other => Err(other),
                 }
             }
@@ -178,7 +178,7 @@ macro_rules! answers {
     };
 }
 
-answers! {
+replies! {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),

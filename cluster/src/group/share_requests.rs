@@ -16,7 +16,7 @@ use milena_protocol::error_code::ErrorCode;
 use super::coordinator::{GroupCoordinator, GroupOutputs};
 use super::decision::GroupError;
 use super::registry::HostedGroup;
-use super::request::{Answer, GroupRequestContext, SharePartitions};
+use super::request::{GroupRequestContext, Reply, SharePartitions};
 use super::share::{self, ShareGroup, ShareGroupSettings, ShareGroupStep};
 use super::states_change::{GroupEffect, ShareStatesReport};
 use crate::coordinator::{
@@ -38,9 +38,9 @@ impl GroupCoordinator {
         let joins = request.member_epoch == 0;
         let admitted =
             share::check_form(&request).and_then(|()| self.admit_to_share_group(&id, joins));
-        if let Err(refused) = admitted {
-            let answer = Answer::ShareHeartbeat(refused.to_share_response());
-            outputs.push(CoordinatorOutput::Answer(ticket, answer));
+        if let Err(error) = admitted {
+            let response = Reply::ShareHeartbeat(error.to_share_response());
+            outputs.push(CoordinatorOutput::Reply(ticket, response));
             return;
         }
         self.step_share(&id, outputs, |group, topics, settings| {
@@ -68,13 +68,13 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let id = request.group_id;
-        if let Err(refused) = self.admit_to_share_group(&id, true) {
+        if let Err(error) = self.admit_to_share_group(&id, true) {
             let response = AlterShareGroupOffsetsResponse {
-                error_code: refused.code,
-                error_message: Some(refused.message.into()),
+                error_code: error.code,
+                error_message: Some(error.message.into()),
                 ..Default::default()
             };
-            outputs.push(CoordinatorOutput::Answer(ticket, Answer::AlterShareOffsets(response)));
+            outputs.push(CoordinatorOutput::Reply(ticket, Reply::AlterShareOffsets(response)));
             return;
         }
         self.step_share(&id, outputs, |group, topics, settings| {
@@ -89,13 +89,13 @@ impl GroupCoordinator {
         outputs: &mut GroupOutputs,
     ) {
         let id = request.group_id;
-        if let Err(refused) = self.admit_to_share_group(&id, false) {
+        if let Err(error) = self.admit_to_share_group(&id, false) {
             let response = DeleteShareGroupOffsetsResponse {
-                error_code: refused.code,
-                error_message: Some(refused.message.into()),
+                error_code: error.code,
+                error_message: Some(error.message.into()),
                 ..Default::default()
             };
-            outputs.push(CoordinatorOutput::Answer(ticket, Answer::DeleteShareOffsets(response)));
+            outputs.push(CoordinatorOutput::Reply(ticket, Reply::DeleteShareOffsets(response)));
             return;
         }
         self.step_share(&id, outputs, |group, topics, _| {
@@ -139,10 +139,10 @@ impl GroupCoordinator {
             return group.describe(&self.topics);
         }
         let is_named = !id.is_empty();
-        let refused = self.is_no_share_group(&id);
+        let rejected = self.is_no_share_group(&id);
         ShareGroupDescribeGroup {
-            error_code: if is_named { refused.code } else { ErrorCode::INVALID_GROUP_ID },
-            error_message: is_named.then(|| refused.message.into()),
+            error_code: if is_named { rejected.code } else { ErrorCode::INVALID_GROUP_ID },
+            error_message: is_named.then(|| rejected.message.into()),
             group_id: id,
             ..Default::default()
         }
@@ -211,11 +211,12 @@ impl GroupCoordinator {
             HostedGroup::Share(group) => Some(step(group, &topics, &settings)),
             _ => None,
         });
-        let Some(Some(ShareGroupStep { records, answers, effect })) = taken else { return };
+        let Some(Some(ShareGroupStep { records, responses, effect })) = taken else { return };
         let is_idle = records.is_empty();
         append(records, outputs);
-        let answers = answers.into_iter();
-        outputs.extend(answers.map(|(ticket, answer)| CoordinatorOutput::Answer(ticket, answer)));
+        let responses = responses.into_iter();
+        outputs
+            .extend(responses.map(|(ticket, response)| CoordinatorOutput::Reply(ticket, response)));
         let effect = effect.map(GroupEffect::ChangeShareStates);
         outputs.extend(effect.map(CoordinatorOutput::Effect));
         if is_idle {
@@ -227,7 +228,7 @@ impl GroupCoordinator {
 
 fn append(records: Vec<CoordinatorRecord>, outputs: &mut GroupOutputs) {
     if !records.is_empty() {
-        let (transaction, on_failure) = (None, OnFailure::Refuse);
+        let (transaction, on_failure) = (None, OnFailure::Reject);
         outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
     }
 }

@@ -27,10 +27,10 @@ impl GroupCoordinator {
         request: &StreamsGroupHeartbeatRequest,
         outputs: &mut GroupOutputs,
     ) -> StreamsHeartbeatResult {
-        let answer = streams::check_form(request)
+        let response = streams::check_form(request)
             .and_then(|()| self.try_streams_heartbeat(now, caller, request, outputs));
-        answer.unwrap_or_else(|refused| StreamsHeartbeatResult {
-            response: refused.to_streams_response(),
+        response.unwrap_or_else(|rejected| StreamsHeartbeatResult {
+            response: rejected.to_streams_response(),
             missing_topics: Vec::new(),
         })
     }
@@ -47,20 +47,20 @@ impl GroupCoordinator {
         let topics = Arc::clone(&self.topics);
         let decide = |group: &mut StreamsGroup| {
             let mut decision = group.heartbeat(now, caller, request, &topics, &settings);
-            if let Ok(StreamsHeartbeatResult { response, .. }) = &mut decision.answer {
+            if let Ok(StreamsHeartbeatResult { response, .. }) = &mut decision.response {
                 response.topology_description_required =
                     group.requests_description(now.instant, caller.version, request.member_epoch);
             }
             decision
         };
         if let Some(decision) = self.with_streams(id, decide) {
-            append(decision.records, OnFailure::Refuse, outputs);
-            return decision.answer;
+            append(decision.records, OnFailure::Reject, outputs);
+            return decision.response;
         }
         // An empty classic group can change its protocol. The same batch deletes the old group, so
         // the coordinator must reload if the append fails.
         let (mut records, on_failure) = match self.groups.get(id) {
-            None => (Vec::new(), OnFailure::Refuse),
+            None => (Vec::new(), OnFailure::Reject),
             Some(HostedGroup::Classic(group)) if group.is_deserted() => {
                 let tombstone = group.is_recorded().then(|| record::group(id, None).ok());
                 (tombstone.flatten().into_iter().collect(), OnFailure::Rebuild)
@@ -69,12 +69,12 @@ impl GroupCoordinator {
         };
         let mut group = StreamsGroup::new(id.detach());
         let decision = decide(&mut group);
-        if decision.answer.is_ok() {
+        if decision.response.is_ok() {
             records.extend(decision.records);
             append(records, on_failure, outputs);
             self.groups.insert(id.detach(), HostedGroup::Streams(Box::new(group)));
         }
-        decision.answer
+        decision.response
     }
 
     pub(super) fn tick_streams(
@@ -86,7 +86,7 @@ impl GroupCoordinator {
         let settings = self.settings.of_streams_group(id, &self.topics);
         let topics = Arc::clone(&self.topics);
         let records = self.with_streams(id, |group| group.tick(now, &topics, &settings));
-        append(records.unwrap_or_default(), OnFailure::Refuse, outputs);
+        append(records.unwrap_or_default(), OnFailure::Reject, outputs);
     }
 
     /// Stores the description of a group's topology.
@@ -95,7 +95,7 @@ impl GroupCoordinator {
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
     ) -> StreamsGroupTopologyDescriptionUpdateResponse {
         let id = &request.group_id;
-        let told = match id.is_empty() || request.member_id.is_empty() {
+        let reported = match id.is_empty() || request.member_id.is_empty() {
             true => {
                 let message = "The group id and the member id are required.";
                 Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
@@ -104,10 +104,10 @@ impl GroupCoordinator {
                 .with_streams(id, |group| group.describe_topology(request))
                 .unwrap_or_else(|| Err(self.is_no_streams_group(id))),
         };
-        let refused = told.err();
+        let rejected = reported.err();
         StreamsGroupTopologyDescriptionUpdateResponse {
-            error_code: refused.as_ref().map_or(ErrorCode::NONE, |refused| refused.code),
-            error_message: refused.map(|refused| refused.message.into()),
+            error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code),
+            error_message: rejected.map(|rejected| rejected.message.into()),
             ..Default::default()
         }
     }
@@ -117,10 +117,10 @@ impl GroupCoordinator {
             return group.describe(&self.topics);
         }
         let is_named = !id.is_empty();
-        let refused = self.is_no_streams_group(&id);
+        let rejected = self.is_no_streams_group(&id);
         StreamsGroupDescribeGroup {
-            error_code: if is_named { refused.code } else { ErrorCode::INVALID_GROUP_ID },
-            error_message: is_named.then(|| refused.message.into()),
+            error_code: if is_named { rejected.code } else { ErrorCode::INVALID_GROUP_ID },
+            error_message: is_named.then(|| rejected.message.into()),
             group_id: id,
             ..Default::default()
         }

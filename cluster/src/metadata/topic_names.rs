@@ -10,11 +10,11 @@ const MAX_NAME_BYTES: usize = 249;
 /// not `.` or `..`.
 #[must_use]
 pub fn is_valid_name(name: &str) -> bool {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    let expected = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=MAX_NAME_BYTES).contains(&name.len())
         && name != "."
         && name != ".."
-        && name.bytes().all(legal)
+        && name.bytes().all(expected)
 }
 
 /// Checks a topic name.

@@ -153,14 +153,14 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: VoteRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        let refused = ResponseBody::Vote { granted: false };
+        let rejected = ResponseBody::Vote { granted: false };
         if !R::is_addressee(&request.voter, &self.me.key) {
-            self.answer(caller, ErrorCode::INVALID_VOTER_KEY, refused, outputs);
+            self.respond(caller, ErrorCode::INVALID_VOTER_KEY, rejected, outputs);
             return;
         }
         self.note_candidate_log(&request);
         if request.epoch < self.epoch() {
-            self.answer(caller, ErrorCode::FENCED_LEADER_EPOCH, refused, outputs);
+            self.respond(caller, ErrorCode::FENCED_LEADER_EPOCH, rejected, outputs);
             return;
         }
         if request.epoch > self.epoch() {
@@ -170,7 +170,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         if granted && !request.pre_vote {
             self.vote(now, &request, outputs);
         }
-        self.answer(caller, ErrorCode::NONE, ResponseBody::Vote { granted }, outputs);
+        self.respond(caller, ErrorCode::NONE, ResponseBody::Vote { granted }, outputs);
     }
 
     fn grants(&self, request: &VoteRequest) -> bool {
@@ -226,7 +226,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs: &mut Vec<QuorumOutput>,
     ) {
         let awaited = self.tally_mut().and_then(|tally| tally.awaited(caller.peer));
-        if !awaited.is_some_and(|awaited| R::is_answer(awaited, caller.correlation)) {
+        if !awaited.is_some_and(|awaited| R::is_response(awaited, caller.correlation)) {
             return;
         }
         if self.update_epoch_and_leader(now, &response, outputs) {
@@ -240,7 +240,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let again_at = is_pre_vote.then(|| now.instant.plus(self.timing.pre_vote_retry_backoff()));
         if let Some(tally) = self.tally_mut() {
             let is_granted = granted && response.error == ErrorCode::NONE;
-            tally.answer(caller.peer, is_granted, again_at);
+            tally.respond(caller.peer, is_granted, again_at);
         }
         self.conclude_election(now, outputs);
     }
@@ -262,7 +262,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         } else {
             self.follow(now, request, outputs)
         };
-        self.answer(caller, error, ResponseBody::BeginQuorumEpoch, outputs);
+        self.respond(caller, error, ResponseBody::BeginQuorumEpoch, outputs);
     }
 
     /// Follows the new leader, unless this member already does.
@@ -302,7 +302,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         };
         let awaited = leader.pending_epoch_notices.get(&caller.peer).copied();
-        if awaited.is_some_and(|awaited| R::is_answer(awaited, caller.correlation)) {
+        if awaited.is_some_and(|awaited| R::is_response(awaited, caller.correlation)) {
             leader.pending_epoch_notices.remove(&caller.peer);
             self.update_epoch_and_leader(now, &response, outputs);
         }
@@ -326,7 +326,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             self.lose_leader(now, &request.preferred.iter().map(|key| key.id).collect::<Vec<_>>());
             ErrorCode::NONE
         };
-        self.answer(caller, error, ResponseBody::EndQuorumEpoch, outputs);
+        self.respond(caller, error, ResponseBody::EndQuorumEpoch, outputs);
     }
 
     /// Schedules an election because the leader of this epoch resigned or restarted, and cannot
@@ -392,7 +392,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         };
         let awaited = resigned.unacknowledged.get(&caller.peer).copied();
-        if awaited.is_some_and(|awaited| R::is_answer(awaited, caller.correlation)) {
+        if awaited.is_some_and(|awaited| R::is_response(awaited, caller.correlation)) {
             resigned.unacknowledged.remove(&caller.peer);
             self.update_epoch_and_leader(now, &response, outputs);
         }

@@ -31,9 +31,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         request: FetchRequest,
         outputs: &mut Vec<QuorumOutput>,
     ) {
-        let refused = ResponseBody::Fetch(QuorumFetchResult::Nothing);
+        let rejected = ResponseBody::Fetch(QuorumFetchResult::Nothing);
         if let Err(error) = self.check_leader(request.epoch) {
-            self.answer(caller, error, refused, outputs);
+            self.respond(caller, error, rejected, outputs);
             return;
         }
         let position = self.log.position::<R>(request.fetch_offset, request.last_epoch);
@@ -53,11 +53,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 ResponseBody::Fetch(QuorumFetchResult::Snapshot(snapshot))
             }
             LogComparison::Invalid => {
-                self.answer(caller, ErrorCode::INVALID_REQUEST, refused, outputs);
+                self.respond(caller, ErrorCode::INVALID_REQUEST, rejected, outputs);
                 return;
             }
         };
-        self.answer(caller, ErrorCode::NONE, body, outputs);
+        self.respond(caller, ErrorCode::NONE, body, outputs);
     }
 
     /// Delays the fetch. [`Self::complete_delayed_fetches`] completes it at the end of the step if
@@ -71,7 +71,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     ) {
         let nothing = ResponseBody::Fetch(QuorumFetchResult::Nothing);
         let waiting = DelayedFetch {
-            answer: caller.envelope(self.response(ErrorCode::NONE, nothing)),
+            response: caller.envelope(self.response(ErrorCode::NONE, nothing)),
             fetch_offset: request.fetch_offset,
             high_watermark: request.high_watermark,
             deadline: now.instant.plus(request.max_wait.min(self.timing.fetch_max_wait)),
@@ -149,7 +149,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             QuorumFetchResult::Batches { high_watermark: self.high_watermark, batches: Vec::new() };
         let response = self.response(ErrorCode::NONE, ResponseBody::Fetch(batches));
         let envelope =
-            QuorumEnvelope { message: QuorumMessage::Response(response), ..waiting.answer };
+            QuorumEnvelope { message: QuorumMessage::Response(response), ..waiting.response };
         let (from, end) = (waiting.fetch_offset, self.log.end());
         // A snapshot may have replaced the records that the fetch waited for.
         if from < end && from >= self.log.start() {
@@ -299,11 +299,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let bootstrap = (0..self.bootstrap_count).map(|index| NodeId(-2 - index as i32));
         let others: Vec<NodeId> =
             self.voters().ids().filter(|id| *id != me).chain(bootstrap).collect();
-        let asked = others.get(seeking.asked_count % others.len().max(1)).copied();
-        let awaited = asked.map(|peer| (peer, self.send_fetch(peer, Duration::ZERO, outputs)));
+        let requested = others.get(seeking.requested_count % others.len().max(1)).copied();
+        let awaited = requested.map(|peer| (peer, self.send_fetch(peer, Duration::ZERO, outputs)));
         let ask_at = now.instant.plus(self.timing.election_timeout / 2);
         if let Some(seeking) = self.role.seeking_mut() {
-            seeking.asked_count += 1;
+            seeking.requested_count += 1;
             seeking.awaited = awaited;
             seeking.ask_at = ask_at;
         }
@@ -319,7 +319,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     ) {
         if let Some(awaited) = self.sought()
             && awaited.0 == caller.peer
-            && R::is_answer(awaited.1, caller.correlation)
+            && R::is_response(awaited.1, caller.correlation)
         {
             self.on_leader_found(now, caller, &response, outputs);
             return;
@@ -329,7 +329,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         };
         let leader = following.leader;
         let awaited = following.awaited().filter(|_| leader == caller.peer);
-        if !awaited.is_some_and(|awaited| R::is_answer(awaited, caller.correlation)) {
+        if !awaited.is_some_and(|awaited| R::is_response(awaited, caller.correlation)) {
             return;
         }
         if self.update_epoch_and_leader(now, &response, outputs) {
@@ -483,7 +483,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             _ => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         };
         let body = ResponseBody::DescribeQuorum(self.describe(now));
-        self.answer(caller, error, body, outputs);
+        self.respond(caller, error, body, outputs);
     }
 
     /// The progress of all replicas as the leader knows it; empty on other members.

@@ -42,7 +42,7 @@ pub enum ObserverMode {
 #[derive(Clone, Debug)]
 pub struct LeaderSearch {
     /// The number of requests sent.
-    pub asked_count: usize,
+    pub requested_count: usize,
     /// The node that was queried last, and the correlation id of that request.
     pub awaited: Option<(NodeId, CorrelationId)>,
     /// When to query the next node.
@@ -151,7 +151,7 @@ impl LeaderSearch {
     /// A search that starts at this instant.
     #[must_use]
     pub fn from(ask_at: MonotonicTime) -> Self {
-        Self { asked_count: 0, awaited: None, ask_at }
+        Self { requested_count: 0, awaited: None, ask_at }
     }
 }
 

@@ -53,7 +53,7 @@ struct ReplicaProgress {
 #[derive(Clone, Debug)]
 pub struct DelayedFetch {
     /// The response, complete except for the batches.
-    pub answer: QuorumEnvelope,
+    pub response: QuorumEnvelope,
     /// The first offset that the replica wants.
     pub fetch_offset: Offset,
     /// The high watermark that the replica knows.
@@ -70,7 +70,7 @@ pub struct PendingVoterChange {
     /// The offset of its record.
     pub offset: Offset,
     /// The response to the request, if it is waiting for the commit.
-    pub answer: Option<QuorumEnvelope>,
+    pub response: Option<QuorumEnvelope>,
 }
 
 impl QuorumLeader {
@@ -295,8 +295,8 @@ impl QuorumLeader {
     /// Returns the responses to all delayed requests when this leader steps down.
     #[must_use]
     pub fn into_delayed_responses(self) -> Vec<QuorumEnvelope> {
-        let fetches = self.waiting.into_values().map(|waiting| waiting.answer);
-        fetches.chain(self.change.and_then(|change| change.answer)).collect()
+        let fetches = self.waiting.into_values().map(|waiting| waiting.response);
+        fetches.chain(self.change.and_then(|change| change.response)).collect()
     }
 
     /// Forgets observers that have not fetched for [`OBSERVER_SESSION`].
@@ -310,8 +310,8 @@ impl QuorumLeader {
     #[must_use]
     pub fn next_at(&self) -> Option<MonotonicTime> {
         let waiting = self.waiting.values().map(|waiting| waiting.deadline).min();
-        let tell = (!self.voters.is_empty()).then_some(self.next_epoch_notice_at);
-        waiting.into_iter().chain(tell).min()
+        let report = (!self.voters.is_empty()).then_some(self.next_epoch_notice_at);
+        waiting.into_iter().chain(report).min()
     }
 
     /// Returns the progress of the voters and observers. For a voter that has never fetched, only

@@ -391,7 +391,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// Responds to a request.
-    pub(super) fn answer(
+    pub(super) fn respond(
         &self,
         caller: RequestOrigin,
         error: ErrorCode,
@@ -459,9 +459,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             let QuorumMessage::Response(waiting) = envelope.message else {
                 continue;
             };
-            let refused = self.response(ErrorCode::NOT_LEADER_OR_FOLLOWER, waiting.body);
+            let rejected = self.response(ErrorCode::NOT_LEADER_OR_FOLLOWER, waiting.body);
             outputs.push(QuorumOutput::Send(QuorumEnvelope {
-                message: QuorumMessage::Response(refused),
+                message: QuorumMessage::Response(rejected),
                 ..envelope
             }));
         }

@@ -35,7 +35,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 let awaits = request.ack_when_committed;
                 self.change_voters(now, caller, voters, ResponseBody::AddVoter, awaits, outputs);
             }
-            Err(error) => self.answer(caller, error, ResponseBody::AddVoter, outputs),
+            Err(error) => self.respond(caller, error, ResponseBody::AddVoter, outputs),
         }
     }
 
@@ -72,7 +72,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 let voters = self.voters().without(request.voter.id);
                 self.change_voters(now, caller, voters, body, true, outputs);
             }
-            Err(error) => self.answer(caller, error, body, outputs),
+            Err(error) => self.respond(caller, error, body, outputs),
         }
     }
 
@@ -117,8 +117,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
                 let voters = self.voters().with(request.voter);
                 self.change_voters(now, caller, voters, body, true, outputs);
             }
-            Ok(false) => self.answer(caller, ErrorCode::NONE, body, outputs),
-            Err(error) => self.answer(caller, error, body, outputs),
+            Ok(false) => self.respond(caller, ErrorCode::NONE, body, outputs),
+            Err(error) => self.respond(caller, error, body, outputs),
         }
     }
 
@@ -194,13 +194,13 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     ) {
         let offset = self.log.end();
         self.append(now, BatchContent::Voters(voters), outputs);
-        let answer = caller.envelope(self.response(ErrorCode::NONE, body));
+        let response = caller.envelope(self.response(ErrorCode::NONE, body));
         if !awaits_commit {
-            outputs.push(QuorumOutput::Send(answer.clone()));
+            outputs.push(QuorumOutput::Send(response.clone()));
         }
         if let QuorumRole::Leader(leader) = &mut self.role {
             leader.change =
-                Some(PendingVoterChange { offset, answer: awaits_commit.then_some(answer) });
+                Some(PendingVoterChange { offset, response: awaits_commit.then_some(response) });
         }
     }
 
@@ -212,8 +212,8 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             return;
         };
         let done = leader.change.take_if(|change| self.high_watermark > Some(change.offset));
-        if let Some(answer) = done.and_then(|change| change.answer) {
-            outputs.push(QuorumOutput::Send(answer));
+        if let Some(response) = done.and_then(|change| change.response) {
+            outputs.push(QuorumOutput::Send(response));
         }
         if !is_voter && changed_at.is_none_or(|offset| self.high_watermark > Some(offset)) {
             self.resign(now, outputs);

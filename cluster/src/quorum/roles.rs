@@ -168,7 +168,7 @@ pub struct VoteTally {
     pub deadline: MonotonicTime,
     granted: Vec<NodeId>,
     refused: Vec<NodeId>,
-    asked: BTreeMap<NodeId, VoterPoll>,
+    requested: BTreeMap<NodeId, VoterPoll>,
 }
 
 /// A vote request that is in flight or due.
@@ -195,7 +195,7 @@ impl VoteTally {
             deadline,
             granted: own.into_iter().collect(),
             refused: Vec::new(),
-            asked: others.map(|id| (id, ask)).collect(),
+            requested: others.map(|id| (id, ask)).collect(),
         }
     }
 
@@ -217,25 +217,25 @@ impl VoteTally {
     pub fn attainable_count(&self) -> usize {
         let may_grant =
             |(id, ask): &(&NodeId, &VoterPoll)| !ask.is_away && !self.granted.contains(id);
-        self.granted.len() + self.asked.iter().filter(may_grant).count()
+        self.granted.len() + self.requested.iter().filter(may_grant).count()
     }
 
     /// The voters that are due a request.
     #[must_use]
     pub fn due(&self, now: MonotonicTime) -> Vec<NodeId> {
-        let due = self.asked.iter().filter(|(_, ask)| ask.repeat_at <= now);
+        let due = self.requested.iter().filter(|(_, ask)| ask.repeat_at <= now);
         due.map(|(id, _)| *id).collect()
     }
 
     /// Records a request to a voter.
     pub fn ask(&mut self, voter: NodeId, correlation: CorrelationId, repeat_at: MonotonicTime) {
-        let is_away = self.asked.get(&voter).is_some_and(|ask| ask.is_away);
-        self.asked.insert(voter, VoterPoll { awaited: Some(correlation), repeat_at, is_away });
+        let is_away = self.requested.get(&voter).is_some_and(|ask| ask.is_away);
+        self.requested.insert(voter, VoterPoll { awaited: Some(correlation), repeat_at, is_away });
     }
 
     /// Schedules a retry, because this request got no response.
     pub fn repeat(&mut self, voter: NodeId, correlation: CorrelationId, repeat_at: MonotonicTime) {
-        if let Some(ask) = self.asked.get_mut(&voter)
+        if let Some(ask) = self.requested.get_mut(&voter)
             && ask.awaited == Some(correlation)
         {
             let repeat_at = ask.repeat_at.min(repeat_at);
@@ -246,26 +246,26 @@ impl VoteTally {
     /// The correlation id of the request in flight to a voter.
     #[must_use]
     pub fn awaited(&self, voter: NodeId) -> Option<CorrelationId> {
-        self.asked.get(&voter)?.awaited
+        self.requested.get(&voter)?.awaited
     }
 
     /// Records a voter's response, replacing its earlier one. If `again_at` is set, the request is
     /// repeated at that time.
-    pub fn answer(&mut self, voter: NodeId, is_granted: bool, again_at: Option<MonotonicTime>) {
-        self.asked.remove(&voter);
+    pub fn respond(&mut self, voter: NodeId, is_granted: bool, again_at: Option<MonotonicTime>) {
+        self.requested.remove(&voter);
         self.granted.retain(|granting| *granting != voter);
-        self.refused.retain(|refusing| *refusing != voter);
+        self.refused.retain(|rejecting| *rejecting != voter);
         let side = if is_granted { &mut self.granted } else { &mut self.refused };
         side.push(voter);
         if let Some(repeat_at) = again_at {
-            self.asked.insert(voter, VoterPoll { awaited: None, repeat_at, is_away: false });
+            self.requested.insert(voter, VoterPoll { awaited: None, repeat_at, is_away: false });
         }
     }
 
     /// When to act next.
     #[must_use]
     pub fn next_at(&self) -> MonotonicTime {
-        let repeat = self.asked.values().map(|ask| ask.repeat_at).min();
+        let repeat = self.requested.values().map(|ask| ask.repeat_at).min();
         repeat.map_or(self.deadline, |at| at.min(self.deadline))
     }
 }

@@ -62,7 +62,7 @@ pub trait QuorumRules {
 
     /// Returns whether a response matches the request in flight.
     #[must_use]
-    fn is_answer(awaited: CorrelationId, received: CorrelationId) -> bool {
+    fn is_response(awaited: CorrelationId, received: CorrelationId) -> bool {
         awaited == received
     }
 

@@ -51,7 +51,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         outputs: &mut Vec<QuorumOutput>,
     ) {
         if let Err(error) = self.check_leader(request.epoch) {
-            self.answer(caller, error, ResponseBody::Fetch(QuorumFetchResult::Nothing), outputs);
+            self.respond(caller, error, ResponseBody::Fetch(QuorumFetchResult::Nothing), outputs);
             return;
         }
         let log_end = self.log.end();

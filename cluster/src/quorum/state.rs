@@ -150,7 +150,7 @@ mod tests {
 
     /// A member that accepted a corrupt vote could vote twice.
     #[test]
-    fn a_damaged_vote_is_refused() {
+    fn a_damaged_vote_is_rejected() {
         let text = QuorumState { voted_id: NodeId(3), ..Default::default() }.to_text();
         let bent = text.replace(r#""votedId":3"#, r#""votedId":4"#);
         assert!(QuorumState::parse(&text).is_ok());

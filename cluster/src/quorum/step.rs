@@ -86,7 +86,9 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let caller = RequestOrigin { peer: envelope.peer, correlation: envelope.correlation };
         match envelope.message {
             QuorumMessage::Request(request) => self.request(now, caller, request, outputs),
-            QuorumMessage::Response(response) => self.respond(now, caller, response, outputs),
+            QuorumMessage::Response(response) => {
+                self.handle_response(now, caller, response, outputs)
+            }
         }
     }
 
@@ -122,7 +124,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// Handles a response, ignoring it if it matches no request in flight.
-    fn respond(
+    fn handle_response(
         &mut self,
         now: ClockReading,
         caller: RequestOrigin,

@@ -48,7 +48,7 @@ pub enum FollowerInput {
     Fetched {
         /// The leader epoch of the fetch.
         epoch: LeaderEpoch,
-        answer: ReplicaFetchResult,
+        response: ReplicaFetchResult,
     },
     /// The log was truncated or emptied; its new offsets.
     Truncated(LogPosition),
@@ -156,10 +156,10 @@ impl PartitionFollower {
     pub fn step(&mut self, input: FollowerInput, outputs: &mut Vec<FollowerOutput>) {
         match input {
             FollowerInput::Follow(leadership) => self.follow(leadership, outputs),
-            FollowerInput::Fetched { epoch, answer } => {
+            FollowerInput::Fetched { epoch, response } => {
                 // A response from another epoch describes another leader's log.
                 if epoch == self.leadership.epoch && !self.is_truncating {
-                    self.fetched(answer, outputs);
+                    self.fetched(response, outputs);
                 }
             }
             FollowerInput::FoundEpoch { leader, own } => {
@@ -197,9 +197,9 @@ impl PartitionFollower {
         });
     }
 
-    fn fetched(&mut self, answer: ReplicaFetchResult, outputs: &mut Vec<FollowerOutput>) {
-        match answer {
-            ReplicaFetchResult::Records { .. } => self.append_fetched_records(answer, outputs),
+    fn fetched(&mut self, response: ReplicaFetchResult, outputs: &mut Vec<FollowerOutput>) {
+        match response {
+            ReplicaFetchResult::Records { .. } => self.append_fetched_records(response, outputs),
             ReplicaFetchResult::Diverging(leader) => {
                 self.is_truncating = true;
                 outputs.push(FollowerOutput::FindEpoch(leader));
@@ -223,7 +223,7 @@ impl PartitionFollower {
 
     fn append_fetched_records(
         &mut self,
-        answer: ReplicaFetchResult,
+        response: ReplicaFetchResult,
         outputs: &mut Vec<FollowerOutput>,
     ) {
         let ReplicaFetchResult::Records {
@@ -232,7 +232,7 @@ impl PartitionFollower {
             last_epoch,
             high_watermark,
             log_start_offset,
-        } = answer
+        } = response
         else {
             return;
         };

@@ -68,7 +68,7 @@ pub enum LeaderInput {
     Answered {
         proposal: ProposalId,
         /// The committed ISR, or the error.
-        answer: Result<CommittedIsr, ErrorCode>,
+        response: Result<CommittedIsr, ErrorCode>,
     },
     /// The [deadline](PartitionLeader::deadline) has passed. Harmless at any other time.
     Tick,
@@ -148,7 +148,9 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             LeaderInput::Fetched(fetch) => self.fetched(now, &fetch),
             LeaderInput::Learned(standing) => self.learn(standing),
             LeaderInput::Configured(settings) => self.settings = settings,
-            LeaderInput::Answered { proposal, answer } => self.answered(now, proposal, answer),
+            LeaderInput::Answered { proposal, response } => {
+                self.on_response(now, proposal, response)
+            }
             LeaderInput::Tick => {}
         }
         // Proposed replicas hold back the high watermark, so the proposal comes first.
@@ -263,17 +265,17 @@ impl<R: ReplicaRules> PartitionLeader<R> {
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         now: MonotonicTime,
         id: ProposalId,
-        answer: Result<CommittedIsr, ErrorCode>,
+        response: Result<CommittedIsr, ErrorCode>,
     ) {
         if id.leader_epoch != self.standing.leader_epoch {
             return;
         }
         let is_awaited = self.proposals.is_awaited(id.attempt);
-        match answer {
+        match response {
             Ok(decided) if decided.leader_epoch != id.leader_epoch => {
                 self.fail(now, is_awaited, ErrorCode::FENCED_LEADER_EPOCH);
             }

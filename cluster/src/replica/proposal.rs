@@ -139,16 +139,16 @@ impl ProposalTracker {
 
     /// Records that the controller rejected the proposal, or that its response was lost.
     pub(super) fn fail(&mut self, code: ErrorCode, now: MonotonicTime) {
-        let is_refused = is_rejection(code);
+        let is_rejected = is_rejection(code);
         // After the first rejection, the leader immediately sends a proposal without the rejected
         // replicas.
-        let is_first = is_refused && self.may_join(now);
+        let is_first = is_rejected && self.may_join(now);
         self.status = if is_first {
             ProposalStatus::Idle
         } else {
             ProposalStatus::WaitingToRetry(now.plus(RETRY_BACKOFF))
         };
-        if is_refused {
+        if is_rejected {
             self.no_joins_before = Some(now.plus(REJECTION_BACKOFF));
         }
     }

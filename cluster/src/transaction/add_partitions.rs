@@ -81,14 +81,14 @@ pub(super) fn decide(
     }
     let client_version = if case.version >= FIRST_OF_BROKERS { IMPLICIT } else { 0 };
     let partitions = partitions(request).collect();
-    let answer = |code| result(case.version, request, |_| code);
+    let response = |code| result(case.version, request, |_| code);
     match add(case, &request.transactional_id, producer, partitions, client_version) {
-        PartitionAddition::There => TransactionDecision::Answer(answer(ErrorCode::NONE)),
+        PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
         PartitionAddition::Added(next) => {
-            TransactionDecision::Become(next, answer(ErrorCode::NONE))
+            TransactionDecision::Become(next, response(ErrorCode::NONE))
         }
         PartitionAddition::Wait => TransactionDecision::Wait,
-        PartitionAddition::Refused(code) => TransactionDecision::Answer(answer(code)),
+        PartitionAddition::Refused(code) => TransactionDecision::Reply(response(code)),
     }
 }
 
@@ -101,12 +101,12 @@ fn verify(
 ) -> TransactionDecision {
     let known = match checked(case, &request.transactional_id, producer) {
         Ok(known) => known,
-        Err(code) => return TransactionDecision::Answer(result(case.version, request, |_| code)),
+        Err(code) => return TransactionDecision::Reply(result(case.version, request, |_| code)),
     };
     if known.state.decision().is_some() {
         return TransactionDecision::Wait;
     }
-    TransactionDecision::Answer(result(case.version, request, |partition| {
+    TransactionDecision::Reply(result(case.version, request, |partition| {
         match known.partitions.contains(partition) {
             true => ErrorCode::NONE,
             false => ErrorCode::TRANSACTION_ABORTABLE,
@@ -159,18 +159,18 @@ pub(super) fn decide_offsets(
 ) -> TransactionDecision {
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let partition = TopicPartition { topic: OFFSETS_TOPIC, partition: offsets_partition };
-    let answer = |code| add_offsets_response(case.version, code);
+    let response = |code| add_offsets_response(case.version, code);
     match add(case, &request.transactional_id, producer, BTreeSet::from([partition]), 0) {
-        PartitionAddition::There => TransactionDecision::Answer(answer(ErrorCode::NONE)),
+        PartitionAddition::There => TransactionDecision::Reply(response(ErrorCode::NONE)),
         PartitionAddition::Added(next) => {
-            TransactionDecision::Become(next, answer(ErrorCode::NONE))
+            TransactionDecision::Become(next, response(ErrorCode::NONE))
         }
         PartitionAddition::Wait => TransactionDecision::Wait,
-        PartitionAddition::Refused(code) => TransactionDecision::Answer(answer(code)),
+        PartitionAddition::Refused(code) => TransactionDecision::Reply(response(code)),
     }
 }
 
-pub(super) fn refused(
+pub(super) fn rejected(
     version: i16,
     request: &AddPartitionsToTxnTransaction,
     code: ErrorCode,

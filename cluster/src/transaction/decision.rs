@@ -22,7 +22,7 @@ pub(super) struct TransactionContext<'a> {
 /// The result of a decision.
 pub(super) enum TransactionDecision {
     /// A response, without a change.
-    Answer(TransactionResponse),
+    Reply(TransactionResponse),
     /// The new state of the transaction, and the response.
     Become(TransactionMetadata, TransactionResponse),
     /// The state of the aborted transaction. The request is decided again after the abort.

@@ -22,16 +22,16 @@ pub(super) fn describe(
     id: &Text,
     known: Option<(&TransactionMetadata, &BTreeSet<TopicPartition>)>,
 ) -> TransactionResponse {
-    let refuse = |error_code| DescribeTransactionsTransaction {
+    let reject = |error_code| DescribeTransactionsTransaction {
         error_code,
         transactional_id: id.clone(),
         ..Default::default()
     };
     if id.is_empty() {
-        return TransactionResponse::Describe(refuse(ErrorCode::INVALID_REQUEST));
+        return TransactionResponse::Describe(reject(ErrorCode::INVALID_REQUEST));
     }
     let Some((transaction, partitions)) = known else {
-        return TransactionResponse::Describe(refuse(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND));
+        return TransactionResponse::Describe(reject(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND));
     };
     TransactionResponse::Describe(DescribeTransactionsTransaction {
         error_code: ErrorCode::NONE,

@@ -33,29 +33,27 @@ pub(super) fn decide<R: TransactionRules>(
     case: &TransactionContext<'_>,
     request: &EndTxnRequest,
 ) -> TransactionDecision {
-    let refuse = |code| TransactionDecision::Answer(refused(case.version, code));
+    let reject = |code| TransactionDecision::Reply(rejected(case.version, code));
     if request.transactional_id.is_empty() {
-        return refuse(ErrorCode::INVALID_REQUEST);
+        return reject(ErrorCode::INVALID_REQUEST);
     }
-    let Some(known) = case.known else { return refuse(ErrorCode::INVALID_PRODUCER_ID_MAPPING) };
+    let Some(known) = case.known else { return reject(ErrorCode::INVALID_PRODUCER_ID_MAPPING) };
     let producer = ProducerIdentity { id: request.producer_id, epoch: request.producer_epoch };
     let raises = case.version >= FIRST_TO_RAISE;
     if raises && is_retry(known, producer) {
-        return TransactionDecision::Answer(repeat_response(case, known, request.committed));
+        return TransactionDecision::Reply(repeat_response(case, known, request.committed));
     }
     if let Err(code) = check_holder(known, producer) {
-        return refuse(code);
+        return reject(code);
     }
     match known.state {
         TransactionState::Ongoing => end::<R>(case, known, request.committed),
-        _ if !raises => {
-            TransactionDecision::Answer(repeat_response(case, known, request.committed))
-        }
+        _ if !raises => TransactionDecision::Reply(repeat_response(case, known, request.committed)),
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
             TransactionDecision::Wait
         }
         // The transaction is empty, so it cannot be committed. An abort is allowed for cleanup.
-        _ if request.committed => refuse(ErrorCode::INVALID_TXN_STATE),
+        _ if request.committed => reject(ErrorCode::INVALID_TXN_STATE),
         _ => end::<R>(case, known, false),
     }
 }
@@ -83,11 +81,11 @@ fn repeat_response(
 ) -> TransactionResponse {
     let decided = known.state.decision().or(known.state.outcome());
     if decided != Some(is_commit) {
-        return refused(case.version, ErrorCode::INVALID_TXN_STATE);
+        return rejected(case.version, ErrorCode::INVALID_TXN_STATE);
     }
     // A producer that was fenced with the last epoch has to call InitProducerId.
     if known.holder().epoch == LAST_EPOCH {
-        return refused(case.version, ErrorCode::PRODUCER_FENCED);
+        return rejected(case.version, ErrorCode::PRODUCER_FENCED);
     }
     accepted(known.holder())
 }
@@ -105,7 +103,7 @@ fn end<R: TransactionRules>(
     };
     if raises && known.is_exhausted() {
         let Some(fresh) = case.fresh_producer_id else {
-            return TransactionDecision::Answer(TransactionResponse::NeedsProducerId);
+            return TransactionDecision::Reply(TransactionResponse::NeedsProducerId);
         };
         end.next_producer_id = fresh;
     }
@@ -122,7 +120,7 @@ fn accepted(next: ProducerIdentity) -> TransactionResponse {
     })
 }
 
-pub(super) fn refused(version: i16, code: ErrorCode) -> TransactionResponse {
+pub(super) fn rejected(version: i16, code: ErrorCode) -> TransactionResponse {
     TransactionResponse::EndTransaction(EndTxnResponse {
         error_code: for_version(code, version, 2),
         ..Default::default()

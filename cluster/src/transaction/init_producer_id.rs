@@ -19,16 +19,16 @@ pub(super) fn decide<R: TransactionRules>(
     case: &TransactionContext<'_>,
     request: &InitProducerIdRequest,
 ) -> TransactionDecision {
-    let refuse = |code| TransactionDecision::Answer(refused(case.version, code));
+    let reject = |code| TransactionDecision::Reply(rejected(case.version, code));
     if request.transactional_id.as_ref().is_none_or(|id| id.is_empty()) {
-        return refuse(ErrorCode::INVALID_REQUEST);
+        return reject(ErrorCode::INVALID_REQUEST);
     }
     if request.transaction_timeout_ms <= 0
         || request.transaction_timeout_ms > case.settings.max_timeout_ms
     {
-        return refuse(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
+        return reject(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
     }
-    let Ok(expected) = expected(request) else { return refuse(ErrorCode::INVALID_REQUEST) };
+    let Ok(expected) = expected(request) else { return reject(ErrorCode::INVALID_REQUEST) };
     let timeout_ms = request.transaction_timeout_ms;
     let Some(known) = case.known else {
         let first = |fresh| TransactionMetadata::first(fresh, timeout_ms, case.now);
@@ -38,15 +38,15 @@ pub(super) fn decide<R: TransactionRules>(
         return TransactionDecision::Wait;
     }
     if expected.is_some_and(|expected| !may_hold(known, expected)) {
-        return refuse(ErrorCode::PRODUCER_FENCED);
+        return reject(ErrorCode::PRODUCER_FENCED);
     }
     if known.state == TransactionState::Ongoing {
         return match expected {
             Some(expected) if expected != known.producer => {
                 // A late request from before the transaction began must not abort it.
                 let is_late = expected.epoch == known.last_epoch;
-                let late = || TransactionDecision::Answer(granted(known.producer));
-                if is_late { late() } else { refuse(ErrorCode::PRODUCER_FENCED) }
+                let late = || TransactionDecision::Reply(granted(known.producer));
+                if is_late { late() } else { reject(ErrorCode::PRODUCER_FENCED) }
             }
             _ => {
                 let version = case.settings.transaction_version;
@@ -83,7 +83,7 @@ fn next_epoch<R: TransactionRules>(
 ) -> TransactionDecision {
     let current = known.producer;
     let last_epoch =
-        if R::may_ask_again(expected.is_some()) { current.epoch } else { ProducerEpoch::NONE };
+        if R::may_retry(expected.is_some()) { current.epoch } else { ProducerEpoch::NONE };
     let becomes = |producer, last_epoch| {
         given(known.with_new_producer(producer, last_epoch, timeout_ms, case.now))
     };
@@ -93,7 +93,7 @@ fn next_epoch<R: TransactionRules>(
     };
     match expected.map(|expected| expected.epoch) {
         Some(epoch) if epoch != current.epoch && epoch != known.last_epoch => {
-            TransactionDecision::Answer(refused(case.version, ErrorCode::PRODUCER_FENCED))
+            TransactionDecision::Reply(rejected(case.version, ErrorCode::PRODUCER_FENCED))
         }
         // This is a retry after a lost response; no other producer has received this epoch.
         Some(epoch) if epoch != current.epoch && current.epoch != LAST_EPOCH => {
@@ -111,7 +111,7 @@ fn with_fresh(
     then: impl FnOnce(ProducerId) -> TransactionDecision,
 ) -> TransactionDecision {
     case.fresh_producer_id
-        .map_or(TransactionDecision::Answer(TransactionResponse::NeedsProducerId), then)
+        .map_or(TransactionDecision::Reply(TransactionResponse::NeedsProducerId), then)
 }
 
 fn given(transaction: TransactionMetadata) -> TransactionDecision {
@@ -127,7 +127,7 @@ fn granted(producer: ProducerIdentity) -> TransactionResponse {
     })
 }
 
-pub(super) fn refused(version: i16, code: ErrorCode) -> TransactionResponse {
+pub(super) fn rejected(version: i16, code: ErrorCode) -> TransactionResponse {
     TransactionResponse::InitProducerId(InitProducerIdResponse {
         error_code: for_version(code, version, 4),
         producer_epoch: ProducerEpoch::NONE,

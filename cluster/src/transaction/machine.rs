@@ -86,7 +86,7 @@ struct TransactionEntry {
 struct WaitingRequest {
     ticket: RequestTicket,
     deadline: MonotonicTime,
-    asked: DeferrableRequest,
+    requested: DeferrableRequest,
 }
 
 /// The outputs of a step.
@@ -99,8 +99,8 @@ struct StepOutputs {
 }
 
 impl StepOutputs {
-    fn answer(&mut self, ticket: RequestTicket, answer: TransactionResponse) {
-        self.after.push(CoordinatorOutput::Answer(ticket, answer));
+    fn respond(&mut self, ticket: RequestTicket, response: TransactionResponse) {
+        self.after.push(CoordinatorOutput::Reply(ticket, response));
     }
 
     fn finish(self, outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>) {
@@ -109,7 +109,7 @@ impl StepOutputs {
             outputs.push(CoordinatorOutput::Append(AtomicAppend {
                 records: self.records,
                 transaction: None,
-                on_failure: OnFailure::Refuse,
+                on_failure: OnFailure::Reject,
             }));
         }
         outputs.extend(self.after);
@@ -137,12 +137,12 @@ impl ProducerRequest {
         }
     }
 
-    fn refused(&self, version: i16, code: ErrorCode) -> TransactionResponse {
+    fn rejected(&self, version: i16, code: ErrorCode) -> TransactionResponse {
         match self {
-            Self::InitProducerId(_) => init_producer_id::refused(version, code),
-            Self::AddPartitions(request) => add_partitions::refused(version, request, code),
+            Self::InitProducerId(_) => init_producer_id::rejected(version, code),
+            Self::AddPartitions(request) => add_partitions::rejected(version, request, code),
             Self::AddOffsets { .. } => add_partitions::add_offsets_response(version, code),
-            Self::EndTransaction(_) => end_transaction::refused(version, code),
+            Self::EndTransaction(_) => end_transaction::rejected(version, code),
         }
     }
 }
@@ -187,11 +187,11 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.step_end = self.end;
     }
 
-    fn ask(&mut self, ticket: RequestTicket, asked: DeferrableRequest, step: &mut StepOutputs) {
-        let id = asked.ask.transactional_id();
+    fn ask(&mut self, ticket: RequestTicket, requested: DeferrableRequest, step: &mut StepOutputs) {
+        let id = requested.ask.transactional_id();
         let id = self.entries.get_key_value(&id).map_or_else(|| id.detach(), |(id, _)| id.clone());
-        let deadline = self.now.instant.plus(asked.max_wait);
-        let waiting = WaitingRequest { ticket, deadline, asked };
+        let deadline = self.now.instant.plus(requested.max_wait);
+        let waiting = WaitingRequest { ticket, deadline, requested };
         self.decide_in_turn(&id, None, VecDeque::from([waiting]), step);
     }
 
@@ -211,14 +211,14 @@ impl<R: TransactionRules> TransactionMachine<R> {
                 now: self.now.wall,
                 settings: &self.settings,
                 known,
-                version: next.asked.version,
-                fresh_producer_id: next.asked.fresh_producer_id,
+                version: next.requested.version,
+                fresh_producer_id: next.requested.fresh_producer_id,
             };
-            match next.asked.ask.decide::<R>(&case) {
-                TransactionDecision::Answer(answer) => step.answer(next.ticket, answer),
-                TransactionDecision::Become(transaction, answer) => {
+            match next.requested.ask.decide::<R>(&case) {
+                TransactionDecision::Reply(response) => step.respond(next.ticket, response),
+                TransactionDecision::Become(transaction, response) => {
                     changed = Some(self.change(id, known, transaction, step));
-                    step.answer(next.ticket, answer);
+                    step.respond(next.ticket, response);
                 }
                 TransactionDecision::AbortAndWait(transaction) => {
                     changed = Some(self.change(id, known, transaction, step));
@@ -281,7 +281,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
         }
         for waiting in waiting {
             if entry.waiting.len() >= MAX_WAITING || waiting.deadline <= self.now.instant {
-                step.answer(waiting.ticket, waiting.concurrent());
+                step.respond(waiting.ticket, waiting.concurrent());
                 continue;
             }
             self.waits.insert((waiting.deadline, id.clone(), waiting.ticket));
@@ -380,7 +380,7 @@ impl<R: TransactionRules> TransactionMachine<R> {
             self.waits.pop_first();
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             for late in entry.waiting.extract_if(.., |waiting| waiting.ticket == ticket) {
-                step.answer(late.ticket, late.concurrent());
+                step.respond(late.ticket, late.concurrent());
             }
         }
     }
@@ -435,13 +435,13 @@ fn markers(
 
 impl WaitingRequest {
     fn concurrent(&self) -> TransactionResponse {
-        self.asked.ask.refused(self.asked.version, ErrorCode::CONCURRENT_TRANSACTIONS)
+        self.requested.ask.rejected(self.requested.version, ErrorCode::CONCURRENT_TRANSACTIONS)
     }
 }
 
 impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
     type Request = TransactionRequest;
-    type Answer = TransactionResponse;
+    type Reply = TransactionResponse;
     type Effect = TransactionEffect;
 
     fn on_metadata_update(&mut self, metadata: &Arc<MetadataImage>) {
@@ -458,21 +458,21 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.begin(now);
         let mut step = StepOutputs::default();
         match request {
-            TransactionRequest::Ask(asked) => self.ask(ticket, asked, &mut step),
+            TransactionRequest::Ask(requested) => self.ask(ticket, requested, &mut step),
             TransactionRequest::Describe(id) => {
                 let known = self.entries.get(&id).map(|entry| {
                     let left = entry.marking.as_ref().map(|marking| &marking.remaining);
                     (&entry.transaction, left.unwrap_or(&entry.transaction.partitions))
                 });
-                step.answer(ticket, describe::describe(&id, known));
+                step.respond(ticket, describe::describe(&id, known));
             }
             TransactionRequest::List(request) => {
                 let listed = describe::list(&request, now.wall, self.transactions());
-                step.answer(ticket, TransactionResponse::List(listed));
+                step.respond(ticket, TransactionResponse::List(listed));
             }
             TransactionRequest::Report(report) => {
                 self.report(report, &mut step);
-                step.answer(ticket, TransactionResponse::Noted);
+                step.respond(ticket, TransactionResponse::Noted);
             }
         }
         step.finish(outputs);

@@ -26,7 +26,7 @@ pub trait TransactionRules: 'static {
     /// Returns whether the holder of the previous epoch may retry its request: only if it requested
     /// the new epoch itself, because otherwise another producer has that epoch (KIP-360).
     #[must_use]
-    fn may_ask_again(names_its_epoch: bool) -> bool {
+    fn may_retry(names_its_epoch: bool) -> bool {
         names_its_epoch
     }
 

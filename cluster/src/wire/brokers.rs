@@ -90,7 +90,7 @@ impl UncheckedRegistration {
 }
 
 impl ControllerApi for BrokerRegistrationRequest {
-    type Answer = BrokerEpoch;
+    type Reply = BrokerEpoch;
 
     fn decide_result(
         &self,
@@ -105,8 +105,8 @@ impl ControllerApi for BrokerRegistrationRequest {
         BrokerRegistrationResponse { broker_epoch, ..Default::default() }
     }
 
-    fn error_response(refused: ControllerError) -> BrokerRegistrationResponse {
-        BrokerRegistrationResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> BrokerRegistrationResponse {
+        BrokerRegistrationResponse { error_code: rejected.code, ..Default::default() }
     }
 }
 
@@ -154,17 +154,17 @@ impl HeartbeatAnswer {
     /// # Errors
     /// The controller's error.
     pub fn in_response(response: &BrokerHeartbeatResponse) -> Result<Self, ErrorCode> {
-        let answer = Self {
+        let reply = Self {
             is_caught_up: response.is_caught_up,
             is_fenced: response.is_fenced,
             should_shut_down: response.should_shut_down,
         };
-        checked(response.error_code, answer)
+        checked(response.error_code, reply)
     }
 }
 
 impl ControllerApi for BrokerHeartbeatRequest {
-    type Answer = HeartbeatAnswer;
+    type Reply = HeartbeatAnswer;
 
     /// Records the heartbeat first, because even a rejected request shows that the broker is alive.
     fn decide_result(
@@ -178,22 +178,22 @@ impl ControllerApi for BrokerHeartbeatRequest {
         controller.heartbeat(&beat, sessions)
     }
 
-    fn to_response(&self, answer: HeartbeatAnswer) -> BrokerHeartbeatResponse {
+    fn to_response(&self, response: HeartbeatAnswer) -> BrokerHeartbeatResponse {
         BrokerHeartbeatResponse {
-            is_caught_up: answer.is_caught_up,
-            is_fenced: answer.is_fenced,
-            should_shut_down: answer.should_shut_down,
+            is_caught_up: response.is_caught_up,
+            is_fenced: response.is_fenced,
+            should_shut_down: response.should_shut_down,
             ..Default::default()
         }
     }
 
-    fn error_response(refused: ControllerError) -> BrokerHeartbeatResponse {
-        BrokerHeartbeatResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> BrokerHeartbeatResponse {
+        BrokerHeartbeatResponse { error_code: rejected.code, ..Default::default() }
     }
 }
 
 impl ControllerApi for UnregisterBrokerRequest {
-    type Answer = ();
+    type Reply = ();
 
     fn decide_result(
         &self,
@@ -208,14 +208,14 @@ impl ControllerApi for UnregisterBrokerRequest {
         UnregisterBrokerResponse::default()
     }
 
-    fn error_response(refused: ControllerError) -> UnregisterBrokerResponse {
-        let error_message = sentence(&refused);
-        UnregisterBrokerResponse { error_code: refused.code, error_message, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> UnregisterBrokerResponse {
+        let error_message = sentence(&rejected);
+        UnregisterBrokerResponse { error_code: rejected.code, error_message, ..Default::default() }
     }
 }
 
 impl ControllerApi for UnregisterControllerRequest {
-    type Answer = ();
+    type Reply = ();
 
     fn decide_result(
         &self,
@@ -230,9 +230,9 @@ impl ControllerApi for UnregisterControllerRequest {
         UnregisterControllerResponse::default()
     }
 
-    fn error_response(refused: ControllerError) -> UnregisterControllerResponse {
-        let error_message = sentence(&refused);
-        let error_code = refused.code;
+    fn error_response(rejected: ControllerError) -> UnregisterControllerResponse {
+        let error_message = sentence(&rejected);
+        let error_code = rejected.code;
         UnregisterControllerResponse { error_code, error_message, ..Default::default() }
     }
 }
@@ -258,7 +258,7 @@ pub fn producer_ids(response: &AllocateProducerIdsResponse) -> Result<(i64, i64)
 }
 
 impl ControllerApi for AllocateProducerIdsRequest {
-    type Answer = (i64, i64);
+    type Reply = (i64, i64);
 
     fn decide_result(
         &self,
@@ -277,8 +277,8 @@ impl ControllerApi for AllocateProducerIdsRequest {
         }
     }
 
-    fn error_response(refused: ControllerError) -> AllocateProducerIdsResponse {
-        AllocateProducerIdsResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> AllocateProducerIdsResponse {
+        AllocateProducerIdsResponse { error_code: rejected.code, ..Default::default() }
     }
 }
 
@@ -328,7 +328,7 @@ impl ControllerRegistration {
 }
 
 impl ControllerApi for ControllerRegistrationRequest {
-    type Answer = ();
+    type Reply = ();
 
     fn decide_result(
         &self,
@@ -343,10 +343,10 @@ impl ControllerApi for ControllerRegistrationRequest {
         ControllerRegistrationResponse::default()
     }
 
-    fn error_response(refused: ControllerError) -> ControllerRegistrationResponse {
+    fn error_response(rejected: ControllerError) -> ControllerRegistrationResponse {
         ControllerRegistrationResponse {
-            error_code: refused.code,
-            error_message: sentence(&refused),
+            error_code: rejected.code,
+            error_message: sentence(&rejected),
             ..Default::default()
         }
     }

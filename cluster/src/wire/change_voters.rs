@@ -8,7 +8,7 @@ use milena_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaft
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
-use super::{BadQuorumResponse, WireContext, WireMessage, check_cluster, refused};
+use super::{BadQuorumResponse, WireContext, WireMessage, check_cluster, rejected};
 use crate::quorum::{
     AddVoterRequest, KRAFT_VERSIONS, QuorumEndpoint, QuorumResponse, RemoveVoterRequest,
     ReplicaKey, ResponseBody, Voter,
@@ -76,10 +76,10 @@ impl WireMessage for AddVoterRequest {
     }
 
     fn from_api_response(
-        answer: AddRaftVoterResponse,
+        response: AddRaftVoterResponse,
         _: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        Ok(refused(answer.error_code, ResponseBody::AddVoter))
+        Ok(rejected(response.error_code, ResponseBody::AddVoter))
     }
 }
 
@@ -119,10 +119,10 @@ impl WireMessage for RemoveVoterRequest {
     }
 
     fn from_api_response(
-        answer: RemoveRaftVoterResponse,
+        response: RemoveRaftVoterResponse,
         _: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        Ok(refused(answer.error_code, ResponseBody::RemoveVoter))
+        Ok(rejected(response.error_code, ResponseBody::RemoveVoter))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::time::ClockReading;
 /// and the cluster id.
 pub trait ControllerApi: Request {
     /// The result of the controller's decision.
-    type Answer;
+    type Reply;
 
     /// Decides a request.
     fn decide_result(
@@ -22,13 +22,13 @@ pub trait ControllerApi: Request {
         now: ClockReading,
         controller: &Controller,
         sessions: &mut BrokerSessions,
-    ) -> ControllerDecision<Result<Self::Answer, ControllerError>>;
+    ) -> ControllerDecision<Result<Self::Reply, ControllerError>>;
 
     /// Converts a result to a response.
-    fn to_response(&self, answer: Self::Answer) -> Self::Response;
+    fn to_response(&self, response: Self::Reply) -> Self::Response;
 
     /// Builds the response that rejects the whole request.
-    fn error_response(refused: ControllerError) -> Self::Response;
+    fn error_response(rejected: ControllerError) -> Self::Response;
 
     /// The records that follow from a request, and the response to send once they are committed.
     fn decide(
@@ -37,16 +37,17 @@ pub trait ControllerApi: Request {
         controller: &Controller,
         sessions: &mut BrokerSessions,
     ) -> ControllerDecision<Self::Response> {
-        let ControllerDecision { records, answer } = self.decide_result(now, controller, sessions);
-        let answer = match answer {
-            Ok(answer) => self.to_response(answer),
-            Err(refused) => Self::error_response(refused),
+        let ControllerDecision { records, response } =
+            self.decide_result(now, controller, sessions);
+        let response = match response {
+            Ok(response) => self.to_response(response),
+            Err(error) => Self::error_response(error),
         };
-        ControllerDecision { records, answer }
+        ControllerDecision { records, response }
     }
 
     /// Builds the response that rejects the request before it reaches the controller.
-    fn refuse(&self, code: ErrorCode) -> Self::Response {
+    fn reject(&self, code: ErrorCode) -> Self::Response {
         Self::fail(code)
     }
 
@@ -60,16 +61,16 @@ pub trait ControllerApi: Request {
 pub(super) fn outcome<T>(result: &Result<T, ControllerError>) -> (ErrorCode, Option<Text>) {
     match result {
         Ok(_) => (ErrorCode::NONE, None),
-        Err(refused) => (refused.code, sentence(refused)),
+        Err(error) => (error.code, sentence(error)),
     }
 }
 
 /// Returns the human-readable message of an error, if it has one.
-pub(super) fn sentence(refused: &ControllerError) -> Option<Text> {
-    (!refused.message.is_empty()).then(|| refused.message.as_str().into())
+pub(super) fn sentence(rejected: &ControllerError) -> Option<Text> {
+    (!rejected.message.is_empty()).then(|| rejected.message.as_str().into())
 }
 
-/// Returns `answer`, or the response's error code if it has one.
-pub(super) fn checked<T>(code: ErrorCode, answer: T) -> Result<T, ErrorCode> {
-    if code.is_none() { Ok(answer) } else { Err(code) }
+/// Returns `response`, or the response's error code if it has one.
+pub(super) fn checked<T>(code: ErrorCode, response: T) -> Result<T, ErrorCode> {
+    if code.is_none() { Ok(response) } else { Err(code) }
 }

@@ -14,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::{
     BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
-    is_metadata_log, leader_endpoint, only, other_topic, refused,
+    is_metadata_log, leader_endpoint, only, other_topic, rejected,
 };
 use crate::quorum::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, QuorumEndpoint, QuorumResponse, ReplicaKey,
@@ -91,17 +91,17 @@ impl WireMessage for BeginQuorumEpochRequest {
     }
 
     fn from_api_response(
-        answer: BeginQuorumEpochResponse,
+        response: BeginQuorumEpochResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !answer.error_code.is_none() {
-            return Ok(refused(answer.error_code, ResponseBody::BeginQuorumEpoch));
+        if !response.error_code.is_none() {
+            return Ok(rejected(response.error_code, ResponseBody::BeginQuorumEpoch));
         }
-        let topic = only(answer.topics).ok_or_else(other_topic)?;
+        let topic = only(response.topics).ok_or_else(other_topic)?;
         let partition = only(topic.partitions)
             .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
             .ok_or_else(other_topic)?;
-        let nodes = answer.node_endpoints.iter();
+        let nodes = response.node_endpoints.iter();
         Ok(QuorumResponse {
             error: partition.error_code,
             epoch: partition.leader_epoch,
@@ -182,17 +182,17 @@ impl WireMessage for EndQuorumEpochRequest {
     }
 
     fn from_api_response(
-        answer: EndQuorumEpochResponse,
+        response: EndQuorumEpochResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !answer.error_code.is_none() {
-            return Ok(refused(answer.error_code, ResponseBody::EndQuorumEpoch));
+        if !response.error_code.is_none() {
+            return Ok(rejected(response.error_code, ResponseBody::EndQuorumEpoch));
         }
-        let topic = only(answer.topics).ok_or_else(other_topic)?;
+        let topic = only(response.topics).ok_or_else(other_topic)?;
         let partition = only(topic.partitions)
             .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
             .ok_or_else(other_topic)?;
-        let nodes = answer.node_endpoints.iter();
+        let nodes = response.node_endpoints.iter();
         Ok(QuorumResponse {
             error: partition.error_code,
             epoch: partition.leader_epoch,

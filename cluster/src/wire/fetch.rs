@@ -15,7 +15,7 @@ use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, Offset};
 
 use super::{
     BadQuorumResponse, PARTITION, TOPIC_ID, WireContext, WireMessage, check_cluster, endpoint,
-    leader_endpoint, only, other_topic, received_epoch, refused, sent_epoch,
+    leader_endpoint, only, other_topic, received_epoch, rejected, sent_epoch,
 };
 use crate::metadata::batch;
 use crate::quorum::{
@@ -133,20 +133,23 @@ impl WireMessage for FetchRequest {
     }
 
     fn from_api_response(
-        answer: FetchResponse,
+        response: FetchResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !answer.error_code.is_none() {
-            return Ok(refused(answer.error_code, ResponseBody::Fetch(QuorumFetchResult::Nothing)));
+        if !response.error_code.is_none() {
+            return Ok(rejected(
+                response.error_code,
+                ResponseBody::Fetch(QuorumFetchResult::Nothing),
+            ));
         }
-        let topic = only(answer.responses)
+        let topic = only(response.responses)
             .filter(|topic| topic.topic_id == TOPIC_ID)
             .ok_or_else(other_topic)?;
         let partition = only(topic.partitions)
             .filter(|partition| partition.partition_index == PARTITION)
             .ok_or_else(other_topic)?;
         let leader = &partition.current_leader;
-        let nodes = answer.node_endpoints.iter();
+        let nodes = response.node_endpoints.iter();
         Ok(QuorumResponse {
             error: partition.error_code,
             epoch: leader.leader_epoch,

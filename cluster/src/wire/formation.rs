@@ -39,8 +39,8 @@ pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> Describe
 /// Extracts the node id, if configured, and the vote from a new node's response. Returns `None` if
 /// the response comes from a member of a cluster.
 #[must_use]
-pub fn vote_of(answer: &DescribeQuorumResponse) -> Option<(NodeId, FormationVote)> {
-    let partition = answer.topics.first()?.partitions.first()?;
+pub fn vote_of(response: &DescribeQuorumResponse) -> Option<(NodeId, FormationVote)> {
+    let partition = response.topics.first()?.partitions.first()?;
     let (node, candidate) = (partition.observers.first()?, partition.current_voters.first()?);
     let vote = FormationVote {
         voter: node.replica_directory_id,
@@ -60,9 +60,9 @@ mod tests {
     #[test]
     fn a_vote_comes_back_as_it_was_sent() {
         let vote = FormationVote { voter: Uuid::from_u128(7), candidate: Uuid::from_u128(3) };
-        let answer = formation_vote_response(NodeId(5), vote);
-        assert_eq!(vote_of(&answer), Some((NodeId(5), vote)));
-        let mut member = answer;
+        let response = formation_vote_response(NodeId(5), vote);
+        assert_eq!(vote_of(&response), Some((NodeId(5), vote)));
+        let mut member = response;
         member.topics[0].partitions[0].error_code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         assert_eq!(vote_of(&member), None);
         assert_eq!(vote_of(&DescribeQuorumResponse::default()), None);

@@ -87,7 +87,7 @@ pub trait WireMessage: Sized {
     /// # Errors
     /// If it does not name exactly the metadata log or is malformed.
     fn from_api_response(
-        answer: <Self::Carrier as Request>::Response,
+        response: <Self::Carrier as Request>::Response,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse>;
 }
@@ -130,7 +130,7 @@ fn other_topic() -> BadQuorumResponse {
 }
 
 /// Builds a response that carries only an error for the whole request.
-fn refused(error: ErrorCode, body: ResponseBody) -> QuorumResponse {
+fn rejected(error: ErrorCode, body: ResponseBody) -> QuorumResponse {
     QuorumResponse {
         error,
         epoch: LeaderEpoch::NONE,

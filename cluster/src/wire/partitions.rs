@@ -15,7 +15,7 @@ use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
 
 use super::controller_api::{ControllerApi, checked, outcome};
 use crate::controller::elections::ElectionResult;
-use crate::controller::isr::{AlterPartitionAnswer, IsrChange, LeaderAndIsr};
+use crate::controller::isr::{AlterPartitionOutcome, IsrChange, LeaderAndIsr};
 use crate::controller::{BrokerSessions, Controller, ControllerDecision, ControllerError};
 use crate::request_limits::check_partitions;
 use crate::time::ClockReading;
@@ -115,19 +115,19 @@ pub fn altered(response: &AlterPartitionResponse) -> Result<Vec<AlteredPartition
 }
 
 impl ControllerApi for AlterPartitionRequest {
-    type Answer = AlterPartitionAnswer;
+    type Reply = AlterPartitionOutcome;
 
     fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
         _: &mut BrokerSessions,
-    ) -> ControllerDecision<Result<AlterPartitionAnswer, ControllerError>> {
+    ) -> ControllerDecision<Result<AlterPartitionOutcome, ControllerError>> {
         controller.alter_partitions(self.broker_id, self.broker_epoch, &proposals(self))
     }
 
-    fn to_response(&self, answer: AlterPartitionAnswer) -> AlterPartitionResponse {
-        let mut results = answer.into_iter();
+    fn to_response(&self, response: AlterPartitionOutcome) -> AlterPartitionResponse {
+        let mut results = response.into_iter();
         let mut partition = |it: &AlterPartitionPartition| {
             let partition_index = it.partition_index;
             match results.next() {
@@ -140,11 +140,11 @@ impl ControllerApi for AlterPartitionRequest {
                     leader_recovery_state: altered.leader_recovery_state,
                     partition_epoch: altered.partition_epoch,
                 },
-                refused => AlterPartitionPartitionResponse {
+                rejected => AlterPartitionPartitionResponse {
                     partition_index,
-                    error_code: refused
+                    error_code: rejected
                         .and_then(Result::err)
-                        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |refused| refused.code),
+                        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |rejected| rejected.code),
                     ..Default::default()
                 },
             }
@@ -156,13 +156,13 @@ impl ControllerApi for AlterPartitionRequest {
         AlterPartitionResponse { topics: topics.collect(), ..Default::default() }
     }
 
-    fn error_response(refused: ControllerError) -> AlterPartitionResponse {
-        AlterPartitionResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> AlterPartitionResponse {
+        AlterPartitionResponse { error_code: rejected.code, ..Default::default() }
     }
 }
 
 impl ControllerApi for ElectLeadersRequest {
-    type Answer = Vec<ElectionResult>;
+    type Reply = Vec<ElectionResult>;
 
     fn decide_result(
         &self,
@@ -173,15 +173,15 @@ impl ControllerApi for ElectLeadersRequest {
         let kind = self.election_type;
         if ![PREFERRED, UNCLEAN].contains(&kind) {
             let message = format!("Unknown election type {kind}");
-            let refused = ControllerError::new(ErrorCode::INVALID_REQUEST, message);
-            return ControllerDecision { records: Vec::new(), answer: Err(refused) };
+            let rejected = ControllerError::new(ErrorCode::INVALID_REQUEST, message);
+            return ControllerDecision { records: Vec::new(), response: Err(rejected) };
         }
         let topics = self.topic_partitions.iter().flatten();
         if let Err(message) =
             check_partitions("", topics.map(|it| (it.topic.len(), it.partitions.len())))
         {
-            let answer = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
+            return ControllerDecision { records: Vec::new(), response };
         }
         let named: Option<Vec<(Text, PartitionIndex)>> =
             self.topic_partitions.as_ref().map(|all| {
@@ -190,14 +190,14 @@ impl ControllerApi for ElectLeadersRequest {
                 });
                 each.collect()
             });
-        let ControllerDecision { records, answer } =
+        let ControllerDecision { records, response } =
             controller.elect_leaders(named.as_deref(), kind == UNCLEAN);
-        ControllerDecision { records, answer: Ok(answer) }
+        ControllerDecision { records, response: Ok(response) }
     }
 
-    fn to_response(&self, answer: Vec<ElectionResult>) -> ElectLeadersResponse {
+    fn to_response(&self, response: Vec<ElectionResult>) -> ElectLeadersResponse {
         let mut topics: Vec<ElectLeadersTopicResult> = Vec::new();
-        for (name, partition_id, result) in answer {
+        for (name, partition_id, result) in response {
             let (error_code, error_message) = outcome(&result);
             let partition = ElectLeadersPartitionResult { partition_id, error_code, error_message };
             match topics.last_mut().filter(|topic| topic.topic == name) {
@@ -211,12 +211,12 @@ impl ControllerApi for ElectLeadersRequest {
         ElectLeadersResponse { replica_election_results: topics, ..Default::default() }
     }
 
-    fn error_response(refused: ControllerError) -> ElectLeadersResponse {
-        ElectLeadersResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> ElectLeadersResponse {
+        ElectLeadersResponse { error_code: rejected.code, ..Default::default() }
     }
 
     /// Repeats the error in each partition: version 0 has none for the whole request.
-    fn refuse(&self, error_code: ErrorCode) -> ElectLeadersResponse {
+    fn reject(&self, error_code: ErrorCode) -> ElectLeadersResponse {
         let partition = |id: &PartitionIndex| ElectLeadersPartitionResult {
             partition_id: *id,
             error_code,

@@ -28,18 +28,18 @@ use crate::request_limits::check_partitions;
 use crate::time::ClockReading;
 
 impl ControllerApi for AlterPartitionReassignmentsRequest {
-    type Answer = Vec<Result<(), ControllerError>>;
+    type Reply = Vec<Result<(), ControllerError>>;
 
     fn decide_result(
         &self,
         _: ClockReading,
         controller: &Controller,
         _: &mut BrokerSessions,
-    ) -> ControllerDecision<Result<Self::Answer, ControllerError>> {
+    ) -> ControllerDecision<Result<Self::Reply, ControllerError>> {
         let topics = self.topics.iter().map(|it| (it.name.len(), it.partitions.len()));
         if let Err(message) = check_partitions("", topics) {
-            let answer = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
-            return ControllerDecision { records: Vec::new(), answer };
+            let response = Err(ControllerError::new(ErrorCode::POLICY_VIOLATION, message));
+            return ControllerDecision { records: Vec::new(), response };
         }
         let each = self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| PartitionReassignment {
@@ -49,13 +49,13 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
             })
         });
         let wanted: Vec<PartitionReassignment> = each.collect();
-        let ControllerDecision { records, answer } =
+        let ControllerDecision { records, response } =
             controller.reassign(&wanted, self.allow_replication_factor_change);
-        ControllerDecision { records, answer: Ok(answer) }
+        ControllerDecision { records, response: Ok(response) }
     }
 
-    fn to_response(&self, answer: Self::Answer) -> AlterPartitionReassignmentsResponse {
-        let mut results = answer.iter();
+    fn to_response(&self, response: Self::Reply) -> AlterPartitionReassignmentsResponse {
+        let mut results = response.iter();
         let mut partition = |it: &AlterPartitionReassignmentsPartition| {
             let (error_code, error_message) =
                 results.next().map_or((ErrorCode::UNKNOWN_SERVER_ERROR, None), outcome);
@@ -76,10 +76,10 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
         }
     }
 
-    fn error_response(refused: ControllerError) -> AlterPartitionReassignmentsResponse {
+    fn error_response(rejected: ControllerError) -> AlterPartitionReassignmentsResponse {
         AlterPartitionReassignmentsResponse {
-            error_code: refused.code,
-            error_message: sentence(&refused),
+            error_code: rejected.code,
+            error_message: sentence(&rejected),
             ..Default::default()
         }
     }
@@ -177,7 +177,7 @@ fn placements(request: &AssignReplicasToDirsRequest) -> Vec<DirectoryAssignment>
 }
 
 impl ControllerApi for AssignReplicasToDirsRequest {
-    type Answer = DirectoryAssignmentResults;
+    type Reply = DirectoryAssignmentResults;
 
     fn decide_result(
         &self,
@@ -192,8 +192,8 @@ impl ControllerApi for AssignReplicasToDirsRequest {
         )
     }
 
-    fn to_response(&self, answer: DirectoryAssignmentResults) -> AssignReplicasToDirsResponse {
-        let mut results = answer.iter();
+    fn to_response(&self, response: DirectoryAssignmentResults) -> AssignReplicasToDirsResponse {
+        let mut results = response.iter();
         let mut partition = |it: &AssignReplicasToDirsPartition| {
             let (error_code, _) =
                 results.next().map_or((ErrorCode::UNKNOWN_SERVER_ERROR, None), outcome);
@@ -211,7 +211,7 @@ impl ControllerApi for AssignReplicasToDirsRequest {
         AssignReplicasToDirsResponse { directories: directories.collect(), ..Default::default() }
     }
 
-    fn error_response(refused: ControllerError) -> AssignReplicasToDirsResponse {
-        AssignReplicasToDirsResponse { error_code: refused.code, ..Default::default() }
+    fn error_response(rejected: ControllerError) -> AssignReplicasToDirsResponse {
+        AssignReplicasToDirsResponse { error_code: rejected.code, ..Default::default() }
     }
 }

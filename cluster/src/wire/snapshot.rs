@@ -11,7 +11,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::{
     BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
-    is_metadata_log, leader_endpoint, only, other_topic, refused,
+    is_metadata_log, leader_endpoint, only, other_topic, rejected,
 };
 use crate::quorum::{
     FetchSnapshotRequest, QuorumFetchResult, QuorumResponse, ReplicaKey, ResponseBody,
@@ -95,14 +95,17 @@ impl WireMessage for FetchSnapshotRequest {
     }
 
     fn from_api_response(
-        answer: FetchSnapshotResponse,
+        response: FetchSnapshotResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !answer.error_code.is_none() {
+        if !response.error_code.is_none() {
             // Errors from both kinds of fetch are handled alike.
-            return Ok(refused(answer.error_code, ResponseBody::Fetch(QuorumFetchResult::Nothing)));
+            return Ok(rejected(
+                response.error_code,
+                ResponseBody::Fetch(QuorumFetchResult::Nothing),
+            ));
         }
-        let topic = only(answer.topics).ok_or_else(other_topic)?;
+        let topic = only(response.topics).ok_or_else(other_topic)?;
         let partition = only(topic.partitions)
             .filter(|partition| is_metadata_log(&topic.name, partition.index))
             .ok_or_else(other_topic)?;
@@ -112,7 +115,7 @@ impl WireMessage for FetchSnapshotRequest {
         };
         let FetchSnapshotResponseSnapshotId { end_offset, epoch } = partition.snapshot_id;
         let leader = &partition.current_leader;
-        let nodes = answer.node_endpoints.iter();
+        let nodes = response.node_endpoints.iter();
         Ok(QuorumResponse {
             error: partition.error_code,
             epoch: leader.leader_epoch,

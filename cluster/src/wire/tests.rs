@@ -34,7 +34,7 @@ fn voter(id: i32) -> Voter {
     Voter { key: key(id), endpoints: vec![place()], kraft_versions: (0, 1) }
 }
 
-fn answer(body: ResponseBody) -> QuorumResponse {
+fn respond(body: ResponseBody) -> QuorumResponse {
     QuorumResponse {
         error: ErrorCode::NONE,
         epoch: LeaderEpoch(7),
@@ -49,7 +49,7 @@ fn over_the_wire<M: Message>(message: &M) -> M {
     M::from_bytes(message.to_bytes(version).unwrap(), version).unwrap()
 }
 
-fn travels<M: WireMessage + PartialEq + Debug>(message: &M, answers: &[QuorumResponse])
+fn travels<M: WireMessage + PartialEq + Debug>(message: &M, responses: &[QuorumResponse])
 where
     M::Carrier: Clone,
     <M::Carrier as Api>::Response: Message,
@@ -59,14 +59,14 @@ where
     let other = WireContext { cluster_id: "another".into(), ..link() };
     let foreign = M::from_api_request(carrier, &other);
     assert_eq!(foreign, Err(ErrorCode::INCONSISTENT_CLUSTER_ID));
-    for sent in answers {
+    for sent in responses {
         let carrier = over_the_wire(&M::to_api_response(sent, &link()));
         assert_eq!(M::from_api_response(carrier, &link()).as_ref(), Ok(sent));
     }
-    let refused = over_the_wire(&M::error_response(ErrorCode::INCONSISTENT_CLUSTER_ID));
-    let refused = M::from_api_response(refused, &link()).unwrap();
-    assert_eq!(refused.error, ErrorCode::INCONSISTENT_CLUSTER_ID);
-    assert!(refused.leader_endpoints.is_empty() && refused.leader == NodeId::NONE);
+    let rejected = over_the_wire(&M::error_response(ErrorCode::INCONSISTENT_CLUSTER_ID));
+    let rejected = M::from_api_response(rejected, &link()).unwrap();
+    assert_eq!(rejected.error, ErrorCode::INCONSISTENT_CLUSTER_ID);
+    assert!(rejected.leader_endpoints.is_empty() && rejected.leader == NodeId::NONE);
 }
 
 #[test]
@@ -79,11 +79,11 @@ fn votes_travel() {
         end_offset: Offset(1234),
         pre_vote: true,
     };
-    let refused = QuorumResponse {
+    let rejected = QuorumResponse {
         error: ErrorCode::FENCED_LEADER_EPOCH,
-        ..answer(ResponseBody::Vote { granted: false })
+        ..respond(ResponseBody::Vote { granted: false })
     };
-    travels(&request, &[answer(ResponseBody::Vote { granted: true }), refused]);
+    travels(&request, &[respond(ResponseBody::Vote { granted: true }), rejected]);
 }
 
 #[test]
@@ -94,13 +94,13 @@ fn the_beginning_and_the_end_of_an_epoch_travel() {
         epoch: LeaderEpoch(7),
         endpoints: vec![place()],
     };
-    travels(&begin, &[answer(ResponseBody::BeginQuorumEpoch)]);
+    travels(&begin, &[respond(ResponseBody::BeginQuorumEpoch)]);
     let end = EndQuorumEpochRequest {
         leader: NodeId(2),
         epoch: LeaderEpoch(7),
         preferred: vec![key(3), key(1)],
     };
-    travels(&end, &[answer(ResponseBody::EndQuorumEpoch)]);
+    travels(&end, &[respond(ResponseBody::EndQuorumEpoch)]);
 }
 
 fn batch_of(base: i64, content: BatchContent) -> ReplicatedBatch {
@@ -158,7 +158,7 @@ fn an_empty_log_is_encoded_as_in_apache_kafka() {
 fn logs_without_a_common_epoch_diverge() {
     let diverging = |epoch| {
         let end_offset = Offset::ZERO;
-        answer(ResponseBody::Fetch(QuorumFetchResult::Diverging { epoch, end_offset }))
+        respond(ResponseBody::Fetch(QuorumFetchResult::Diverging { epoch, end_offset }))
     };
     let carried = FetchRequest::to_api_response(&diverging(LeaderEpoch::NONE), &link());
     let arrived = FetchRequest::from_api_response(over_the_wire(&carried), &link());
@@ -173,12 +173,12 @@ fn the_log_travels_byte_for_byte() {
         batch_of(42, BatchContent::Membership(QuorumMembership { kraft_version: 1, voters })),
     ];
     let high_watermark = Some(Offset(40));
-    let body = |fetched| answer(ResponseBody::Fetch(fetched));
+    let body = |fetched| respond(ResponseBody::Fetch(fetched));
     let nothing = QuorumResponse {
         error: ErrorCode::FENCED_LEADER_EPOCH,
         ..body(QuorumFetchResult::Nothing)
     };
-    let answers = [
+    let responses = [
         body(QuorumFetchResult::Batches { high_watermark, batches: batches.clone() }),
         body(QuorumFetchResult::Batches { high_watermark: None, batches: Vec::new() }),
         body(QuorumFetchResult::Diverging { epoch: LeaderEpoch(5), end_offset: Offset(30) }),
@@ -188,11 +188,11 @@ fn the_log_travels_byte_for_byte() {
         })),
         nothing,
     ];
-    travels(&fetch(), &answers);
+    travels(&fetch(), &responses);
     travels(&FetchRequest { high_watermark: None, ..fetch() }, &[]);
 
     // A batch truncated at the end arrives with the next fetch; a corrupt one is rejected.
-    let mut sent = FetchRequest::to_api_response(&answers[0], &link());
+    let mut sent = FetchRequest::to_api_response(&responses[0], &link());
     let records = &mut sent.responses[0].partitions[0].records.as_mut().unwrap().0;
     let whole = records.clone();
     *records = whole.slice(..whole.len() - 1);
@@ -217,25 +217,25 @@ fn chunks_of_snapshots_travel() {
     };
     let bytes = Bytes::from_static(b"piece");
     let piece = SnapshotChunk { snapshot, size: 5000, position: 4096, bytes };
-    travels(&request, &[answer(ResponseBody::FetchSnapshot(piece))]);
+    travels(&request, &[respond(ResponseBody::FetchSnapshot(piece))]);
 }
 
 #[test]
 fn a_voters_endpoint_travels() {
     let request = UpdateVoterRequest { epoch: LeaderEpoch(7), voter: voter(3) };
-    travels(&request, &[answer(ResponseBody::UpdateVoter)]);
+    travels(&request, &[respond(ResponseBody::UpdateVoter)]);
 }
 
 /// Also checks that an administrator gets the reason for a rejected change.
 #[test]
 fn changes_of_voters_travel() {
-    let done = |body| super::refused(ErrorCode::NONE, body);
+    let done = |body| super::rejected(ErrorCode::NONE, body);
     let added = AddVoterRequest { voter: voter(3), ack_when_committed: false };
     travels(&added, &[done(ResponseBody::AddVoter)]);
     let removed = RemoveVoterRequest { voter: key(3) };
     travels(&removed, &[done(ResponseBody::RemoveVoter)]);
-    let refusal = RemoveVoterRequest::error_response(ErrorCode::VOTER_NOT_FOUND);
-    assert!(refusal.error_message.is_some_and(|text| text.contains("no voter")));
+    let rejection = RemoveVoterRequest::error_response(ErrorCode::VOTER_NOT_FOUND);
+    assert!(rejection.error_message.is_some_and(|text| text.contains("no voter")));
 
     let mut nowhere = added.to_api_request(&link());
     nowhere.listeners.clear();

@@ -74,13 +74,13 @@ impl WireMessage for UpdateVoterRequest {
     }
 
     fn from_api_response(
-        answer: UpdateRaftVoterResponse,
+        response: UpdateRaftVoterResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        let leader = answer.current_leader;
+        let leader = response.current_leader;
         let port = u16::try_from(leader.port).ok().filter(|port| *port > 0);
         Ok(QuorumResponse {
-            error: answer.error_code,
+            error: response.error_code,
             epoch: leader.leader_epoch,
             leader: leader.leader_id,
             leader_endpoints: port

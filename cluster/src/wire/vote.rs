@@ -8,7 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::{
     BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
-    is_metadata_log, leader_endpoint, only, other_topic, received_epoch, refused, sent_epoch,
+    is_metadata_log, leader_endpoint, only, other_topic, received_epoch, rejected, sent_epoch,
 };
 use crate::quorum::{QuorumResponse, ReplicaKey, ResponseBody, VoteRequest};
 
@@ -79,17 +79,17 @@ impl WireMessage for VoteRequest {
     }
 
     fn from_api_response(
-        answer: VoteResponse,
+        response: VoteResponse,
         link: &WireContext,
     ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !answer.error_code.is_none() {
-            return Ok(refused(answer.error_code, ResponseBody::Vote { granted: false }));
+        if !response.error_code.is_none() {
+            return Ok(rejected(response.error_code, ResponseBody::Vote { granted: false }));
         }
-        let topic = only(answer.topics).ok_or_else(other_topic)?;
+        let topic = only(response.topics).ok_or_else(other_topic)?;
         let partition = only(topic.partitions)
             .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
             .ok_or_else(other_topic)?;
-        let nodes = answer.node_endpoints.iter();
+        let nodes = response.node_endpoints.iter();
         Ok(QuorumResponse {
             error: partition.error_code,
             epoch: partition.leader_epoch,

@@ -149,7 +149,7 @@ fn handle(node: &mut Node, ask: &ClusterAction, step: usize) {
         ClusterAction::ProducerIds => {
             let before = node.image.next_producer_id().0;
             let decision = node.decide(|controller| controller.allocate_producer_ids(OWN));
-            if let Ok((first, end)) = decision.answer {
+            if let Ok((first, end)) = decision.response {
                 assert!(first == before && end == node.image.next_producer_id().0);
             }
         }
@@ -288,15 +288,15 @@ fn a_metadata_transaction_is_atomic() {
 
 /// A damaged log must be rejected.
 #[test]
-fn contradictions_are_refused() {
+fn contradictions_are_rejected() {
     let topic = |name: &str, id| {
         MetadataRecord::from(TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) })
     };
     let mut image = replayed(&[topic("a", 200)]);
-    let mut refuses = |record| image.replay(Offset(9), LeaderEpoch(1), &record).is_err();
-    assert!(refuses(topic("a", 201)) && refuses(topic("b", 200)));
+    let mut rejects = |record| image.replay(Offset(9), LeaderEpoch(1), &record).is_err();
+    assert!(rejects(topic("a", 201)) && rejects(topic("b", 200)));
     let unknown = Uuid::from_u128(999);
-    assert!(refuses(
+    assert!(rejects(
         milena_protocol::metadata_record::RemoveTopicRecord { topic_id: unknown }.into()
     ));
     let partition_id = PartitionIndex(0);
@@ -305,10 +305,10 @@ fn contradictions_are_refused() {
         partition_id,
         ..Default::default()
     };
-    assert!(refuses(change.into()));
+    assert!(rejects(change.into()));
     let fence = milena_protocol::metadata_record::FenceBrokerRecord { id: 1, ..Default::default() };
-    assert!(refuses(fence.into()));
-    assert!(!refuses(ClearElrRecord { topic_name: "gone".into() }.into()));
+    assert!(rejects(fence.into()));
+    assert!(!rejects(ClearElrRecord { topic_name: "gone".into() }.into()));
 }
 
 /// Loading a truncated or corrupted snapshot could lose topics.
@@ -369,7 +369,7 @@ fn ten_thousand_partitions_are_shared_between_images() {
         })
         .collect();
     let decision = node.decide(|controller| controller.create_topics(&topics, false));
-    assert!(decision.answer.iter().all(Result::is_ok));
+    assert!(decision.response.iter().all(Result::is_ok));
     let before = node.image.clone();
     handle(&mut node, &ClusterAction::Create { topic: 0, partitions: 1, factor: 1 }, 1);
     let unshared = node

@@ -178,7 +178,7 @@ impl ScenarioRunner {
                 let named = (!wanted.is_empty()).then_some(wanted.as_slice());
                 let decision = self.decide(|controller| controller.elect_leaders(named, unclean));
                 show(&decision.records, out);
-                for (name, index, result) in decision.answer {
+                for (name, index, result) in decision.response {
                     writeln!(out, "  {name}:{index} {}", outcome(&result)).unwrap();
                 }
             }
@@ -209,7 +209,7 @@ impl ScenarioRunner {
                 }];
                 let decision = self.decide(|controller| controller.update_features(&updates, dry));
                 show(&decision.records, out);
-                for (name, result) in decision.answer {
+                for (name, result) in decision.response {
                     writeln!(out, "  {name} {}", outcome(&result)).unwrap();
                 }
             }
@@ -300,15 +300,15 @@ impl ScenarioRunner {
             is_recovering: false,
         };
         let (leader, epoch) = (partition.leader, epoch(partition.leader).unwrap());
-        let ControllerDecision { records, answer } =
+        let ControllerDecision { records, response } =
             self.decide(|controller| controller.alter_partitions(leader, epoch, &[wanted]));
         show(&records, out);
-        match answer.unwrap().remove(0) {
+        match response.unwrap().remove(0) {
             Ok(it) => {
                 let (isr, leader, epoch) = (list(&it.isr), it.leader, it.leader_epoch);
                 writeln!(out, "  ok isr {isr} leader {leader} epoch {epoch}").unwrap();
             }
-            Err(refused) => writeln!(out, "  {}", refusal(&refused)).unwrap(),
+            Err(error) => writeln!(out, "  {}", rejection_reason(&error)).unwrap(),
         }
     }
 
@@ -322,11 +322,11 @@ impl ScenarioRunner {
             partition: PartitionIndex(index.parse().unwrap()),
         }];
         let epoch = self.node.image.broker(id).map_or(BrokerEpoch(-1), |broker| broker.epoch);
-        let ControllerDecision { records, answer } =
+        let ControllerDecision { records, response } =
             self.decide(|controller| controller.assign_replicas_to_directories(id, epoch, &placed));
         show(&records, out);
-        let answer = answer.and_then(|mut answers| answers.remove(0));
-        writeln!(out, "  {}", outcome(&answer)).unwrap();
+        let response = response.and_then(|mut responses| responses.remove(0));
+        writeln!(out, "  {}", outcome(&response)).unwrap();
     }
 
     /// `in-sync topic:0 1,2`: the leader proposes an ISR with the current epochs.
@@ -348,7 +348,7 @@ impl ScenarioRunner {
         let decision =
             self.node.decide(|controller| controller.alter_partitions(leader, epoch, &[change]));
         show(&decision.records, out);
-        for result in decision.answer.unwrap() {
+        for result in decision.response.unwrap() {
             writeln!(out, "  {}", outcome(&result)).unwrap();
         }
     }
@@ -383,13 +383,13 @@ impl ScenarioRunner {
             .collect();
         let decision = self.decide(|controller| controller.create_topics(&topics, dry));
         show(&decision.records, out);
-        for result in decision.answer {
+        for result in decision.response {
             match result {
                 Ok(it) => {
                     let (count, factor) = (it.partitions, it.replication_factor);
                     writeln!(out, "  ok {count} partitions, factor {factor}").unwrap();
                 }
-                Err(refused) => writeln!(out, "  {}", refusal(&refused)).unwrap(),
+                Err(error) => writeln!(out, "  {}", rejection_reason(&error)).unwrap(),
             }
         }
     }
@@ -437,12 +437,12 @@ fn ids(text: &str) -> Vec<NodeId> {
     text.split(',').map(|id| NodeId(id.parse().unwrap())).collect()
 }
 
-fn refusal(refused: &ControllerError) -> String {
-    format!("{:?}: {}", refused.code, refused.message)
+fn rejection_reason(rejected: &ControllerError) -> String {
+    format!("{:?}: {}", rejected.code, rejected.message)
 }
 
 fn outcome<T>(result: &Result<T, ControllerError>) -> String {
-    result.as_ref().map_or_else(refusal, |_| "ok".to_owned())
+    result.as_ref().map_or_else(rejection_reason, |_| "ok".to_owned())
 }
 
 fn finish<A: std::fmt::Debug>(
@@ -450,15 +450,15 @@ fn finish<A: std::fmt::Debug>(
     out: &mut String,
 ) {
     show(&decision.records, out);
-    match decision.answer {
-        Ok(answer) => writeln!(out, "  ok {answer:?}").unwrap(),
-        Err(refused) => writeln!(out, "  {}", refusal(&refused)).unwrap(),
+    match decision.response {
+        Ok(response) => writeln!(out, "  ok {response:?}").unwrap(),
+        Err(error) => writeln!(out, "  {}", rejection_reason(&error)).unwrap(),
     }
 }
 
 fn each<A>(decision: ControllerDecision<Vec<Result<A, ControllerError>>>, out: &mut String) {
     show(&decision.records, out);
-    for result in &decision.answer {
+    for result in &decision.response {
         writeln!(out, "  {}", outcome(result)).unwrap();
     }
 }

@@ -42,7 +42,7 @@ async fn of_coordinator(
     if node == context.broker.node_id {
         // This node's response depends on the caller's permissions, so it is not cached.
         return CachedResponse {
-            answer: query(caller, node).await.map(Arc::new),
+            response: query(caller, node).await.map(Arc::new),
             silent_for: None,
         };
     }
@@ -56,7 +56,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let responses = join_all(nodes.iter().map(|node| of_coordinator(&context, *node))).await;
     let unresponsive = nodes.iter().zip(&responses).filter(|(_, last)| last.silent_for.is_some());
     let unresponsive: Vec<NodeId> = unresponsive.map(|(node, _)| *node).collect();
-    let known = || responses.iter().filter_map(|last| last.answer.as_deref());
+    let known = || responses.iter().filter_map(|last| last.response.as_deref());
     // Other coordinators have responded to this node, not to the caller.
     let is_visible = |id: &str| context.may_see(AclResource::TransactionalId(id));
     let total = known().flat_map(|known| &known.ids).filter(|id| is_visible(id)).count();

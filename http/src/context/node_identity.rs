@@ -23,7 +23,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::message::Message;
 
 use crate::context::error::Failure;
-use crate::context::permissions::Right;
+use crate::context::permissions::Permission;
 use crate::context::request_context::HttpRequestContext;
 
 /// Connections for fetches, which only [`NodeAccess::fetch`] can use.
@@ -71,7 +71,11 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// If the caller lacks the permission.
-    pub fn as_node(&self, api: ApiKey, permission: Right<'_>) -> Result<NodeAccess<'_>, Failure> {
+    pub fn as_node(
+        &self,
+        api: ApiKey,
+        permission: Permission<'_>,
+    ) -> Result<NodeAccess<'_>, Failure> {
         self.check(api, permission)?;
         Ok(NodeAccess(&self.broker))
     }

@@ -13,12 +13,12 @@ use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
 /// A permission: an operation on a resource.
-pub type Right<'a> = (AclOperation, AclResource<'a>);
+pub type Permission<'a> = (AclOperation, AclResource<'a>);
 
 /// The permission to read the state of the cluster.
-pub const DESCRIBE_CLUSTER: Right<'_> = (AclOperation::Describe, AclResource::Cluster);
+pub const DESCRIBE_CLUSTER: Permission<'_> = (AclOperation::Describe, AclResource::Cluster);
 /// The permission to change the cluster.
-pub const ALTER_CLUSTER: Right<'_> = (AclOperation::Alter, AclResource::Cluster);
+pub const ALTER_CLUSTER: Permission<'_> = (AclOperation::Alter, AclResource::Cluster);
 
 /// A resource formatted for use in a message.
 struct InWords<'a>(AclResource<'a>);
@@ -45,7 +45,7 @@ impl HttpRequestContext {
     pub fn check(
         &self,
         api: impl Into<RequestedApi>,
-        (operation, resource): Right<'_>,
+        (operation, resource): Permission<'_>,
     ) -> Result<(), Failure> {
         let origin = RequestOrigin { requester: self.requester(), api: api.into() };
         if self.broker.security.authorizer.allows(origin, operation, resource) {
@@ -78,18 +78,23 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// As [`Failure::from_error_code`].
-    pub fn check_answer(
+    pub fn check_response(
         &self,
         code: ErrorCode,
         message: Option<&Text>,
-        right: Right<'_>,
+        right: Permission<'_>,
     ) -> Result<(), Failure> {
-        if code.is_none() { Ok(()) } else { Err(self.refusal(code, message, right)) }
+        if code.is_none() { Ok(()) } else { Err(self.rejection_reason(code, message, right)) }
     }
 
     /// Returns the failure for an error code from a handler that requires `right`.
     #[must_use]
-    pub fn refusal(&self, code: ErrorCode, message: Option<&Text>, right: Right<'_>) -> Failure {
+    pub fn rejection_reason(
+        &self,
+        code: ErrorCode,
+        message: Option<&Text>,
+        right: Permission<'_>,
+    ) -> Failure {
         match is_denial(code) {
             true => self.missing_permission(right),
             false => Failure::from_error_code(code, message),
@@ -98,7 +103,7 @@ impl HttpRequestContext {
 
     /// Returns the failure for an error of an admin operation that requires `right`.
     #[must_use]
-    pub fn failure(&self, error: impl Into<OperationError>, right: Right<'_>) -> Failure {
+    pub fn failure(&self, error: impl Into<OperationError>, right: Permission<'_>) -> Failure {
         match error.into() {
             OperationError::Client(error) if error.code().is_some_and(is_denial) => {
                 self.missing_permission(right)
@@ -115,8 +120,8 @@ impl HttpRequestContext {
 
     /// As [`HttpRequestContext::failure`], for the result of one item of an operation.
     #[must_use]
-    pub fn rejection(&self, refused: Refused, right: Right<'_>) -> Failure {
-        self.refusal(refused.code, refused.message.map(Text::from).as_ref(), right)
+    pub fn rejection(&self, refused: Refused, right: Permission<'_>) -> Failure {
+        self.rejection_reason(refused.code, refused.message.map(Text::from).as_ref(), right)
     }
 
     /// Returns the failure for an error of a request that ran as this node, without the names that
@@ -127,7 +132,7 @@ impl HttpRequestContext {
         Failure::from_error_code(code, Some(&self.visibility().redact(&error.to_string()).into()))
     }
 
-    fn missing_permission(&self, (operation, resource): Right<'_>) -> Failure {
+    fn missing_permission(&self, (operation, resource): Permission<'_>) -> Failure {
         let user = &self.requester().principal;
         let (kind, name, resource) = (&user.kind, &user.name, InWords(resource));
         Failure::forbidden(format!("{kind}:{name} lacks the permission {operation} on {resource}"))

@@ -207,7 +207,7 @@ impl HttpRequestContext {
             return Err(Failure::from_error_code(topic.error_code, Some(&message)));
         }
         let right = (AclOperation::Describe, AclResource::Topic(name));
-        self.check_answer(topic.error_code, None, right)?;
+        self.check_response(topic.error_code, None, right)?;
         Ok(topic)
     }
 

@@ -29,7 +29,7 @@ pub struct LastAnswers<K, T>(Arc<Mutex<BTreeMap<K, Question<T>>>>);
 #[derive(Debug)]
 pub struct CachedResponse<T> {
     /// The latest response; `None` if there has never been one.
-    pub answer: Option<Arc<T>>,
+    pub response: Option<Arc<T>>,
     /// How long requests have gone without a response; `None` if this one got a response or may
     /// still get one.
     pub silent_for: Option<Duration>,
@@ -115,7 +115,7 @@ where
         let known = self.0.lock();
         let question = known.get(&key);
         CachedResponse {
-            answer: question.and_then(|one| one.last.clone()),
+            response: question.and_then(|one| one.last.clone()),
             silent_for: question.and_then(Question::silent_for),
         }
     }
@@ -170,20 +170,20 @@ mod tests {
             })
         };
         let first = ask().await;
-        assert_eq!((first.answer.as_deref(), first.silent_for), (Some(&0), None));
+        assert_eq!((first.response.as_deref(), first.silent_for), (Some(&0), None));
         hang.send_replace(true);
         let late = ask().await;
-        assert_eq!((late.answer.as_deref(), late.silent_for), (Some(&0), None), "it may be slow");
+        assert_eq!((late.response.as_deref(), late.silent_for), (Some(&0), None), "it may be slow");
         tokio::time::advance(SLOW).await;
         for _ in 0..3 {
             let old = ask().await;
-            assert_eq!(old.answer.as_deref(), Some(&0), "the last answer is still shown");
+            assert_eq!(old.response.as_deref(), Some(&0), "the last answer is still shown");
             assert!(old.silent_for.is_some());
         }
         assert_eq!(asked.load(Ordering::Relaxed), 2, "one question is under way");
         hang.send_replace(false);
         tokio::task::yield_now().await;
         let new = ask().await;
-        assert_eq!((new.answer.as_deref(), new.silent_for), (Some(&2), None));
+        assert_eq!((new.response.as_deref(), new.silent_for), (Some(&2), None));
     }
 }

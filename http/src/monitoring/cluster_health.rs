@@ -57,19 +57,19 @@ impl HttpRequestContext {
             }
         });
         let cached = cached.await;
-        let is_recent = cached.answer.as_ref().is_some_and(|it| it.1.elapsed() < REPORT_LIFETIME);
+        let is_recent = cached.response.as_ref().is_some_and(|it| it.1.elapsed() < REPORT_LIFETIME);
         let state = match cached.silent_for {
             Some(time) => Responsiveness::Silent(Some(time)),
             None if is_recent => Responsiveness::Responding,
             None => Responsiveness::Pending,
         };
-        BrokerResponse { report: cached.answer.map(|it| it.0.clone()), state }
+        BrokerResponse { report: cached.response.map(|it| it.0.clone()), state }
     }
 
     /// Returns the status of the metadata quorum; `None` if no leader responds in time.
     pub async fn known_quorum(&self, timeout: Duration) -> Option<Arc<QuorumStatus>> {
         let cached = self.query_quorum(timeout).await;
-        cached.answer.filter(|_| cached.silent_for.is_none())
+        cached.response.filter(|_| cached.silent_for.is_none())
     }
 
     async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
@@ -94,8 +94,8 @@ impl HttpRequestContext {
         let (survey, quorum) =
             tokio::join!(self.query_brokers(timeout), self.query_quorum(timeout));
         let mut survey = survey?;
-        survey.is_controller_pending = quorum.answer.is_none() && quorum.silent_for.is_none();
-        let quorum = quorum.answer.filter(|_| quorum.silent_for.is_none());
+        survey.is_controller_pending = quorum.response.is_none() && quorum.silent_for.is_none();
+        let quorum = quorum.response.filter(|_| quorum.silent_for.is_none());
         let mut check = ClusterHealthCheck::new(&survey);
         self.check_topics(&mut check);
         let may_see = |name: ObservedName<'_>| {

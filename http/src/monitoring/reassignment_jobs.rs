@@ -146,7 +146,7 @@ struct PageObserver {
 }
 
 impl MigrationObserver for PageObserver {
-    fn tell(&mut self, line: &str) {
+    fn notify(&mut self, line: &str) {
         line.clone_into(&mut self.migration.progress.lock().line);
     }
 

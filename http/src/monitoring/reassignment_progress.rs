@@ -118,7 +118,7 @@ impl HttpRequestContext {
                 async move { admin.replica_sizes(node, &partitions).await.ok() }
             });
             let last = last.await;
-            Some((node, last.answer.filter(|_| last.silent_for.is_none())?))
+            Some((node, last.response.filter(|_| last.silent_for.is_none())?))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

@@ -53,7 +53,7 @@ impl HttpRequestContext {
         });
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
         for response in join_all(requests).await {
-            for (topic, size) in response.answer.as_deref()?.as_ref()? {
+            for (topic, size) in response.response.as_deref()?.as_ref()? {
                 *sizes.entry(topic.clone()).or_default() += size;
             }
         }
@@ -72,7 +72,7 @@ impl HttpRequestContext {
         }));
         let mut rates = ClusterRates::default();
         for (node, last) in nodes.iter().zip(answers.await) {
-            match last.answer.filter(|_| last.silent_for.is_none()) {
+            match last.response.filter(|_| last.silent_for.is_none()) {
                 Some(own) => {
                     for (topic, rate) in &*own {
                         *rates.topics.entry(topic.clone()).or_default() += *rate;

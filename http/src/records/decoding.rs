@@ -149,7 +149,7 @@ impl RecordDecoder {
             let shown = match schemas.decode(encoded, MAX_JSON_BYTES) {
                 Decoded::Plain => continue,
                 Decoded::Json(version, json) => ShownData::of_json(json, ShownSchema::of(&version)),
-                Decoded::Misfit(problem) => data.with_problem(problem),
+                Decoded::DecodeFailure(problem) => data.with_problem(problem),
                 Decoded::Unready { schema, is_certain } => {
                     if self.tried.insert((schema, is_key)) {
                         return Some((schema, topic.to_owned(), is_key));

@@ -238,7 +238,7 @@ impl PendingDelivery {
         let Self { way, mut delivery } = self;
         let (offset, log_append_time) = match way {
             AppendRoute::Local(outcome) => {
-                let answer = answer_of(*outcome).await;
+                let answer = response_of(*outcome).await;
                 let answer = answer.ok_or_else(|| {
                     Failure::no_partition(&delivery.topic_name, delivery.partition_id)
                 })?;
@@ -261,11 +261,11 @@ impl PendingDelivery {
 }
 
 /// Waits for the result of a record that was appended on this broker.
-async fn answer_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse> {
+async fn response_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse> {
     let response = match outcome {
         ProduceOutcome::Done(response) => response,
         ProduceOutcome::Waiting(waiting) => waiting.acknowledged().await,
-        ProduceOutcome::Asking(asking) => asking.answered().await,
+        ProduceOutcome::Requesting(asking) => asking.on_response().await,
     };
     response.responses.into_iter().next()?.partition_responses.into_iter().next()
 }

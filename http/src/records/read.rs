@@ -209,7 +209,7 @@ impl HttpRequestContext {
             self.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(&wanted.topic)))?;
         }
         if !partition.error_code.is_none() {
-            return Err(self.refused(wanted, partition.error_code).await);
+            return Err(self.rejected(wanted, partition.error_code).await);
         }
         let bytes = partition.records.map(|records| records.0).unwrap_or_default();
         let shown = || RecordPage {
@@ -235,7 +235,7 @@ impl HttpRequestContext {
             let filled = blocking::spawn(move || page.fill(&stored)).await;
             drop(turn);
             if !milena_storage::is_intact(&bytes) {
-                return Err(self.refused(wanted, ErrorCode::KAFKA_STORAGE_ERROR).await);
+                return Err(self.rejected(wanted, ErrorCode::KAFKA_STORAGE_ERROR).await);
             }
             let needed_bytes =
                 match filled.unwrap_or_else(|_| Err(fault("the node is stopping")))? {
@@ -247,7 +247,7 @@ impl HttpRequestContext {
         }
     }
 
-    async fn refused(&self, wanted: &ReadRequest, code: ErrorCode) -> Failure {
+    async fn rejected(&self, wanted: &ReadRequest, code: ErrorCode) -> Failure {
         let ReadRequest { topic, index, offset, .. } = wanted;
         let mut message = format!("cannot read {topic}-{index} at offset {offset}: {code}");
         if code == ErrorCode::OFFSET_OUT_OF_RANGE

@@ -38,7 +38,7 @@ impl HttpRequestContext {
         }));
         let (mut known, mut silent) = (Vec::new(), Vec::new());
         for (node, last) in nodes.iter().zip(answers.await) {
-            match last.answer.filter(|_| last.silent_for.is_none()) {
+            match last.response.filter(|_| last.silent_for.is_none()) {
                 Some(clients) => known.push((*clients).clone()),
                 None => silent.push(*node),
             }

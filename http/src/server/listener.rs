@@ -152,7 +152,7 @@ impl ListenerContext {
                     biased;
                     end = watch.ended() => tracing::debug!(%ends, "HTTP connection closed: {end}"),
                     () = evicted.notified() => self.refused.log(ends.remote, LISTENER, &EVICTED),
-                    () = self.answer(router, stream, connection, place) => {}
+                    () = self.respond(router, stream, connection, place) => {}
                 }
                 return;
             }
@@ -179,7 +179,7 @@ impl ListenerContext {
                 }
             }
         };
-        refuse(stream, failure).await;
+        reject(stream, failure).await;
     }
 
     /// Performs the TLS handshake, if any. Returns `None` if the client took too long or the
@@ -196,17 +196,17 @@ impl ListenerContext {
                 credential: None,
             }));
         };
-        let idle = place.mark_idle(ConnectionPriority::Stranger);
+        let idle = place.mark_idle(ConnectionPriority::Unidentified);
         let opened = tls::open(stream, config, &self.security);
         tokio::select! {
             opened = timeout(HANDSHAKE_TIMEOUT, opened) => opened.ok(),
-            () = idle.told() => None,
+            () = idle.reported() => None,
         }
     }
 
     /// Serves the requests of a connection in order. Between requests the connection is idle and
     /// may be evicted for a new client.
-    async fn answer(
+    async fn respond(
         &self,
         router: Router,
         stream: Box<dyn HttpStream>,
@@ -232,7 +232,7 @@ impl ListenerContext {
             .max_buf_size(BUFFER_BYTES)
             .serve_connection(TokioIo::new(stream), service);
         let mut connection = pin!(connection);
-        let mut priority = ConnectionPriority::Stranger;
+        let mut priority = ConnectionPriority::Unidentified;
         let served = loop {
             if *requests.borrow_and_update() {
                 priority = ConnectionPriority::Client;
@@ -245,10 +245,10 @@ impl ListenerContext {
             tokio::select! {
                 served = &mut connection => break served,
                 _ = requests.changed() => priority = ConnectionPriority::Client,
-                () = idle.told() => {}
+                () = idle.reported() => {}
             }
             // A request that arrived at the same moment still gets its response.
-            if idle.is_told() {
+            if idle.is_notified() {
                 connection.as_mut().graceful_shutdown();
                 break timeout(CLOSE_TIMEOUT, connection).await.unwrap_or(Ok(()));
             }
@@ -267,7 +267,7 @@ impl ListenerContext {
 }
 
 /// Responds to the first request of a connection with a failure, then closes the connection.
-async fn refuse(stream: Box<dyn HttpStream>, failure: Failure) {
+async fn reject(stream: Box<dyn HttpStream>, failure: Failure) {
     let service = service_fn(|_: Request<Incoming>| {
         let answer = failure.clone().into_response();
         async move { Ok::<_, Infallible>(answer) }

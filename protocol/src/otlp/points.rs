@@ -184,12 +184,12 @@ mod tests {
 
     fn read(data: &[u8]) -> Vec<String> {
         let mut found = Vec::new();
-        let shown = |attributes: Attributes<'_>| {
+        let displayed = |attributes: Attributes<'_>| {
             attributes.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()
         };
         read_points(data, |point| {
             let MetricPoint { name, kind, value, attributes, resource } = point;
-            let (attributes, resource) = (shown(attributes), shown(resource));
+            let (attributes, resource) = (displayed(attributes), displayed(resource));
             found.push(format!("{name} {kind:?} {value} {attributes:?} {resource:?}"));
         })
         .unwrap();
@@ -227,7 +227,7 @@ mod tests {
 
     /// Malicious input must neither crash the node nor be accepted as metrics.
     #[test]
-    fn damaged_messages_are_refused() {
+    fn damaged_messages_are_rejected() {
         let sample = sample();
         for end in 1..sample.len() {
             let cut = &sample[..end];

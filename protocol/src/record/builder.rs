@@ -262,8 +262,8 @@ mod tests {
             let whole = whole(sizes);
             let [first, second] = whole.halves().expect("two records at least");
             assert_eq!(first.record_count(), at, "{sizes:?}");
-            let told = [records(&first), records(&second)].concat();
-            assert_eq!(told, records(&whole), "{sizes:?}");
+            let reported = [records(&first), records(&second)].concat();
+            assert_eq!(reported, records(&whole), "{sizes:?}");
         }
         assert!(whole(&[1]).halves().is_none());
     }

@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_refused() {
+    fn garbage_is_rejected() {
         let mut out = Vec::new();
         for codec in &CODECS[1..] {
             for garbage in [&b"\x00\x01\x02\x03garbage that is long enough"[..], &[0xff; 40]] {

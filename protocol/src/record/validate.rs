@@ -359,7 +359,7 @@ mod tests {
 
     /// Compaction cannot handle a record without a key.
     #[test]
-    fn compacted_logs_refuse_records_without_a_key() {
+    fn compacted_logs_reject_records_without_a_key() {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.append(Timestamp(1), None, Some(b"v"), &[]);
         let bytes = builder.build().unwrap();
@@ -385,7 +385,7 @@ mod tests {
 
     /// A header that does not match its records would break consumers.
     #[test]
-    fn headers_that_lie_are_refused() {
+    fn headers_that_lie_are_rejected() {
         let good = batch(Compression::None, &[1, 2]);
         let change = |position: usize, value: &[u8]| {
             let mut bytes = good.clone();

@@ -6,7 +6,7 @@
 
 use super::types::{Field, Kind, MessageType, ProtobufSchema, Scalar};
 use super::well_known::Shape;
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::input::{Input, unzigzag};
 use crate::json::JsonWriter;
 use crate::{calendar, decimal};
@@ -35,7 +35,7 @@ struct Occurrence {
 }
 
 /// Reads the number of a field and its value.
-fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Raw<'a>), Misfit> {
+fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Raw<'a>), DecodeFailure> {
     let (number, wire_type) = tag(input)?;
     let value = match wire_type {
         0 => Raw::Varint(input.varint()?),
@@ -51,14 +51,14 @@ fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Raw<'a>), Misfit> {
     Ok((number, value))
 }
 
-fn tag(input: &mut Input<'_>) -> Result<(u32, u8), Misfit> {
+fn tag(input: &mut Input<'_>) -> Result<(u32, u8), DecodeFailure> {
     let tag = input.varint()?;
     let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0);
     Ok((number.ok_or("a field has no valid number")?, (tag & 7) as u8))
 }
 
 /// Returns the bytes of a group's fields, up to its end tag.
-fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
+fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], DecodeFailure> {
     let whole = input.0;
     let mut open = vec![number];
     loop {
@@ -82,7 +82,7 @@ fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
 }
 
 /// Returns the last value of a field; `None` if it is missing.
-fn last<'a>(bytes: &'a [u8], wanted: u32) -> Result<Option<Raw<'a>>, Misfit> {
+fn last<'a>(bytes: &'a [u8], wanted: u32) -> Result<Option<Raw<'a>>, DecodeFailure> {
     let (mut input, mut found) = (Input(bytes), None);
     while !input.is_empty() {
         let (number, value) = field(&mut input)?;
@@ -94,7 +94,7 @@ fn last<'a>(bytes: &'a [u8], wanted: u32) -> Result<Option<Raw<'a>>, Misfit> {
 }
 
 /// Returns the last number in a field; zero if it is missing.
-fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, Misfit> {
+fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, DecodeFailure> {
     match last(bytes, wanted)? {
         None => Ok(0),
         Some(Raw::Varint(value)) => Ok(value.cast_signed()),
@@ -104,7 +104,7 @@ fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, Misfit> {
 
 impl Scalar {
     /// Reads one value of a packed field.
-    fn read<'a>(self, input: &mut Input<'a>) -> Result<Raw<'a>, Misfit> {
+    fn read<'a>(self, input: &mut Input<'a>) -> Result<Raw<'a>, DecodeFailure> {
         Ok(match self.zero() {
             Raw::Varint(_) => Raw::Varint(input.varint()?),
             Raw::Bits64(_) => Raw::Bits64(u64::from_le_bytes(input.array()?)),
@@ -125,7 +125,7 @@ impl Scalar {
         }
     }
 
-    fn write(self, value: Raw<'_>, out: &mut JsonWriter) -> Result<(), Misfit> {
+    fn write(self, value: Raw<'_>, out: &mut JsonWriter) -> Result<(), DecodeFailure> {
         match (self, value) {
             (Self::Double, Raw::Bits64(bits)) => {
                 let number = f64::from_bits(bits);
@@ -158,7 +158,12 @@ impl ProtobufSchema {
     ///
     /// # Errors
     /// If the bytes do not match the schema, or the JSON becomes too large.
-    pub fn write(&self, path: &[i64], bytes: &[u8], out: &mut JsonWriter) -> Result<(), Misfit> {
+    pub fn write(
+        &self,
+        path: &[i64],
+        bytes: &[u8],
+        out: &mut JsonWriter,
+    ) -> Result<(), DecodeFailure> {
         let index = self.at(path).ok_or_else(|| format!("the schema has no message {path:?}"))?;
         self.write_message(index, bytes, out)
     }
@@ -168,7 +173,7 @@ impl ProtobufSchema {
         index: usize,
         bytes: &[u8],
         out: &mut JsonWriter,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), DecodeFailure> {
         let message = self.messages.get(index).ok_or("a message is missing")?;
         match Shape::of(&message.name) {
             Shape::Object => out.nested(["{", "}"], |out| {
@@ -211,8 +216,8 @@ impl ProtobufSchema {
         message: &MessageType,
         bytes: &[u8],
         out: &mut JsonWriter,
-        mut name: impl FnMut(&Field, &mut JsonWriter) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        mut name: impl FnMut(&Field, &mut JsonWriter) -> Result<(), DecodeFailure>,
+    ) -> Result<(), DecodeFailure> {
         let mut present: Vec<Occurrence> = Vec::new();
         let mut input = Input(bytes);
         while !input.is_empty() {
@@ -235,7 +240,7 @@ impl ProtobufSchema {
             let field = message.fields.get(place as usize).ok_or("a field is missing")?;
             name(field, out)?;
             self.write_field(field, bytes, found, out)
-                .map_err(|misfit| misfit.within(&field.name))?;
+                .map_err(|error| error.within(&field.name))?;
         }
     }
 
@@ -245,10 +250,10 @@ impl ProtobufSchema {
         bytes: &[u8],
         found: &[Occurrence],
         out: &mut JsonWriter,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), DecodeFailure> {
         let mut values = found.iter().map(|one| {
             let (_, value) = field(&mut Input(bytes.get(one.at as usize..).unwrap_or_default()))?;
-            Ok::<_, Misfit>(value)
+            Ok::<_, DecodeFailure>(value)
         });
         match &known.kind {
             Kind::Map(key, value) => out.nested(["{", "}"], |out| {
@@ -287,7 +292,12 @@ impl ProtobufSchema {
     }
 
     /// Writes one item of a field, or several that are packed into one value.
-    fn write_items(&self, kind: &Kind, value: Raw<'_>, out: &mut JsonWriter) -> Result<(), Misfit> {
+    fn write_items(
+        &self,
+        kind: &Kind,
+        value: Raw<'_>,
+        out: &mut JsonWriter,
+    ) -> Result<(), DecodeFailure> {
         let item = match kind {
             Kind::Scalar(scalar) if !matches!(scalar, Scalar::String | Scalar::Bytes) => *scalar,
             Kind::Enum(_) => Scalar::Int32,
@@ -308,7 +318,12 @@ impl ProtobufSchema {
         Ok(())
     }
 
-    fn write_value(&self, kind: &Kind, value: Raw<'_>, out: &mut JsonWriter) -> Result<(), Misfit> {
+    fn write_value(
+        &self,
+        kind: &Kind,
+        value: Raw<'_>,
+        out: &mut JsonWriter,
+    ) -> Result<(), DecodeFailure> {
         match (kind, value) {
             (Kind::Scalar(scalar), value) => scalar.write(value, out),
             (Kind::Enum(index), Raw::Varint(value)) => {
@@ -334,7 +349,7 @@ fn zero<'a>(kind: &Kind) -> Raw<'a> {
 }
 
 /// Writes a map key, which is a string in JSON, and the colon after it.
-fn write_key(kind: Scalar, key: Raw<'_>, out: &mut JsonWriter) -> Result<(), Misfit> {
+fn write_key(kind: Scalar, key: Raw<'_>, out: &mut JsonWriter) -> Result<(), DecodeFailure> {
     if kind == Scalar::String {
         kind.write(key, out)?;
     } else {
@@ -355,7 +370,7 @@ fn fraction(nanos: u64) -> String {
 mod tests {
     use super::*;
 
-    fn shown(text: &str, path: &[i64], bytes: &[u8]) -> Result<String, String> {
+    fn display(text: &str, path: &[i64], bytes: &[u8]) -> Result<String, String> {
         let schema = ProtobufSchema::parse(&[], text).map_err(|why| why.to_string())?;
         let mut out = JsonWriter::new(1_000);
         schema.write(path, bytes, &mut out).map_err(|why| why.to_string())?;
@@ -389,7 +404,7 @@ mod tests {
     #[test]
     fn fields_have_names_and_order() {
         let empty = r#"{"id":0,"items":[],"steps":[],"states":{},"status":"NEW"}"#;
-        assert_eq!(shown(ORDER, &[], &[]).as_deref(), Ok(empty));
+        assert_eq!(display(ORDER, &[], &[]).as_deref(), Ok(empty));
         let bytes = [
             &[0x48, 1][..],                                                   // status
             &[0x12, 3, 0x0a, 1, b'a'],                                        // an item
@@ -404,11 +419,11 @@ mod tests {
             r#"{"id":-1,"items":[{"sku":"a"}],"steps":[-1,1,-2],"states":{"k":7},"card":"x","#,
             r#""at":"1970-01-01T00:00:01.00000001Z","paid":false,"status":"DONE"}"#,
         ];
-        assert_eq!(shown(ORDER, &[0], &bytes.concat()), Ok(expected.concat()));
+        assert_eq!(display(ORDER, &[0], &bytes.concat()), Ok(expected.concat()));
         let size = [0x0a, 5, 0x0d, 0, 0, 0x20, 0x40];
-        assert_eq!(shown(ORDER, &[1], &size).as_deref(), Ok(r#"{"size":{"width":2.5}}"#));
-        assert_eq!(shown(ORDER, &[0, 0, 0], &size[2..]).as_deref(), Ok(r#"{"width":2.5}"#));
-        assert_eq!(shown(ORDER, &[2], &[]), Err("the schema has no message [2]".to_owned()));
+        assert_eq!(display(ORDER, &[1], &size).as_deref(), Ok(r#"{"size":{"width":2.5}}"#));
+        assert_eq!(display(ORDER, &[0, 0, 0], &size[2..]).as_deref(), Ok(r#"{"width":2.5}"#));
+        assert_eq!(display(ORDER, &[2], &[]), Err("the schema has no message [2]".to_owned()));
     }
 
     /// Covers proto2 groups and Google's well-known types.
@@ -420,9 +435,9 @@ mod tests {
             extensions 100 to max;
         }
         extend M { optional int32 c = 100; }"#;
-        assert_eq!(shown(old, &[], &[]).as_deref(), Ok(r#"{"Part":[]}"#));
+        assert_eq!(display(old, &[], &[]).as_deref(), Ok(r#"{"Part":[]}"#));
         let group = [0x13, 0x1a, 1, b'x', 0x14];
-        assert_eq!(shown(old, &[], &group).as_deref(), Ok(r#"{"Part":[{"b":"x"}]}"#));
+        assert_eq!(display(old, &[], &group).as_deref(), Ok(r#"{"Part":[{"b":"x"}]}"#));
         let known = r#"syntax = "proto3";
             import "google/protobuf/struct.proto"; import "google/protobuf/wrappers.proto";
             import "google/protobuf/duration.proto"; import "confluent/type/decimal.proto";
@@ -435,7 +450,7 @@ mod tests {
             &[0x22, 6, 0x0a, 2, 0x04, 0xd2, 0x18, 2],
         ];
         let expected = r#"{"s":{"n":null,"t":"hi"},"i":0,"d":"-0.5s","c":"12.34"}"#;
-        assert_eq!(shown(known, &[], &bytes.concat()).as_deref(), Ok(expected));
+        assert_eq!(display(known, &[], &bytes.concat()).as_deref(), Ok(expected));
     }
 
     /// A few bytes must not exhaust the broker's memory or stack.
@@ -448,24 +463,24 @@ mod tests {
             let length = [(length & 0x7f) as u8 | 0x80, (length >> 7) as u8];
             deep = [&[0x0a][..], &length, &deep].concat();
         }
-        let told = shown(text, &[], &deep).unwrap_err();
-        assert!(told.starts_with("it is nested more than 64 levels deep"), "{told}");
+        let reported = display(text, &[], &deep).unwrap_err();
+        assert!(reported.starts_with("it is nested more than 64 levels deep"), "{reported}");
         let many = [0x12, 0].repeat(500);
         assert_eq!(
-            shown(text, &[], &many),
+            display(text, &[], &many),
             Err("its JSON has more than 1000 bytes, in \"n\"".to_owned())
         );
         let long = [0x12, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-        assert_eq!(shown(text, &[], &long), Err("it is truncated".into()));
+        assert_eq!(display(text, &[], &long), Err("it is truncated".into()));
         let groups = [0x0b].repeat(1_000);
-        assert_eq!(shown(text, &[], &groups), Err("its groups are nested too deeply".into()));
+        assert_eq!(display(text, &[], &groups), Err("its groups are nested too deeply".into()));
         let nested = "message M {".repeat(10_000);
-        let told = shown(&nested, &[], &[]).unwrap_err();
-        assert_eq!(told, "the messages of the schema are nested too deeply");
+        let reported = display(&nested, &[], &[]).unwrap_err();
+        assert_eq!(reported, "the messages of the schema are nested too deeply");
         for text in
             ["message", "message M { int32 a }", "{", "\"", "/*", "message M { x.y z = 1; }"]
         {
-            assert!(shown(text, &[], &[]).is_err(), "{text}");
+            assert!(display(text, &[], &[]).is_err(), "{text}");
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::tokens::{Token, Tokens};
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 use crate::names::full_name;
 
 /// The maximum nesting depth of messages.
@@ -53,7 +53,7 @@ pub struct SourceField<'a> {
 ///
 /// # Errors
 /// If it is not a valid `.proto` file.
-pub fn parse(text: &str) -> Result<SourceFile<'_>, Misfit> {
+pub fn parse(text: &str) -> Result<SourceFile<'_>, DecodeFailure> {
     let mut tokens = Tokens(text);
     let mut file = SourceFile::default();
     let mut package = "";
@@ -94,7 +94,7 @@ impl<'a> SourceFile<'a> {
         tokens: &mut Tokens<'a>,
         (scope, name): (&str, &str),
         depth: usize,
-    ) -> Result<usize, Misfit> {
+    ) -> Result<usize, DecodeFailure> {
         if depth > MAX_DEPTH {
             return Err("the messages of the schema are nested too deeply".into());
         }
@@ -155,7 +155,7 @@ impl<'a> SourceFile<'a> {
         first: &'a str,
         tokens: &mut Tokens<'a>,
         is_in_oneof: bool,
-    ) -> Result<(SourceField<'a>, bool), Misfit> {
+    ) -> Result<(SourceField<'a>, bool), DecodeFailure> {
         let is_repeated = first == "repeated";
         let has_label = is_repeated || matches!(first, "optional" | "required");
         let kind = if has_label { tokens.word()? } else { first };
@@ -184,7 +184,7 @@ impl<'a> SourceFile<'a> {
         Ok((SourceField { name, number, kind, key, is_repeated, has_presence }, is_group))
     }
 
-    fn enumeration(&mut self, tokens: &mut Tokens<'a>, scope: &str) -> Result<(), Misfit> {
+    fn enumeration(&mut self, tokens: &mut Tokens<'a>, scope: &str) -> Result<(), DecodeFailure> {
         let name = full_name(scope, tokens.word()?)?;
         let mut values = EnumType::new();
         tokens.sign('{')?;
@@ -208,7 +208,7 @@ impl<'a> SourceFile<'a> {
     }
 }
 
-fn skip_options(tokens: &mut Tokens<'_>) -> Result<(), Misfit> {
+fn skip_options(tokens: &mut Tokens<'_>) -> Result<(), DecodeFailure> {
     while !tokens.skips(']')? {
         tokens.next()?.ok_or("the options of a group are not closed")?;
     }

@@ -1,6 +1,6 @@
 //! The tokenizer for `.proto` files. It skips comments.
 
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 /// A word, a string or a punctuation character.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Tokens<'a>(pub &'a str);
 
 impl<'a> Tokens<'a> {
     /// Returns the next token; `None` at the end.
-    pub fn next(&mut self) -> Result<Option<Token<'a>>, Misfit> {
+    pub fn next(&mut self) -> Result<Option<Token<'a>>, DecodeFailure> {
         self.skip_blanks()?;
         let Some(first) = self.0.chars().next() else { return Ok(None) };
         let is_word = |letter: char| letter.is_ascii_alphanumeric() || "_.+-".contains(letter);
@@ -43,7 +43,7 @@ impl<'a> Tokens<'a> {
         Ok(Some(token))
     }
 
-    fn skip_blanks(&mut self) -> Result<(), Misfit> {
+    fn skip_blanks(&mut self) -> Result<(), DecodeFailure> {
         loop {
             self.0 = self.0.trim_start();
             if let Some(comment) = self.0.strip_prefix("//") {
@@ -58,12 +58,12 @@ impl<'a> Tokens<'a> {
     }
 
     /// Returns the next token without consuming it.
-    pub fn peek(&self) -> Result<Option<Token<'a>>, Misfit> {
+    pub fn peek(&self) -> Result<Option<Token<'a>>, DecodeFailure> {
         self.clone().next()
     }
 
     /// Consumes the next token if it is this character.
-    pub fn skips(&mut self, sign: char) -> Result<bool, Misfit> {
+    pub fn skips(&mut self, sign: char) -> Result<bool, DecodeFailure> {
         let is_next = self.peek()? == Some(Token::Sign(sign));
         if is_next {
             self.next()?;
@@ -72,7 +72,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Consumes a required character.
-    pub fn sign(&mut self, expected: char) -> Result<(), Misfit> {
+    pub fn sign(&mut self, expected: char) -> Result<(), DecodeFailure> {
         match self.next()? {
             Some(Token::Sign(sign)) if sign == expected => Ok(()),
             _ => Err(format!("the schema lacks a {expected:?}").into()),
@@ -80,7 +80,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Consumes a required name or number.
-    pub fn word(&mut self) -> Result<&'a str, Misfit> {
+    pub fn word(&mut self) -> Result<&'a str, DecodeFailure> {
         match self.next()? {
             Some(Token::Word(word)) => Ok(word),
             _ => Err("the schema lacks a name".into()),
@@ -88,7 +88,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Skips the remainder of a statement, up to a semicolon outside of brackets.
-    pub fn skip_statement(&mut self) -> Result<(), Misfit> {
+    pub fn skip_statement(&mut self) -> Result<(), DecodeFailure> {
         let mut open = 0_usize;
         while let Some(token) = self.next()? {
             match token {
@@ -102,7 +102,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Skips everything up to the end of the next block in braces.
-    pub fn skip_block(&mut self) -> Result<(), Misfit> {
+    pub fn skip_block(&mut self) -> Result<(), DecodeFailure> {
         let mut open = 0_usize;
         while let Some(token) = self.next()? {
             match token {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::source::{self, EnumType, SourceFile, SourceMessage};
 use super::well_known;
-use crate::decode_failure::Misfit;
+use crate::decode_failure::DecodeFailure;
 
 /// A schema, with the messages of the schemas that it imports.
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl ProtobufSchema {
     ///
     /// # Errors
     /// If a text is not a schema, or a field has a type that none of them defines.
-    pub fn parse(imported: &[(&str, &str)], text: &str) -> Result<Self, Misfit> {
+    pub fn parse(imported: &[(&str, &str)], text: &str) -> Result<Self, DecodeFailure> {
         let files: Result<Vec<_>, _> =
             imported.iter().map(|(_, text)| source::parse(text)).collect();
         let (mut files, main) = (files?, source::parse(text)?);
@@ -121,7 +121,7 @@ impl ProtobufSchema {
     }
 
     /// Resolves the type of each field.
-    fn link(files: Vec<SourceFile<'_>>) -> Result<Self, Misfit> {
+    fn link(files: Vec<SourceFile<'_>>) -> Result<Self, DecodeFailure> {
         let mut schema = Self { messages: Vec::new(), enums: Vec::new(), top: Vec::new() };
         let mut names = HashMap::new();
         let mut fields = Vec::new();
@@ -207,7 +207,7 @@ impl ProtobufSchema {
 }
 
 /// Resolves the type that a field names, searching the message first and then its enclosing scopes.
-fn kind(name: &str, message: &str, names: &HashMap<String, Named>) -> Result<Kind, Misfit> {
+fn kind(name: &str, message: &str, names: &HashMap<String, Named>) -> Result<Kind, DecodeFailure> {
     if let Some(scalar) = Scalar::from_name(name) {
         return Ok(Kind::Scalar(scalar));
     }

@@ -179,10 +179,11 @@ impl LogDirectory {
         // The process was killed while it created the log, or the file was lost. Every log has the
         // file, Kafka's too, and it is durable before any record is. So records without it may
         // belong to an older topic of that name, unless the topic's id is known in another way.
-        let is_told = expected.is_reserved() || mark.is_some_and(|mark| mark.topic_id == expected);
+        let is_notified =
+            expected.is_reserved() || mark.is_some_and(|mark| mark.topic_id == expected);
         let holds_records = recovery::holds_records(&*self.registry.environment.disk, directory);
         let holds_records = self.registry.environment.check_io("list a log", holds_records)?;
-        if holds_records && !is_told {
+        if holds_records && !is_notified {
             return Err(OpenLogError::TopicIdMissing { expected });
         }
         self.write_topic_id(directory, expected)?;

@@ -188,12 +188,12 @@ impl LogRegistry {
     /// Syncs the whole file system. Returns false if the system does not support that.
     fn sync_together(&self, dirty: &[&Arc<LogState>]) -> Result<bool, StorageError> {
         let mut begun: Vec<(&Arc<LogState>, Offset)> = Vec::with_capacity(dirty.len());
-        let mut refused = Ok(());
+        let mut rejected = Ok(());
         for state in dirty {
             match state.begin_sync_all() {
                 Ok(Some(end)) => begun.push((state, end)),
                 Ok(None) => {}
-                Err(error) => refused = Err(error),
+                Err(error) => rejected = Err(error),
             }
         }
         let environment = &self.environment;
@@ -206,7 +206,7 @@ impl LogRegistry {
             synced => synced
                 .map_err(|error| environment.health.classify_sync_failure("syncfs", &error))?,
         }
-        refused.map(|()| true)
+        rejected.map(|()| true)
     }
 
     pub(crate) fn write_checkpoint(

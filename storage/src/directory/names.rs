@@ -40,6 +40,6 @@ pub(super) fn holds_only_files(disk: &dyn Disk, directory: &Path) -> io::Result<
 }
 
 pub(super) fn is_valid_name(topic: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    (1..=249).contains(&topic.len()) && topic.bytes().all(is_legal) && topic != "." && topic != ".."
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    (1..=249).contains(&topic.len()) && topic.bytes().all(is_valid) && topic != "." && topic != ".."
 }

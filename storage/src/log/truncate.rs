@@ -352,7 +352,7 @@ impl LogState {
     /// A retry may find space, or no readers.
     fn check_space_for_copy(&self, cut: &Segment) -> Result<(), StorageError> {
         let mut poller = Poller::new(FULL_DISK_READER_WAIT);
-        while !self.has_room_for(cut.size()) && cut.has_readers() {
+        while !self.has_space_for(cut.size()) && cut.has_readers() {
             if !poller.pause() {
                 return Err(StorageError::Full);
             }
@@ -362,7 +362,7 @@ impl LogState {
 
     /// Returns whether a copy of `bytes` bytes fits on the disk. True if the disk does not report
     /// its space.
-    fn has_room_for(&self, bytes: u64) -> bool {
+    fn has_space_for(&self, bytes: u64) -> bool {
         let space = self.environment.disk.space(&self.environment.root);
         space.ok().flatten().is_none_or(|space| space.usable_bytes > bytes)
     }
@@ -378,14 +378,14 @@ impl LogState {
         let environment = &self.environment;
         environment.descriptors.close(old.file_id);
         let bytes = short.size();
-        let patience = if !self.has_room_for(bytes) {
+        let timeout = if !self.has_space_for(bytes) {
             FULL_DISK_READER_WAIT
         } else if bytes < WORTH_WAITING_BYTES as u64 {
             Duration::ZERO
         } else {
             READER_WAIT
         };
-        if wait_until_released(old, patience) {
+        if wait_until_released(old, timeout) {
             // Regardless of the error code, part of the file may be gone.
             let cut = self.cut_in_place(file, bytes);
             return cut

@@ -47,7 +47,7 @@ fn all(log: &Log) -> Vec<Found> {
     consume(log, Offset(0), 700, false)
 }
 
-fn shown(records: &[Found]) -> Vec<(i64, String)> {
+fn display(records: &[Found]) -> Vec<(i64, String)> {
     let key = |found: &Found| String::from_utf8(found.pair.0.clone()).unwrap();
     records.iter().map(|found| (found.offset, key(found))).collect()
 }
@@ -55,7 +55,7 @@ fn shown(records: &[Found]) -> Vec<(i64, String)> {
 fn is(records: &[Found], expected: &[(i64, &str)]) {
     let expected: Vec<(i64, String)> =
         expected.iter().map(|(offset, key)| (*offset, (*key).to_owned())).collect();
-    assert_eq!(shown(records), expected);
+    assert_eq!(display(records), expected);
 }
 
 fn segment_count(root: &Path) -> usize {
@@ -185,7 +185,7 @@ fn aborted_records_go_and_markers_follow() {
     write(&mut world.log, writer, &[pair("c", Some("committed"))]);
     end(&mut world.log, 5, 0, ControlType::Commit);
     let left = |world: &CompactionFixture, committed| {
-        shown(&consume(&world.log, Offset(0), 99, committed))
+        display(&consume(&world.log, Offset(0), 99, committed))
     };
     let keys = |expected: &[(i64, &str)]| -> Vec<(i64, String)> {
         expected.iter().map(|(offset, key)| (*offset, (*key).to_owned())).collect()
@@ -237,7 +237,7 @@ fn what_comes_before_an_open_transaction_ends_with_a_record() {
     compact(&world.log, after(0)).unwrap();
     let found = consume_by_records(&world.log, Offset(0), 300, Offset(3));
     is(&found, &[(0, "a"), (2, "b")]);
-    assert_eq!(shown(&consume(&world.log, Offset(0), 300, true)), [(0, "a".to_owned())]);
+    assert_eq!(display(&consume(&world.log, Offset(0), 300, true)), [(0, "a".to_owned())]);
 }
 
 /// Reopens the log without its derived files.
@@ -533,7 +533,7 @@ fn a_pass_can_be_stopped_and_its_log_deleted() {
 /// A truncation must not remove a running pass's new files as crash leftovers, or the pass would
 /// replace the old segments with nothing.
 #[test]
-fn a_truncation_behind_a_pass_leaves_its_files_alone() {
+fn a_truncation_beyond_a_pass_leaves_its_files_alone() {
     let mut world = world(compacted());
     for number in 0..60 {
         let key = format!("k{}", number / 2);

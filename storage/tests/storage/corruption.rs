@@ -70,7 +70,7 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
     };
     let reader = log.reader();
     let offsets = reader.offsets();
-    let (mut offset, mut shown) = (offsets.log_start_offset, 0);
+    let (mut offset, mut displayed) = (offsets.log_start_offset, 0);
     while offset < offsets.log_end_offset {
         let limit = ReadLimit::new(offsets.log_end_offset, 700);
         let slice = match reader.read(offset, limit) {
@@ -90,7 +90,7 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
                 let record = record.unwrap();
                 let found = batch.base_offset().plus(i64::from(record.offset_delta));
                 if found >= offset {
-                    shown += 1;
+                    displayed += 1;
                     // The checksum does not cover a batch's offset, so only the order can reveal
                     // damage.
                     let expected = written.iter().find(|(offset, _)| *offset == found);
@@ -109,7 +109,7 @@ fn check(root: &Path, written: &LogRecords, at: &str) -> usize {
         end,
         "{at}"
     );
-    shown
+    displayed
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -148,11 +148,11 @@ fn damage(way: &str, rounds: u64, change: impl Fn(&Path, &mut Rng) -> bool) {
                 let is_derived = change(&damaged, &mut random)
                     || name.extension().is_none_or(|extension| extension != "log");
                 let at = format!("{way} {} round {round} {is_lossless}", name.display());
-                let shown = check(root.path(), &written, &at);
+                let displayed = check(root.path(), &written, &at);
                 let is_metadata = name.ends_with("partition.metadata");
                 let is_start = name.ends_with("log-start-offset-checkpoint");
                 if is_derived && !is_metadata && !is_start {
-                    assert_eq!(shown, written.len(), "{at}: records are missing");
+                    assert_eq!(displayed, written.len(), "{at}: records are missing");
                 }
             }
         }

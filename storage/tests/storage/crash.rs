@@ -295,14 +295,14 @@ fn a_full_disk_rejects_appends_and_recovers() {
     let mut count = 0;
     let reserve = (64 << 20).min(directory.usage().space.unwrap().total_bytes / 64);
     disk.limit_space(Some(reserve + (300 << 10)));
-    let refused = loop {
+    let rejected = loop {
         match append(&mut log, std::slice::from_ref(&value)) {
             Ok(_) => count += 1,
             Err(error) => break error,
         }
         assert!(count < 1000);
     };
-    assert_eq!(refused, AppendError::Storage(StorageError::Full));
+    assert_eq!(rejected, AppendError::Storage(StorageError::Full));
     assert!(count > 20, "the last kilobytes are used too: {count}");
     assert!(!directory.is_offline());
     for _ in 0..3 {

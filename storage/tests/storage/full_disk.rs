@@ -142,7 +142,7 @@ fn what_could_not_be_saved_is_saved_later() {
         log.advance_log_start_offset(Offset(2)).unwrap();
         let before = disk.steps();
         disk.fail_in(step, FULL);
-        let refused = directory.maintain();
+        let rejected = directory.maintain();
         if disk.steps() - before < step {
             assert!(step > 40, "too few steps to mean anything: {step}");
             break;
@@ -153,7 +153,7 @@ fn what_could_not_be_saved_is_saved_later() {
         }
         append_until(&mut log, RECORDS);
         let expected = derived(&log);
-        directory.maintain().unwrap_or_else(|error| panic!("{refused:?} at {step}: {error}"));
+        directory.maintain().unwrap_or_else(|error| panic!("{rejected:?} at {step}: {error}"));
         assert_eq!(derived(&log), expected, "step {step}");
         drop((log, directory));
         for is_lossless in [true, false] {
@@ -162,7 +162,7 @@ fn what_could_not_be_saved_is_saved_later() {
             }
             let directory = open_directory(root.path(), Arc::new(RealDisk));
             let log = open_log(&directory, config.clone());
-            assert_eq!(derived(&log), expected, "after {refused:?} at step {step}");
+            assert_eq!(derived(&log), expected, "after {rejected:?} at step {step}");
         }
     }
 }

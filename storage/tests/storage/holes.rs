@@ -84,7 +84,7 @@ fn every_offset_leads_to_the_next_record() {
 /// Clients that wait for their position to reach the end must get there, and must not miss a
 /// following record.
 #[test]
-fn where_no_record_is_left_the_last_empty_batch_tells_the_end() {
+fn where_no_record_is_left_the_last_empty_batch_marks_the_end() {
     let root = tempfile::tempdir().unwrap();
     let directory = open_directory(root.path(), Arc::new(RealDisk));
     let segments: &[&[(i64, [bool; 2])]] = &[&[(0, WHOLE), (2, EMPTY)], &[(4, EMPTY), (6, EMPTY)]];

@@ -398,8 +398,8 @@ fn records_are_found_by_time() {
         let reader = log.reader();
         for number in 0..600i64 {
             let time = Timestamp(1000 + number * 5);
-            for asked in [time, Timestamp(time.0 - 4)] {
-                let found = reader.offset_for_timestamp(asked, Offset(600)).unwrap().unwrap();
+            for requested in [time, Timestamp(time.0 - 4)] {
+                let found = reader.offset_for_timestamp(requested, Offset(600)).unwrap().unwrap();
                 assert_eq!((found.offset, found.timestamp), (Offset(number), time));
             }
         }
@@ -715,7 +715,7 @@ fn an_epoch_begins_before_anything_is_written_in_it() {
 /// `preallocate` takes effect, releases its blocks once the segment is full, and does not fill the
 /// disk.
 #[test]
-fn a_segment_is_allocated_whole_where_that_is_asked_for() {
+fn a_segment_is_fully_preallocated_if_configured() {
     use std::os::unix::fs::MetadataExt;
 
     use milena_storage::disk::{Disk, FaultDisk};

@@ -105,12 +105,13 @@ fn compaction_goes_on_during_a_move() {
         let mut log = log;
         (0..40).for_each(|_| change(&mut random, &mut log));
         let moved = relocate(&mut random, (directories, log), 60, &mut change);
-        let shown = |log: &Log| crate::support::keyed::table(&consume(log, Offset(0), 900, true));
-        assert_eq!(shown(&moved.1), table, "seed {seed}");
+        let displayed =
+            |log: &Log| crate::support::keyed::table(&consume(log, Offset(0), 900, true));
+        assert_eq!(displayed(&moved.1), table, "seed {seed}");
         assert_eq!(moved.1.first_open_transaction_offset(), None, "seed {seed}");
         let mut log = reopen(root.path(), moved, config);
         log.update_high_watermark(log.log_end_offset());
-        assert_eq!(shown(&log), table, "seed {seed}, after a restart");
+        assert_eq!(displayed(&log), table, "seed {seed}, after a restart");
     }
     assert!(passes > 60, "{passes}");
 }

@@ -14,7 +14,7 @@ use milena_storage::{Disk, LogConfig, RealDisk};
 use parking_lot::Mutex;
 
 /// How long a rename waits to be released.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A disk whose segment renames block until the test releases them.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Disk for SlowDisk {
         });
         if is_slow {
             let _ = self.begun.send(());
-            let let_go = self.goes_on.lock().recv_timeout(PATIENCE);
+            let let_go = self.goes_on.lock().recv_timeout(TIMEOUT);
             let_go.map_err(|_| io::Error::other("the other thread did not go on"))?;
         }
         RealDisk.rename(from, to)

@@ -54,7 +54,7 @@ fn what_another_kernel_lost_stays_lost() {
 /// Exiting before the controller's registration response must not make the next process count as
 /// having lost records.
 #[test]
-fn a_registration_without_an_answer_is_left_to_the_next_process() {
+fn a_registration_without_a_response_is_left_to_the_next_process() {
     let root = tempfile::tempdir().unwrap();
     let incarnation = Uuid::from_u128(5 << 64);
     first_process(root.path(), &FaultDisk::new(), |directory| {
@@ -170,7 +170,7 @@ fn a_log_that_cannot_be_cut_is_whole_or_offline() {
 
 /// A slow consumer on a full disk must not take all of the broker's logs offline.
 #[test]
-fn a_log_with_a_reader_is_cut_once_there_is_room() {
+fn a_log_with_a_reader_is_truncated_once_there_is_space() {
     let root = tempfile::tempdir().unwrap();
     let disk = FaultDisk::new();
     let directory = open_directory(root.path(), Arc::new(disk.clone()));

@@ -12,12 +12,12 @@ use seccompiler::{
 
 /// A set of system calls that fail with an error instead of running.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct Rejection {
     calls: BTreeMap<i64, Vec<SeccompRule>>,
     error: i32,
 }
 
-impl Refusal {
+impl Rejection {
     /// Denies these calls, regardless of their arguments.
     pub fn of(calls: impl IntoIterator<Item = i64>, error: i32) -> Self {
         Self { calls: calls.into_iter().map(|call| (call, Vec::new())).collect(), error }
@@ -33,12 +33,12 @@ impl Refusal {
 }
 
 /// A named set of denied calls.
-pub type Case = (&'static str, Vec<Refusal>);
+pub type Case = (&'static str, Vec<Rejection>);
 
 /// Returns every case of calls that a system may deny to a broker process.
 pub fn optional_calls_of_a_process() -> Vec<Case> {
     // The standard library finds out once for a process whether there is `statx`.
-    let statx = Refusal::of([libc::SYS_statx], libc::EPERM);
+    let statx = Rejection::of([libc::SYS_statx], libc::EPERM);
     let mut cases = optional_calls();
     if let Some((_, all)) = cases.last_mut() {
         all.push(statx.clone());
@@ -52,14 +52,14 @@ pub fn optional_calls_of_a_process() -> Vec<Case> {
 pub fn optional_calls() -> Vec<Case> {
     // MADV_POPULATE_READ and MADV_POPULATE_WRITE were added in Linux 5.14.
     let populate = || {
-        let refused = |advice| Refusal::of_value(libc::SYS_madvise, advice, libc::EINVAL);
-        vec![refused(22), refused(23)]
+        let rejected = |advice| Rejection::of_value(libc::SYS_madvise, advice, libc::EINVAL);
+        vec![rejected(22), rejected(23)]
     };
-    let one = |call, error| vec![Refusal::of([call], error)];
+    let one = |call, error| vec![Rejection::of([call], error)];
     // From here on, syscall numbers are the same on every architecture; these were added in Linux
     // 5.1 and later.
     let first = libc::SYS_pidfd_send_signal;
-    let recent = Refusal::of(first..=first + 60, libc::ENOSYS);
+    let recent = Rejection::of(first..=first + 60, libc::ENOSYS);
     let mut cases = vec![
         ("populate", populate()),
         ("fallocate of a file system", one(libc::SYS_fallocate, libc::EOPNOTSUPP)),
@@ -71,16 +71,16 @@ pub fn optional_calls() -> Vec<Case> {
         ("getrandom", one(libc::SYS_getrandom, libc::ENOSYS)),
         ("calls since Linux 5.1", vec![recent]),
     ];
-    let all = cases.iter().flat_map(|(_, refusals)| refusals.clone()).collect();
+    let all = cases.iter().flat_map(|(_, rejections)| rejections.clone()).collect();
     cases.push(("all of them", all));
     cases
 }
 
 /// Runs `work` on a thread that is denied these calls, as are its child processes.
-pub fn refused<T: Send>(refusals: &[Refusal], work: impl FnOnce() -> T + Send) -> T {
+pub fn rejected<T: Send>(rejections: &[Rejection], work: impl FnOnce() -> T + Send) -> T {
     let machine = std::env::consts::ARCH.try_into().unwrap();
     let work = || {
-        for Refusal { calls, error } in refusals {
+        for Rejection { calls, error } in rejections {
             let error = SeccompAction::Errno(u32::try_from(*error).unwrap());
             let filter =
                 SeccompFilter::new(calls.clone(), SeccompAction::Allow, error, machine).unwrap();

@@ -76,15 +76,15 @@ impl RunHistory {
 
     /// Notes that a reader received a record.
     pub fn read(&self, reader: usize, partition: PartitionNumber, offset: i64, value: Vec<u8>) {
-        let shown = String::from_utf8_lossy(&value).into_owned();
-        self.note(None, format_args!("reader {reader} gets {shown} at {partition}/{offset}"));
+        let displayed = String::from_utf8_lossy(&value).into_owned();
+        self.note(None, format_args!("reader {reader} gets {displayed} at {partition}/{offset}"));
         self.0.borrow_mut().read.push((reader, partition, offset, value));
     }
 
     /// Notes that an auditor received a copy.
     pub fn audited(&self, auditor: usize, partition: PartitionNumber, offset: i64, value: Vec<u8>) {
-        let shown = String::from_utf8_lossy(&value).into_owned();
-        self.note(None, format_args!("auditor {auditor} gets {shown} at {partition}/{offset}"));
+        let displayed = String::from_utf8_lossy(&value).into_owned();
+        self.note(None, format_args!("auditor {auditor} gets {displayed} at {partition}/{offset}"));
         self.0.borrow_mut().audited.push((auditor, partition, offset, value));
     }
 

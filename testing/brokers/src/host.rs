@@ -189,20 +189,21 @@ impl BrokerProcess {
             Ok(node) => {
                 let history = self.history.clone();
                 let ready = |_: &_| history.note(None, format_args!("{} serves", name(self.node)));
-                let asked = Cell::new(false);
+                let requested = Cell::new(false);
                 // The node waits for a signal again during controlled shutdown, and a second one
                 // would terminate it immediately.
-                let told = || {
-                    let (must_stop, is_told) = (self.must_stop.clone(), asked.replace(true));
+                let reported = || {
+                    let (must_stop, is_notified) =
+                        (self.must_stop.clone(), requested.replace(true));
                     async move {
-                        if is_told {
+                        if is_notified {
                             std::future::pending::<()>().await;
                         }
                         wait_until_set(must_stop).await;
                         Ok(())
                     }
                 };
-                let served = node.serve_until(told, ready).await;
+                let served = node.serve_until(reported, ready).await;
                 self.history.note(None, format_args!("{who} stops: {served:?}"));
             }
             Err(error) => self.history.note(None, format_args!("{who} does not start: {error}")),

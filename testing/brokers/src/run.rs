@@ -371,7 +371,7 @@ impl ClusterSimulation {
         self.dropping.retain(|way| {
             let is_over = *way == (one, other) || *way == (other, one);
             if is_over {
-                tcp::mend(way.1);
+                tcp::reconnect(way.1);
             }
             !is_over
         });
@@ -400,7 +400,7 @@ impl ClusterSimulation {
 impl Drop for ClusterSimulation {
     fn drop(&mut self) {
         for (_, to) in self.dropping.drain(..) {
-            tcp::mend(to);
+            tcp::reconnect(to);
         }
     }
 }

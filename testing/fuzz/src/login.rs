@@ -1,7 +1,7 @@
 //! Messages that clients send before they are authenticated, and the files that configure
 //! authentication.
 
-use milena_auth::http::HttpAnswer;
+use milena_auth::http::HttpResponse;
 use milena_auth::jaas::JaasConfig;
 use milena_auth::sasl::decoy::DecoyKey;
 use milena_auth::sasl::oauthbearer::{self, OAuthBearerLogin};
@@ -41,7 +41,7 @@ const FILES: [fn(&[u8]) -> bool; 6] = [
     |bytes| CertificateStore::read(bytes).is_ok(),
     |bytes| subject(bytes).is_some(),
     |bytes| KeySet::read(bytes).is_ok(),
-    |bytes| HttpAnswer::read(bytes, true).is_ok(),
+    |bytes| HttpResponse::read(bytes, true).is_ok(),
 ];
 
 /// A server's authentication state.

@@ -36,10 +36,10 @@ pub fn cluster_with_one_live_replica() -> (Cluster, Connection) {
 }
 
 /// Sets `min.insync.replicas` of the strict topic, and waits until its batches get this error code.
-pub fn require_min_insync(connection: &mut Connection, copies: &str, answer: ErrorCode) {
+pub fn require_min_insync(connection: &mut Connection, copies: &str, response: ErrorCode) {
     let settings = [("min.insync.replicas", copies)];
     assert!(alter(connection, TOPIC, STRICT, &settings).is_none());
     until("the setting holds", || {
-        produce(connection, STRICT, batch(&[now_ms()]), -1).error_code == answer
+        produce(connection, STRICT, batch(&[now_ms()]), -1).error_code == response
     });
 }

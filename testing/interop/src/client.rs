@@ -32,7 +32,7 @@ pub fn run(
     session.topics()?;
     session.records()?;
     session.positions()?;
-    session.refusals()?;
+    session.rejections()?;
     session.groups()?;
     session.transactions()?;
     session.cluster()?;
@@ -183,7 +183,7 @@ impl CliSession<'_> {
         self.checks.expect_contains("trim removes all records", &["\"first_offset\": 12"], &said)
     }
 
-    fn refusals(&mut self) -> TaskResult {
+    fn rejections(&mut self) -> TaskResult {
         self.run_ok("topic create narrow -c max.message.bytes=1000")?;
         let records = (0..60).map(|number| "x".repeat(if number % 3 == 0 { 2000 } else { 5 }));
         let input: String = records.map(|record| record + "\n").collect();

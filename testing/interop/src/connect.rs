@@ -21,9 +21,9 @@ use super::kafka::{self, KafkaTools};
 use super::server::{TestServer, TestedBroker};
 
 /// How long a change may take: a worker starts, or the group waits for a dead one.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a worker may take to respond.
-const ANSWER: Duration = Duration::from_secs(20);
+const RESPONSE: Duration = Duration::from_secs(20);
 /// The number of lines that are written at once.
 const LINES: usize = 2000;
 /// The topic between the two files.
@@ -72,14 +72,14 @@ pub fn standalone(
     checks.expect_eventually(
         "lines go through a topic into a file",
         files.expected_lines(),
-        PATIENCE,
+        TIMEOUT,
         || files.read(),
     )?;
     files.write()?;
     checks.expect_eventually(
         "lines that are added later do too",
         files.expected_lines(),
-        PATIENCE,
+        TIMEOUT,
         || files.read(),
     )?;
     worker.stop()?;
@@ -88,10 +88,10 @@ pub fn standalone(
     checks.expect_eventually(
         "a restarted worker continues at its offset",
         files.expected_lines(),
-        PATIENCE,
+        TIMEOUT,
         || files.read(),
     )?;
-    checks.expect_eventually("its connectors run again", RUNNING, PATIENCE, || {
+    checks.expect_eventually("its connectors run again", RUNNING, TIMEOUT, || {
         worker.connector_states()
     })
 }
@@ -119,17 +119,17 @@ pub fn distributed(
         ConnectWorker::start(&tools, server.address(), scratch.path(), name, &own, &[])
     };
     let first = start("first")?;
-    checks.expect_eventually("a worker has no connectors", "[]", PATIENCE, || {
+    checks.expect_eventually("a worker has no connectors", "[]", TIMEOUT, || {
         first.http_get("connectors")
     })?;
     first.put(&files.source())?;
     first.put(&files.sink())?;
-    checks.expect_eventually("connectors run", RUNNING, PATIENCE, || first.connector_states())?;
+    checks.expect_eventually("connectors run", RUNNING, TIMEOUT, || first.connector_states())?;
     files.write()?;
     checks.expect_eventually(
         "lines go through a topic into a file",
         files.expected_lines(),
-        PATIENCE,
+        TIMEOUT,
         || files.read(),
     )?;
     for topic in ["connect-configs", "connect-offsets", "connect-status"] {
@@ -149,31 +149,31 @@ pub fn distributed(
     files.write()?;
 
     let second = start("second")?;
-    checks.expect_eventually("another worker finds the connectors", RUNNING, PATIENCE, || {
+    checks.expect_eventually("another worker finds the connectors", RUNNING, TIMEOUT, || {
         second.connector_states()
     })?;
-    checks.expect_eventually("it continues the copy", files.expected_lines(), PATIENCE, || {
+    checks.expect_eventually("it continues the copy", files.expected_lines(), TIMEOUT, || {
         files.read()
     })?;
 
     let third = start("third")?;
-    checks.expect_eventually("two workers share the tasks", "2 workers", PATIENCE, || {
+    checks.expect_eventually("two workers share the tasks", "2 workers", TIMEOUT, || {
         third.active_worker_count()
     })?;
     files.write()?;
-    checks.expect_eventually("they continue the copy", files.expected_lines(), PATIENCE, || {
+    checks.expect_eventually("they continue the copy", files.expected_lines(), TIMEOUT, || {
         files.read()
     })?;
     drop(second);
-    checks.expect_eventually("the remaining worker takes over", "1 workers", PATIENCE, || {
+    checks.expect_eventually("the remaining worker takes over", "1 workers", TIMEOUT, || {
         third.active_worker_count()
     })?;
-    checks.expect_eventually("all connectors run again", RUNNING, PATIENCE, || {
+    checks.expect_eventually("all connectors run again", RUNNING, TIMEOUT, || {
         third.connector_states()
     })?;
     files.write()?;
     // A worker that was killed may have written lines whose offsets were not committed yet.
-    checks.expect_eventually("nothing is lost", files.expected_lines(), PATIENCE, || {
+    checks.expect_eventually("nothing is lost", files.expected_lines(), TIMEOUT, || {
         files.read_deduplicated()
     })?;
     let said = tools
@@ -189,7 +189,7 @@ pub fn distributed(
     )?;
 
     third.delete("source")?;
-    checks.expect_eventually("a connector is deleted", "[\"sink\"]", PATIENCE, || {
+    checks.expect_eventually("a connector is deleted", "[\"sink\"]", TIMEOUT, || {
         third.http_get("connectors")
     })
 }
@@ -320,7 +320,7 @@ impl ConnectWorker {
     }
 
     fn curl(&self, how: &[&str], path: &str) -> TaskResult<String> {
-        ExternalProgram::new("curl", ANSWER)
+        ExternalProgram::new("curl", RESPONSE)
             .args(["--silent", "--show-error", "--fail-with-body"])
             .args(how)
             .arg(format!("{}/{path}", self.address))

@@ -11,7 +11,7 @@ use super::server::{TestServer, TestedBroker};
 use super::tools::KafkaToolSession;
 
 /// How long a move may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the suite.
 ///
@@ -43,7 +43,7 @@ pub fn run(
         let execute = ["--execute", "--replica-alter-log-dirs-throttle", "50000000"];
         session.run(REASSIGNMENT, &[&execute[..], &which].concat())?;
         let expected = "Reassignment of replica moved-0-1 completed successfully.";
-        let found = poll_until(expected, PATIENCE, || {
+        let found = poll_until(expected, TIMEOUT, || {
             let said = session.run(REASSIGNMENT, &[&["--verify"], &which[..]].concat())?;
             Ok(said.lines().find(|line| line.contains("moved-0-1")).unwrap_or_default().to_owned())
         });

@@ -24,7 +24,7 @@ const COUNT: usize = 300;
 /// The number of records that each group reads from each broker.
 const READ: usize = 100;
 /// How long it may take until the offsets of a group are available.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TOPIC: &str = "orders";
 /// Two groups. The hashes of their names, which select the partition of their offsets, have
 /// different signs.
@@ -159,7 +159,7 @@ fn check_group_offsets(
             let row = said.lines().find(|line| line.starts_with(group)).unwrap_or(&said);
             Ok(row.split_whitespace().nth(3).unwrap_or_default().to_owned())
         };
-        checks.expect_eventually(&format!("{name}: {group}"), read, PATIENCE, ask)?;
+        checks.expect_eventually(&format!("{name}: {group}"), read, TIMEOUT, ask)?;
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ const SETTINGS: [&str; 3] = [
     "broker.heartbeat.interval.ms=500",
 ];
 /// How long a change may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the program with the Admin may take.
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -116,7 +116,7 @@ impl KafkaToolSession<'_> {
 
     /// Checks with Kafka's tool that exactly these nodes vote, or soon will.
     fn check_voters(&mut self, name: &str, expected: &str) -> TaskResult {
-        let found = poll_until(expected, PATIENCE, || {
+        let found = poll_until(expected, TIMEOUT, || {
             Ok(voter_ids(&self.run(QUORUM, &["describe", "--status"])?))
         });
         self.checks.expect_equal(name, expected, found)
@@ -157,7 +157,7 @@ impl KafkaToolSession<'_> {
         expected: &str,
         arguments: &[&str],
     ) -> TaskResult {
-        let said = poll_until(expected, PATIENCE, || {
+        let said = poll_until(expected, TIMEOUT, || {
             Ok(collapse_whitespace(&self.run(QUORUM, arguments)?))
         });
         self.checks.expect_equal(name, expected, said)
@@ -166,7 +166,7 @@ impl KafkaToolSession<'_> {
     /// Lists a dead broker with Kafka's tool, and unregisters it.
     fn unregister_dead_broker(&mut self, id: &str, address: &str) -> TaskResult {
         let expected = format!("{id} {} null fenced broker", address.replace(':', " "));
-        let found = poll_until(&expected, PATIENCE, || self.endpoint(id));
+        let found = poll_until(&expected, TIMEOUT, || self.endpoint(id));
         self.checks.expect_equal(
             "kafka-cluster list-endpoints, of a dead broker",
             &expected,
@@ -175,7 +175,7 @@ impl KafkaToolSession<'_> {
         let said = self.cluster_tool("unregister", &["--id", id])?;
         let expected = format!("Broker {id} is no longer registered.");
         self.checks.expect_equal("kafka-cluster unregister", expected, said.trim())?;
-        let found = poll_until("", PATIENCE, || self.endpoint(id));
+        let found = poll_until("", TIMEOUT, || self.endpoint(id));
         self.checks.expect_equal("the broker is no longer listed", "", found)
     }
 

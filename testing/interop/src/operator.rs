@@ -17,7 +17,7 @@ use super::server::{TestServer, TestedBroker};
 use super::tools::{KafkaToolSession, collapse_whitespace, find_row};
 
 /// How long a change may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the program that leaves transactions open may take.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Disables transaction verification, which would prevent creating a hanging transaction.
@@ -82,7 +82,7 @@ impl KafkaToolSession<'_> {
 
     /// Reads the committed records, retrying until no transaction is open any more.
     fn read_until_committed(&self, topic: &str) -> String {
-        poll_until(ALL_COMMITTED, PATIENCE, || self.read_values(topic, "read_committed"))
+        poll_until(ALL_COMMITTED, TIMEOUT, || self.read_values(topic, "read_committed"))
     }
 
     /// Returns the state of a transactional id.
@@ -173,7 +173,7 @@ impl KafkaToolSession<'_> {
         );
         let expected = format!("{group} work 0 {RECORDS} {RECORDS} 0, console-consumer");
         let name = format!("a {protocol} group at work is described");
-        let found = poll_until(&expected, PATIENCE, || {
+        let found = poll_until(&expected, TIMEOUT, || {
             let row = find_row(&self.group(&group, &["--describe"])?, &group);
             let columns: Vec<&str> = row.split(' ').collect();
             let (offsets, client) = (columns.iter().take(6), columns.last().unwrap_or(&""));
@@ -300,7 +300,7 @@ impl KafkaToolSession<'_> {
         );
         let said = || fs::read_to_string(&report).map_err(keeping());
         let expected = "max lag is 0 for partition verified-0 at offset 1000 among 1 partitions";
-        let found = poll_until(expected, PATIENCE, || {
+        let found = poll_until(expected, TIMEOUT, || {
             let text = said()?;
             // The line starts with a timestamp.
             let last = text.lines().next_back().and_then(|line| line.split_once(": "));

@@ -220,13 +220,13 @@ impl LibrdkafkaTestRun {
 
     /// Counts the tests that passed, and reports the others.
     fn check_summary(&self, said: &ProgramOutput, checks: &mut CheckReporter) -> TaskResult {
-        let asked = said
+        let requested = said
             .stdout
             .lines()
             .filter_map(TestSummaryRow::read)
             .filter(|it| !it.is_expected_to_skip());
         let (held, rest): (Vec<TestSummaryRow>, Vec<TestSummaryRow>) =
-            asked.partition(|it| it.state == PASSED);
+            requested.partition(|it| it.state == PASSED);
         for verdict in &held {
             checks.pass(&format!("librdkafka, {}: {}", self.name, verdict.name));
         }

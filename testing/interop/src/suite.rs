@@ -357,7 +357,7 @@ impl InteropRequest {
                 names.join(", ")
             )));
         }
-        let asked = |suite: &&InteropSuite| {
+        let requested = |suite: &&InteropSuite| {
             let is_named = self.names.iter().any(|name| name == suite.name);
             is_named || self.names.is_empty() && !suite.is_on_request
         };
@@ -370,6 +370,6 @@ impl InteropRequest {
             let message = format!("{} starts its own nodes: run it without --on", suite.name);
             return Err(TaskError::new(message));
         }
-        Ok(SUITES.iter().filter(asked).filter(can_run).copied().collect())
+        Ok(SUITES.iter().filter(requested).filter(can_run).copied().collect())
     }
 }

@@ -15,7 +15,7 @@ use super::kafka::KafkaTools;
 use super::server::{TestServer, TestedBroker};
 
 /// How long replicas may take to move.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the suite.
 ///
@@ -233,14 +233,14 @@ impl<'s> KafkaToolSession<'s> {
     /// Checks that the replication throttle rates are listed only while they are set.
     fn throttle_rates(&mut self) -> TaskResult {
         let broker = ["--entity-type", "brokers", "--entity-name", "1"];
-        let shown = || self.run(CONFIGS, &[&broker[..], &["--describe", "--all"]].concat());
-        let before = shown()?;
+        let displayed = || self.run(CONFIGS, &[&broker[..], &["--describe", "--all"]].concat());
+        let before = displayed()?;
         let rate = "leader.replication.throttled.rate";
         let add = format!("{rate}=5000000");
         self.run(CONFIGS, &[&broker[..], &["--alter", "--add-config", &add]].concat())?;
-        let set = shown()?;
+        let set = displayed()?;
         self.run(CONFIGS, &[&broker[..], &["--alter", "--delete-config", rate]].concat())?;
-        let after = shown()?;
+        let after = displayed()?;
         let all = [before, after].concat();
         self.checks.expect_equal("throttle rates are hidden", false, all.contains("throttled"))?;
         let expected = format!("{add} sensitive=false synonyms={{DYNAMIC_BROKER_CONFIG:{add}}}");
@@ -325,7 +325,7 @@ impl<'s> KafkaToolSession<'s> {
             self.checks.expect_contains("kafka-reassign-partitions executes", &expected, &said)?;
         }
         let expected = "Reassignment of partition perf-0 is completed.";
-        let found = poll_until(expected, PATIENCE, || {
+        let found = poll_until(expected, TIMEOUT, || {
             let said = self.run(REASSIGNMENT, &[&["--verify"], &which[..]].concat())?;
             Ok(said.lines().find(|line| line.contains("perf-0")).unwrap_or_default().to_owned())
         });
@@ -377,7 +377,7 @@ impl<'s> KafkaToolSession<'s> {
              Reassignment of partition moved-0 is completed. \
              Clearing broker-level throttles on brokers 1,2,3 \
              Clearing topic-level throttles on topic moved";
-        let found = poll_until(expected, PATIENCE, || {
+        let found = poll_until(expected, TIMEOUT, || {
             let said = self.run(REASSIGNMENT, &[&["--verify"], &which[..]].concat())?;
             Ok(collapse_whitespace(&said))
         });

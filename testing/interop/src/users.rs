@@ -43,11 +43,11 @@ impl KafkaToolSession<'_> {
             ),
             (&ip, "connection_creation_rate=20", "ip '10.0.0.1' are"),
         ];
-        for (entity, quota, shown) in cases {
+        for (entity, quota, displayed) in cases {
             self.run(CONFIGS, &[entity, &["--alter", "--add-config", quota]].concat())?;
             let said = self.run(CONFIGS, &[entity, &["--describe"]].concat())?;
             let name = format!("kafka-configs sets {quota}");
-            self.checks.expect_contains(&name, &[shown, quota], &said)?;
+            self.checks.expect_contains(&name, &[displayed, quota], &said)?;
             let key = quota.split('=').next().unwrap_or_default();
             self.run(CONFIGS, &[entity, &["--alter", "--delete-config", key]].concat())?;
             let said = self.run(CONFIGS, &[entity, &["--describe"]].concat())?;

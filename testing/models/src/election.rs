@@ -46,7 +46,7 @@ const SOME_CHANGE: &str = "a change of voters commits";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionDesign {
     /// The rules of KRaft.
-    Right,
+    Permission,
     /// A voter votes for a candidate whose log lacks records that its own has.
     StaleLogVote,
     /// Half of the voters are a majority.
@@ -264,7 +264,7 @@ impl ElectionModel {
         &self,
         state: &mut ElectionState,
         fetch: QuorumMessage,
-        is_answered: bool,
+        has_response: bool,
     ) -> Option<()> {
         let QuorumMessage::Fetch { from, to, epoch, log_end } = fetch else { return None };
         let (from, to) = (usize::from(from), usize::from(to));
@@ -280,7 +280,7 @@ impl ElectionModel {
         let log = state.nodes[to].log;
         let follower = &mut state.nodes[from];
         let own_end = (follower.log.last_epoch(), follower.log.end_offset());
-        if is_answered && follower.epoch == epoch && own_end == log_end {
+        if has_response && follower.epoch == epoch && own_end == log_end {
             if !is_prefix {
                 follower.log.truncate_to_branch(&log);
                 follower.synced = follower.synced.min(follower.log.end_offset());
@@ -376,7 +376,7 @@ impl Model for ElectionModel {
                 QuorumMessage::Fetch { .. } => {
                     actions.extend(
                         [false, true]
-                            .map(|is_answered| ElectionAction::Serve(*message, is_answered)),
+                            .map(|has_response| ElectionAction::Serve(*message, has_response)),
                     );
                 }
                 QuorumMessage::Granted { .. } => {}
@@ -444,8 +444,8 @@ impl Model for ElectionModel {
                     log_end,
                 });
             }
-            ElectionAction::Serve(fetch, is_answered) => {
-                self.serve(&mut state, fetch, is_answered)?
+            ElectionAction::Serve(fetch, has_response) => {
+                self.serve(&mut state, fetch, has_response)?
             }
             ElectionAction::Append(id) => {
                 let node = &mut state.nodes[usize::from(id)];
@@ -533,7 +533,7 @@ impl DesignModel for ElectionModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            ElectionDesign::Right => None,
+            ElectionDesign::Permission => None,
             ElectionDesign::HalfMajority | ElectionDesign::VoteNotPersisted => Some(ONE_LEADER),
             ElectionDesign::StaleLogVote
             | ElectionDesign::UnsyncedCounts

@@ -64,7 +64,8 @@ pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     let three =
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
     let changing = ElectionScope { epochs: 1, crashes: 1, changes: 1, ..three };
-    let right = |scope, opening| ElectionModel { design: ElectionDesign::Right, scope, opening };
+    let right =
+        |scope, opening| ElectionModel { design: ElectionDesign::Permission, scope, opening };
     let mut runs = vec![right(changing, Vec::new())];
     if size != ExplorationSize::Quick {
         runs.push(right(three, Vec::new()));
@@ -157,7 +158,7 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
 #[must_use]
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     let right = |scope| ReplicationModel {
-        design: replication::ReplicationDesign::Right,
+        design: replication::ReplicationDesign::Permission,
         scope,
         opening: Vec::new(),
     };
@@ -215,7 +216,7 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
             )
         },
         wrong(ReplicationDesign::OldIncarnationCounts, two),
-        wrong(ReplicationDesign::RefusedProposalForgotten, single),
+        wrong(ReplicationDesign::RejectedProposalForgotten, single),
         wrong(ReplicationDesign::LossyRestartKept, two),
         wrong(ReplicationDesign::NoEligibleLeaders, two),
         wrong(ReplicationDesign::IncompleteLeads, one_damaged_log()),
@@ -247,7 +248,7 @@ fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
         opening.extend([ReplicationAction::Fetch(1), ReplicationAction::Serve(fetch, true)]);
     }
     opening.push(ReplicationAction::Kill(0));
-    ReplicationModel { design: ReplicationDesign::Right, scope, opening }
+    ReplicationModel { design: ReplicationDesign::Permission, scope, opening }
 }
 
 /// Returns a scope large enough for the last in-sync replica to lose its log and hand over
@@ -306,7 +307,7 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
 #[must_use]
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
-        design: transaction::TransactionDesign::Right,
+        design: transaction::TransactionDesign::Permission,
         scope: transaction::TransactionScope { producers, transactions, crashes },
     };
     let scopes: &[_] = match size {
@@ -340,7 +341,7 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
-        design: consensus::ConsensusDesign::Right,
+        design: consensus::ConsensusDesign::Permission,
         coin,
         scope: consensus::ConsensusScope { rounds, ..three_voters() },
     };

@@ -11,7 +11,7 @@ use milena_nemesis::cluster::{kafka, process};
 use milena_nemesis::fault::damage::Damage;
 use milena_nemesis::fault::kind::Kind;
 use milena_nemesis::fault::schedule::DurationRange;
-use milena_nemesis::fault::wiring::{NetworkMode, Wish};
+use milena_nemesis::fault::wiring::{NetworkMode, WiringRequest};
 use milena_nemesis::history::check::verdict::HistoryVerdict;
 use milena_nemesis::history::{file, model};
 use milena_nemesis::run::{self, FaultPace, RunPlan};
@@ -94,7 +94,7 @@ struct Run {
     previous: Option<PathBuf>,
     /// How the nodes are connected.
     #[arg(long, value_enum, default_value = "auto")]
-    network: Wish,
+    network: WiringRequest,
     /// How long to inject faults, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,

@@ -205,7 +205,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
         unconfirmed: plan.must_confirm_all.then(|| outcome::count_unconfirmed(&history)),
         not_whole: rounds.iter().filter(|round| round.whole.is_none()).count(),
         ended_by_itself: rounds.iter().map(|round| round.ended.len()).sum(),
-        figures: AcknowledgementTimes::of(&history, changes).figures(&rounds),
+        figures: AcknowledgementTimes::of(&history, changes).metrics(&rounds),
         rounds,
     };
     if plan.history.is_none() && !outcome.is_good() {

@@ -27,7 +27,7 @@ fn output(result: Result<Config, ConfigError>) -> String {
         Ok(config) => {
             let warnings = config.warnings().iter().map(ToString::to_string);
             let settings = config.settings().iter();
-            let settings = settings.map(|(key, it)| format!("{key}={}", it.value.shown()));
+            let settings = settings.map(|(key, it)| format!("{key}={}", it.value.display()));
             warnings.chain(settings).collect::<Vec<_>>().join("\n")
         }
         Err(error) => format!("{error}\n{error:?}"),

@@ -24,7 +24,7 @@ impl ActiveController {
     /// When the controller rejects the request or no active controller responds.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<(), ControllerError> {
         let code = |code: ErrorCode| ControllerError::new(code, code.to_string());
-        let refused = if self.local().is_active() {
+        let rejected = if self.local().is_active() {
             let decide = move |topic: NewTopic| {
                 self.local().call(move |controller, _| {
                     controller.create_topics(std::slice::from_ref(&topic), false)
@@ -33,15 +33,15 @@ impl ActiveController {
             let made = decide(topic).await.map_err(code)?;
             made.into_iter().find_map(Result::err)
         } else {
-            let answer = self.ask(&creation(topic)).await.map_err(code)?;
-            let topic = answer.topics.into_iter().find(|topic| !topic.error_code.is_none());
+            let response = self.ask(&creation(topic)).await.map_err(code)?;
+            let topic = response.topics.into_iter().find(|topic| !topic.error_code.is_none());
             topic.map(|topic| {
                 let message = topic.error_message.unwrap_or_default();
                 ControllerError::new(topic.error_code, message.as_str())
             })
         };
-        refused
-            .filter(|refused| refused.code != ErrorCode::TOPIC_ALREADY_EXISTS)
+        rejected
+            .filter(|rejected| rejected.code != ErrorCode::TOPIC_ALREADY_EXISTS)
             .map_or(Ok(()), Err)
     }
 

@@ -31,7 +31,7 @@ enum PeerRequestError {
     Client(#[from] ClientError),
     /// The response cannot be decoded.
     #[error(transparent)]
-    Answer(BadQuorumResponse),
+    Reply(BadQuorumResponse),
     /// The request has no wire format between members.
     #[error("members of the quorum do not send this request")]
     NotCarried,
@@ -67,7 +67,7 @@ impl PeerSender {
                     {
                         self.connection = None;
                     }
-                    self.context.inbox.answered(QuorumEnvelope {
+                    self.context.inbox.on_response(QuorumEnvelope {
                         peer: outbound.to,
                         correlation: outbound.correlation,
                         message: QuorumMessage::Response(response),
@@ -81,7 +81,7 @@ impl PeerSender {
                         "a quorum member did not respond"
                     );
                     self.connection = None;
-                    self.context.inbox.unanswered(outbound.to, outbound.correlation);
+                    self.context.inbox.on_no_response(outbound.to, outbound.correlation);
                     // At an address that nothing responds to, each probe would take this long.
                     let limit = self.context.dialer.timeout();
                     let _ = timeout(limit, self.report_if_ended(&outbound, &error)).await;
@@ -124,8 +124,8 @@ impl PeerSender {
         message: &M,
     ) -> Result<QuorumResponse, PeerRequestError> {
         let connection = self.connection.as_ref().ok_or(PeerRequestError::NotCarried)?;
-        let answer = connection.ask(&message.to_api_request(&self.context.link)).await?;
-        M::from_api_response(answer, &self.context.link).map_err(PeerRequestError::Answer)
+        let response = connection.ask(&message.to_api_request(&self.context.link)).await?;
+        M::from_api_response(response, &self.context.link).map_err(PeerRequestError::Reply)
     }
 
     /// Notifies the quorum that the member's process has exited if its machine refuses connections,

@@ -19,7 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::*;
 
 /// The timeout for an expected event.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Blocks syncs until it is opened.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ pub struct EchoMachine;
 
 impl CoordinatorMachine for EchoMachine {
     type Request = u8;
-    type Answer = u8;
+    type Reply = u8;
     type Effect = u8;
 
     fn handle(
@@ -99,13 +99,13 @@ impl CoordinatorMachine for EchoMachine {
         outputs: &mut CoordinatorOutputs<Self>,
     ) {
         let record = CoordinatorRecord { key: Bytes::from(vec![request]), value: None };
-        let (records, on_failure) = (vec![record], OnFailure::Refuse);
+        let (records, on_failure) = (vec![record], OnFailure::Reject);
         outputs.push(CoordinatorOutput::Append(AtomicAppend {
             records,
             transaction: None,
             on_failure,
         }));
-        outputs.push(CoordinatorOutput::Answer(ticket, request));
+        outputs.push(CoordinatorOutput::Reply(ticket, request));
         outputs.push(CoordinatorOutput::Effect(request));
     }
     fn tick(&mut self, _: ClockReading, _: &mut CoordinatorOutputs<Self>) {}
@@ -127,7 +127,7 @@ struct GatedShard {
 
 /// The next effect; none once the coordinator is dropped.
 async fn next(effects: &mut UnboundedReceiver<u8>) -> Option<u8> {
-    let next = timeout(PATIENCE, effects.recv()).await;
+    let next = timeout(TIMEOUT, effects.recv()).await;
     next.expect("neither an effect nor the end of the coordinator")
 }
 
@@ -184,7 +184,7 @@ async fn a_stopped_coordinator_has_no_effects() {
 /// A decided transaction gets its markers even if a replica leaves the ISR right after the commit.
 #[test]
 fn committed_records_count_after_the_isr_has_shrunk() {
-    let told = |code| tolerate_isr_shrink(NotAcknowledged::Refused(code));
-    assert!(told(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND).is_ok());
-    assert!(told(ErrorCode::NOT_LEADER_OR_FOLLOWER).is_err());
+    let reported = |code| tolerate_isr_shrink(NotAcknowledged::Refused(code));
+    assert!(reported(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND).is_ok());
+    assert!(reported(ErrorCode::NOT_LEADER_OR_FOLLOWER).is_err());
 }

@@ -60,7 +60,7 @@ impl ClockWatch {
         if late > PAUSE {
             self.pauses.push_back((now.steady, late));
         }
-        let is_old = |at: Instant, shown| now.steady - at > shown;
+        let is_old = |at: Instant, displayed| now.steady - at > displayed;
         self.jump.take_if(|(at, _)| is_old(*at, JUMP_REPORT_PERIOD));
         while self.pauses.len() > MAX_PAUSES
             || self.pauses.front().is_some_and(|(at, _)| is_old(*at, PAUSE_REPORT_PERIOD))
@@ -110,11 +110,11 @@ fn jump(expected: SystemTime, now: SystemTime) -> Option<String> {
              them and retention keeps them longer",
         ),
     };
-    let shown = format_seconds((by + Duration::from_millis(500)).as_secs());
+    let displayed = format_seconds((by + Duration::from_millis(500)).as_secs());
     (by > JUMP).then(|| {
         format!(
-            "the clock of this machine jumped {word} by {shown}; check its time synchronisation: \
-             {means}"
+            "the clock of this machine jumped {word} by {displayed}; check its time \
+             synchronisation: {means}"
         )
     })
 }
@@ -131,7 +131,7 @@ mod tests {
 
     /// A wrong clock can make retention delete records, so the log must warn of it.
     #[test]
-    fn a_jump_is_told_with_its_consequence() {
+    fn a_jump_is_reported_with_its_consequence() {
         let start = Clocks::now();
         let at = |turns: u32, off: i64| {
             let wall = start.wall + TURN * turns;

@@ -63,7 +63,7 @@ pub fn stalls(
     for request in open.iter().filter(|request| is_request_stalled(request, before)) {
         groups.entry((request.api, request.stage)).or_default().push(request);
     }
-    let told = |((api, stage), requests): ((ApiKey, Stage), Vec<&OpenRequest>)| {
+    let reported = |((api, stage), requests): ((ApiKey, Stage), Vec<&OpenRequest>)| {
         // The first is the oldest.
         let oldest = requests.first()?;
         let count = counted(requests.len(), &format!("{api:?} request"));
@@ -85,7 +85,7 @@ pub fn stalls(
             lasts: true,
         })
     };
-    groups.into_iter().filter_map(told).collect()
+    groups.into_iter().filter_map(reported).collect()
 }
 
 /// Explains why produce requests are not acknowledged: lists the lagging followers, the slowest
@@ -101,12 +101,12 @@ fn awaited(replicas: &ReplicaManager) -> String {
     }
     let mut nodes: Vec<_> = nodes.into_iter().collect();
     nodes.sort_by_key(|(_, (_, longest))| std::cmp::Reverse(*longest));
-    let told = nodes.iter().map(|(node, (count, _))| {
+    let reported = nodes.iter().map(|(node, (count, _))| {
         format!("node {node} has not replicated {}", counted(*count, "partition"))
     });
-    match told.collect::<Vec<_>>().join("; ") {
+    match reported.collect::<Vec<_>>().join("; ") {
         none if none.is_empty() => "the records are not on stable storage yet".to_owned(),
-        told => format!("waiting for replication: {told}"),
+        reported => format!("waiting for replication: {reported}"),
     }
 }
 

@@ -54,8 +54,8 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
         others.any(|it| it.kind == WorkKind::Lock && it.subject == lock && !is_waiting(it))
     };
     let all = thread_work::now();
-    let told = standing.iter().filter(|(it, _)| !(is_waiting(it) && is_held(it.subject)));
-    let mut told: Vec<Stall> = told
+    let reported = standing.iter().filter(|(it, _)| !(is_waiting(it) && is_held(it.subject)));
+    let mut reported: Vec<Stall> = reported
         .map(|(work, since)| {
             let what = match work.kind {
                 WorkKind::Lock => {
@@ -67,8 +67,8 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
             Stall { key: format!("{work:?}"), what, since: *since, lasts: true }
         })
         .collect();
-    told.sort_by_key(|stall| !stall.what.starts_with(THE_DISK));
-    told
+    reported.sort_by_key(|stall| !stall.what.starts_with(THE_DISK));
+    reported
 }
 
 /// Describes a thread that holds a partition lock. Records are written to a memory-mapped file, so

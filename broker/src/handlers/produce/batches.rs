@@ -122,18 +122,18 @@ fn parse_topic(topic: ProduceTopicData, version: i16) -> TopicBatches {
 
 /// Parses a batch and runs the checks that need only the request.
 fn parse_batch(records: Option<Records>, version: i16) -> Result<SharedBatch, AppendFault> {
-    let refused = |code, why| Err(AppendFault::explained(code, why));
+    let rejected = |code, why| Err(AppendFault::explained(code, why));
     let Some(Records(bytes)) = records.filter(|records| !records.0.is_empty()) else {
-        return refused(ErrorCode::INVALID_RECORD, NO_RECORDS);
+        return rejected(ErrorCode::INVALID_RECORD, NO_RECORDS);
     };
     let (batch, rest) = SharedBatch::parse(bytes)
         .map_err(|error| append_fault(&AppendError::not_a_batch(error)))?;
     if !rest.is_empty() {
-        return refused(ErrorCode::INVALID_RECORD, ONE_BATCH);
+        return rejected(ErrorCode::INVALID_RECORD, ONE_BATCH);
     }
     let codec = batch.view().attributes().codec();
     if version < FIRST_ZSTD && codec == Some(Compression::Zstd) {
-        return refused(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, ZSTD_TOO_EARLY);
+        return rejected(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE, ZSTD_TOO_EARLY);
     }
     Ok(batch)
 }

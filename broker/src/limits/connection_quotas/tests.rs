@@ -42,16 +42,16 @@ async fn an_address_has_a_limit() {
 }
 
 #[tokio::test]
-async fn no_connection_is_closed_for_a_refused_client() {
+async fn no_connection_is_closed_for_a_rejected_client() {
     let connections = ConnectionQuotas::new(allowed(1, 1));
     let first = taken(&connections);
     let silence = first.mark_idle(ConnectionPriority::Client);
     assert_eq!(enter(&connections, ONE).await.unwrap_err(), TooManyConnections);
-    assert!(!silence.is_told());
+    assert!(!silence.is_notified());
 }
 
 #[tokio::test]
-async fn new_clients_wait_for_room_or_for_a_higher_limit() {
+async fn new_clients_wait_for_capacity_or_for_a_higher_limit() {
     let connections = ConnectionQuotas::new(allowed(1, 10));
     let first = taken(&connections);
     let entering = enter(&connections, OTHER);
@@ -64,43 +64,43 @@ async fn new_clients_wait_for_room_or_for_a_higher_limit() {
 
 /// Each new client evicts exactly one connection, and never a busy one.
 #[tokio::test(start_paused = true)]
-async fn strangers_are_closed_first_then_the_longest_idle() {
+async fn unauthenticated_clients_are_closed_first_then_the_longest_idle() {
     let connections = ConnectionQuotas::new(allowed(4, 10));
     let places: Vec<ConnectionPermit> = (0..4).map(|_| taken(&connections)).collect();
     let standings = [
         ConnectionPriority::Node,
         ConnectionPriority::Client,
         ConnectionPriority::Client,
-        ConnectionPriority::Stranger,
+        ConnectionPriority::Unidentified,
     ];
     let mut silences = Vec::new();
     for (place, standing) in places.iter().zip(standings) {
         tokio::time::advance(std::time::Duration::from_secs(1)).await;
         silences.push(place.mark_idle(standing));
     }
-    let told = |silences: &[IdleGuard<'_>]| -> Vec<bool> {
-        silences.iter().map(IdleGuard::is_told).collect()
+    let reported = |silences: &[IdleGuard<'_>]| -> Vec<bool> {
+        silences.iter().map(IdleGuard::is_notified).collect()
     };
     let mut first = Box::pin(enter(&connections, OTHER));
     assert!(first.as_mut().now_or_never().is_none());
-    assert_eq!(told(&silences), [false, false, false, true]);
-    silences[3].told().await;
+    assert_eq!(reported(&silences), [false, false, false, true]);
+    silences[3].reported().await;
     let mut second = Box::pin(enter(&connections, OTHER));
     assert!(second.as_mut().now_or_never().is_none());
-    assert_eq!(told(&silences), [false, true, false, true]);
+    assert_eq!(reported(&silences), [false, true, false, true]);
     // A client that sends a request again is not idle.
     drop(silences.remove(2));
     let mut third = Box::pin(enter(&connections, OTHER));
     assert!(third.as_mut().now_or_never().is_none());
-    assert_eq!(told(&silences), [false, true, true]);
+    assert_eq!(reported(&silences), [false, true, true]);
 }
 
 #[tokio::test]
-async fn a_client_that_gave_up_needs_no_room() {
+async fn a_client_that_gave_up_needs_no_capacity() {
     let connections = ConnectionQuotas::new(allowed(1, 10));
     let first = taken(&connections);
     assert!(enter(&connections, OTHER).now_or_never().is_none());
-    assert!(!first.mark_idle(ConnectionPriority::Stranger).is_told());
+    assert!(!first.mark_idle(ConnectionPriority::Unidentified).is_notified());
 }
 
 /// Clients must not be able to lock the cluster's nodes out.
@@ -111,7 +111,7 @@ async fn protected_listeners_admit_every_connection() {
     let silence = first.mark_idle(ConnectionPriority::Client);
     let node =
         connections.enter(&"NODES".into(), OTHER, true).now_or_never().expect("room for a node");
-    assert!(node.is_ok() && silence.is_told());
+    assert!(node.is_ok() && silence.is_notified());
 }
 
 /// One listener cannot take all slots, and its limit does not close other listeners' connections.
@@ -126,11 +126,11 @@ async fn a_listener_has_a_limit() {
     let first = taken(&connections);
     let (silence, silence_of_other) = (
         first.mark_idle(ConnectionPriority::Client),
-        other.mark_idle(ConnectionPriority::Stranger),
+        other.mark_idle(ConnectionPriority::Unidentified),
     );
     let mut second = Box::pin(enter(&connections, OTHER));
     assert!(second.as_mut().now_or_never().is_none());
-    assert!(silence.is_told() && !silence_of_other.is_told());
+    assert!(silence.is_notified() && !silence_of_other.is_notified());
     drop(silence);
     drop(first);
     assert!(second.await.is_ok());
@@ -169,6 +169,6 @@ async fn a_lowered_limit_closes_connections_that_become_idle() {
     let (first, second) = (taken(&connections), taken(&connections));
     let silence = first.mark_idle(ConnectionPriority::Client);
     connections.allow(allowed(1, 10));
-    assert!(silence.is_told());
-    assert!(!second.mark_idle(ConnectionPriority::Client).is_told());
+    assert!(silence.is_notified());
+    assert!(!second.mark_idle(ConnectionPriority::Client).is_notified());
 }

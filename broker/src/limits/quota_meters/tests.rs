@@ -133,9 +133,9 @@ async fn addresses_open_connections_at_their_rate() {
     for _ in 0..20 {
         assert!(meters.connect(limited).is_ok());
     }
-    let refused = meters.connect(limited).unwrap_err();
+    let error = meters.connect(limited).unwrap_err();
     assert!(meters.connect(other).is_ok());
-    refused.hold(()).await;
+    error.hold(()).await;
     assert!(meters.connect(limited).is_ok());
 }
 

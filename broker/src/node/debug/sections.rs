@@ -67,11 +67,11 @@ impl NodeReport {
             held(broker, &works),
             open_requests(broker),
             awaited(broker),
-            answered(
+            on_response(
                 "Requests that failed or took longer than a second",
                 broker.diagnostics.requests.notable(),
             ),
-            answered("Recent requests", broker.diagnostics.requests.last()),
+            on_response("Recent requests", broker.diagnostics.requests.last()),
             running_tasks(&tasks, &broker.diagnostics.tasks.states()),
             configuration(broker),
         ];
@@ -142,7 +142,7 @@ fn awaited(broker: &Broker) -> Section {
     Section::new("Followers that delay acknowledgements", columns, lacking)
 }
 
-fn answered(title: &str, requests: Vec<RecordedRequest>) -> Section {
+fn on_response(title: &str, requests: Vec<RecordedRequest>) -> Section {
     let rows = requests.into_iter().map(|request| {
         let error = match request.error {
             ErrorCode::NONE => String::new(),
@@ -194,13 +194,13 @@ fn configuration(broker: &Broker) -> Section {
             Some(known) if known.name == setting.name => setting.name.clone(),
             _ => Name(NameKind::Value, &setting.name).to_string(),
         };
-        [key, shown_value(setting), source.to_owned()]
+        [key, display_value(setting), source.to_owned()]
     });
     Section::new("Non-default settings", ["KEY", "VALUE", "SET FOR"], rows)
 }
 
 /// Formats a setting's value: numbers and known keywords verbatim, other text marked as a name.
-fn shown_value(setting: &ConfigDescription) -> String {
+fn display_value(setting: &ConfigDescription) -> String {
     let Some(value) = &setting.value else { return "(hidden)".to_owned() };
     let is_plain = setting.declaration.is_some_and(|it| {
         let is_text = matches!(
@@ -208,7 +208,7 @@ fn shown_value(setting: &ConfigDescription) -> String {
             ConfigType::String | ConfigType::List | ConfigType::Class | ConfigType::Password
         );
         let is_word = matches!(
-            it.legal,
+            it.valid,
             ValueConstraint::OneOf(_)
                 | ValueConstraint::OneOrMoreOf(_)
                 | ValueConstraint::OneOfAnyCase(_)

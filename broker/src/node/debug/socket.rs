@@ -30,7 +30,7 @@ const REPORT_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a report.
 const MAX_REPORT_BYTES: u64 = 64 << 20;
 /// The timeout for the node's response, which includes taking two samples a moment apart.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open debug socket, closed on drop.
 #[derive(Debug)]
@@ -80,13 +80,13 @@ fn address(directory: &File) -> io::Result<SockAddr> {
 fn serve(listener: &UnixListener, broker: &Weak<Broker>) {
     while let Ok((stream, _)) = listener.accept() {
         let Some(broker) = broker.upgrade() else { return };
-        if let Err(error) = answer(stream, &NodeReport::of(&broker)) {
+        if let Err(error) = respond(stream, &NodeReport::of(&broker)) {
             tracing::debug!(target: LOGGER, %error, "`milena debug` did not read its report");
         }
     }
 }
 
-fn answer(mut stream: UnixStream, report: &NodeReport) -> io::Result<()> {
+fn respond(mut stream: UnixStream, report: &NodeReport) -> io::Result<()> {
     stream.set_write_timeout(Some(REPORT_WRITE_TIMEOUT))?;
     stream.write_all(&serde_json::to_vec(report)?)
 }
@@ -103,8 +103,8 @@ pub fn exists(directory: &Path) -> bool {
 /// When the directory has no socket, or the node does not respond within seconds.
 pub fn ask(directory: &Path) -> io::Result<NodeReport> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.connect_timeout(&address(&File::open(directory)?)?, PATIENCE)?;
+    socket.connect_timeout(&address(&File::open(directory)?)?, TIMEOUT)?;
     let stream = UnixStream::from(socket);
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(serde_json::from_reader(BufReader::new(stream).take(MAX_REPORT_BYTES))?)
 }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 /// The requested directory of each replica.
 pub(crate) struct RequestedDirectories {
     place: Option<(Arc<LogDirectory>, PathBuf)>,
-    wishes: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
+    requests: Mutex<BTreeMap<TopicIdPartition, Uuid>>,
 }
 
 impl RequestedDirectories {
@@ -38,36 +38,36 @@ impl RequestedDirectories {
     fn load(directories: &[Arc<LogDirectory>], file: &str) -> Self {
         let place = directories.first().map(|first| (Arc::clone(first), first.path().join(file)));
         let text = place.as_ref().and_then(|(_, path)| std::fs::read_to_string(path).ok());
-        Self { place, wishes: Mutex::new(text.map(|text| parse(&text)).unwrap_or_default()) }
+        Self { place, requests: Mutex::new(text.map(|text| parse(&text)).unwrap_or_default()) }
     }
 
     /// Returns the directory requested for a replica.
     pub(crate) fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
-        self.wishes.lock().get(&replica).copied()
+        self.requests.lock().get(&replica).copied()
     }
 
     /// Remembers a directory for a replica. Blocks.
     pub(crate) fn keep(&self, replica: TopicIdPartition, directory: Uuid) {
-        let mut wishes = self.wishes.lock();
-        if wishes.insert(replica, directory) != Some(directory) {
-            self.write(&wishes);
+        let mut requests = self.requests.lock();
+        if requests.insert(replica, directory) != Some(directory) {
+            self.write(&requests);
         }
     }
 
     /// Removes the entries of replicas that have arrived or whose topic is gone. Blocks if there
     /// were any.
     pub(crate) fn forget(&self, is_over: impl Fn(&TopicIdPartition) -> bool) {
-        let mut wishes = self.wishes.lock();
-        let before = wishes.len();
-        wishes.retain(|replica, _| !is_over(replica));
-        if wishes.len() < before {
-            self.write(&wishes);
+        let mut requests = self.requests.lock();
+        let before = requests.len();
+        requests.retain(|replica, _| !is_over(replica));
+        if requests.len() < before {
+            self.write(&requests);
         }
     }
 
-    fn write(&self, wishes: &BTreeMap<TopicIdPartition, Uuid>) {
+    fn write(&self, requests: &BTreeMap<TopicIdPartition, Uuid>) {
         let Some((directory, path)) = &self.place else { return };
-        let lines = wishes.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
+        let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
             format!("{topic_id} {partition} {directory}")
         });
         let text = checkpoint::render(lines);
@@ -84,11 +84,11 @@ impl RequestedDirectories {
 
 fn parse(text: &str) -> BTreeMap<TopicIdPartition, Uuid> {
     let rows = checkpoint::parse(text).unwrap_or_default();
-    let wish = |row: Vec<&str>| {
+    let request = |row: Vec<&str>| {
         let [topic_id, partition, directory] = row[..] else { return None };
         let replica =
             TopicIdPartition::new(Uuid::parse(topic_id)?, PartitionIndex(partition.parse().ok()?));
         Some((replica, Uuid::parse(directory)?))
     };
-    rows.into_iter().filter_map(wish).collect()
+    rows.into_iter().filter_map(request).collect()
 }

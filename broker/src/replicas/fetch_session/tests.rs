@@ -25,18 +25,18 @@ fn all_sessions_together_have_a_bound_of_partitions() {
     let sessions = FetchSessionCache::new(10);
     let now = Instant::now();
     let half: Vec<i32> = (0..MAX_PARTITIONS as i32 / 2).collect();
-    let first = sessions.resolve(asked(0, 0, &half), now).unwrap();
+    let first = sessions.resolve(requested(0, 0, &half), now).unwrap();
     let FetchContext::Full(first, _) = first else { panic!("{first:?}") };
     let id = first.lock().id();
-    assert!(matches!(sessions.resolve(asked(0, 0, &half), now), Ok(FetchContext::Full(..))));
-    let one_more = sessions.resolve(asked(0, 0, &[1]), now);
+    assert!(matches!(sessions.resolve(requested(0, 0, &half), now), Ok(FetchContext::Full(..))));
+    let one_more = sessions.resolve(requested(0, 0, &[1]), now);
     assert!(matches!(one_more, Ok(FetchContext::Sessionless(_))));
-    let grown = sessions.resolve(asked(id, 1, &[-1]), now).map(|_| ());
+    let grown = sessions.resolve(requested(id, 1, &[-1]), now).map(|_| ());
     assert_eq!(grown, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
-    assert!(matches!(sessions.resolve(asked(0, 0, &[1]), now), Ok(FetchContext::Full(..))));
+    assert!(matches!(sessions.resolve(requested(0, 0, &[1]), now), Ok(FetchContext::Full(..))));
 }
 
-fn asked(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
+fn requested(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
     let wanted = partitions.iter().map(|p| (key(*p), wanted(0))).collect();
     FetchSessionRequest {
         id,
@@ -50,7 +50,7 @@ fn asked(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
 }
 
 fn open(sessions: &FetchSessionCache, partitions: &[i32]) -> Arc<Mutex<FetchSession>> {
-    match sessions.resolve(asked(0, 0, partitions), Instant::now()) {
+    match sessions.resolve(requested(0, 0, partitions), Instant::now()) {
         Ok(FetchContext::Full(session, _)) => session,
         other => panic!("{other:?}"),
     }
@@ -69,17 +69,17 @@ fn ids_and_epochs_are_checked() {
     let session = open(&sessions, &[0, 1]);
     let id = session.lock().id();
     let now = Instant::now();
-    let code = |asked| sessions.resolve(asked, now).err();
-    assert_eq!(code(asked(id + 1, 1, &[])), Some(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
-    assert_eq!(code(asked(id, 2, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
-    assert_eq!(code(asked(id, 1, &[])), None);
-    assert_eq!(code(asked(id, 1, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
-    let by_id = FetchSessionRequest { by_id: true, ..asked(id, 2, &[]) };
+    let code = |requested| sessions.resolve(requested, now).err();
+    assert_eq!(code(requested(id + 1, 1, &[])), Some(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+    assert_eq!(code(requested(id, 2, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
+    assert_eq!(code(requested(id, 1, &[])), None);
+    assert_eq!(code(requested(id, 1, &[])), Some(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
+    let by_id = FetchSessionRequest { by_id: true, ..requested(id, 2, &[]) };
     assert_eq!(code(by_id), Some(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
 }
 
 #[test]
-fn an_update_tells_whether_a_partition_has_changed() {
+fn an_update_returns_whether_a_partition_has_changed() {
     let sessions = FetchSessionCache::new(10);
     let session = open(&sessions, &[0]);
     let mut session = session.lock();
@@ -108,7 +108,7 @@ fn forgetting_the_last_partition_closes_the_session() {
     let sessions = FetchSessionCache::new(10);
     let session = open(&sessions, &[0]);
     let id = session.lock().id();
-    let ask = FetchSessionRequest { forgotten: vec![key(0)], ..asked(id, 1, &[]) };
+    let ask = FetchSessionRequest { forgotten: vec![key(0)], ..requested(id, 1, &[]) };
     assert!(matches!(sessions.resolve(ask, Instant::now()), Ok(FetchContext::Sessionless(_))));
     assert_eq!(sessions.count(), 0);
 }
@@ -117,10 +117,10 @@ fn forgetting_the_last_partition_closes_the_session() {
 fn the_cache_is_bounded_and_evicts_the_idle() {
     let sessions = FetchSessionCache::new(1);
     let _first = open(&sessions, &[0]);
-    let full = sessions.resolve(asked(0, 0, &[1]), Instant::now());
+    let full = sessions.resolve(requested(0, 0, &[1]), Instant::now());
     assert!(matches!(full, Ok(FetchContext::Sessionless(_))));
     let later = Instant::now() + EVICT_AFTER * 2;
-    assert!(matches!(sessions.resolve(asked(0, 0, &[1]), later), Ok(FetchContext::Full(..))));
+    assert!(matches!(sessions.resolve(requested(0, 0, &[1]), later), Ok(FetchContext::Full(..))));
 }
 
 /// A session whose 600 partitions are all idle.
@@ -143,7 +143,7 @@ impl IdleSession {
 
     fn request(&self, partitions: &[i32]) -> FetchSessionRequest {
         let session = self.session.lock();
-        asked(session.id, session.next_epoch, partitions)
+        requested(session.id, session.next_epoch, partitions)
     }
 
     /// Returns the partitions that a request visits, `after` the last sweep.

@@ -54,12 +54,12 @@ impl FetchSessionHandler {
     }
 
     /// Returns what was last requested for a partition in this session.
-    pub(super) fn asked(&self, key: &TopicIdPartition) -> Option<&ReplicaFetch> {
+    pub(super) fn requested(&self, key: &TopicIdPartition) -> Option<&ReplicaFetch> {
         self.said.get(key)
     }
 
     /// Handles the leader's response. Returns whether the session continues.
-    pub(super) fn answered(&mut self, response: &FetchResponse) -> bool {
+    pub(super) fn on_response(&mut self, response: &FetchResponse) -> bool {
         if !response.error_code.is_none() {
             self.end();
             return false;
@@ -155,13 +155,13 @@ mod tests {
     fn a_request_says_what_is_new() {
         let mut session = FetchSessionHandler::default();
         assert_eq!(next(&mut session, &[(0, 5), (1, 5)]), (0, vec![0, 1], vec![]));
-        let answer = FetchResponse { session_id: 9, ..Default::default() };
-        assert!(session.answered(&answer));
+        let response = FetchResponse { session_id: 9, ..Default::default() };
+        assert!(session.on_response(&response));
         assert_eq!(next(&mut session, &[(0, 5), (1, 8)]), (1, vec![1], vec![]));
-        assert!(session.answered(&answer));
+        assert!(session.on_response(&response));
         assert_eq!(next(&mut session, &[(1, 8)]), (2, vec![], vec![0]));
         let unknown = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-        assert!(!session.answered(&FetchResponse { error_code: unknown, ..Default::default() }));
+        assert!(!session.on_response(&FetchResponse { error_code: unknown, ..Default::default() }));
         assert_eq!(next(&mut session, &[(1, 8)]), (0, vec![1], vec![]));
     }
 
@@ -171,7 +171,7 @@ mod tests {
         let mut session = FetchSessionHandler::default();
         for _ in 0..2 {
             assert_eq!(next(&mut session, &[(0, 5)]), (0, vec![0], vec![]));
-            assert!(session.answered(&FetchResponse::default()));
+            assert!(session.on_response(&FetchResponse::default()));
         }
     }
 }

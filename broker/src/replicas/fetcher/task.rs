@@ -139,7 +139,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 // That response would come first on this connection, so drop the connection.
                 () = changed => self.disconnect(),
                 () = reached(urgent_at) => self.disconnect(),
-                answered = stages::drive(span.clone(), self.fetch(&due)) => match answered {
+                responded = stages::drive(span.clone(), self.fetch(&due)) => match responded {
                     Ok(response) => stages::drive(span, self.take(&mut due, response)).await,
                     Err(lost) => self.lost(&due, lost),
                 },
@@ -204,7 +204,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
         let code = response.error_code;
-        if !self.session.answered(&response) {
+        if !self.session.on_response(&response) {
             tracing::debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
             return;
         }
@@ -215,15 +215,15 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let appending = stages::begin("append");
         let mut settling = Vec::new();
         for topic in &response.responses {
-            for answered in &topic.partitions {
-                let key = TopicIdPartition::new(topic.topic_id, answered.partition_index);
+            for responded in &topic.partitions {
+                let key = TopicIdPartition::new(topic.topic_id, responded.partition_index);
                 due.stale.insert(key);
-                let (Some(partition), Some(asked)) =
-                    (due.partitions.get(&key), self.session.asked(&key))
+                let (Some(partition), Some(requested)) =
+                    (due.partitions.get(&key), self.session.requested(&key))
                 else {
                     continue;
                 };
-                let after = self.take_one(partition, asked, answered);
+                let after = self.take_one(partition, requested, responded);
                 if after != FetchFollowUp::default() {
                     // All syncs run at the same time.
                     partition.begin_to_settle(after);
@@ -241,12 +241,12 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
     fn take_one(
         &self,
         partition: &Partition,
-        asked: &ReplicaFetch,
-        answered: &FetchPartitionResponse,
+        requested: &ReplicaFetch,
+        responded: &FetchPartitionResponse,
     ) -> FetchFollowUp {
-        let take = || partition.take(asked, answered, WallClock.now(), self.rules.backoff);
-        let bytes = answered.records.as_ref().map_or(0, |records| records.0.len());
-        if is_costly(answered) || bytes >= COSTLY_FROM_BYTES {
+        let take = || partition.take(requested, responded, WallClock.now(), self.rules.backoff);
+        let bytes = responded.records.as_ref().map_or(0, |records| records.0.len());
+        if is_costly(responded) || bytes >= COSTLY_FROM_BYTES {
             run_blocking_in_place(take)
         } else {
             take()

@@ -69,7 +69,7 @@ impl Partition {
     pub fn take(
         &self,
         fetch: &ReplicaFetch,
-        answered: &FetchPartitionResponse,
+        responded: &FetchPartitionResponse,
         appended_at: Timestamp,
         longest_rest: Duration,
     ) -> FetchFollowUp {
@@ -81,7 +81,7 @@ impl Partition {
         let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
             return FetchFollowUp::default();
         };
-        let taken = FollowerStep::take(log, following, (fetch, answered), time);
+        let taken = FollowerStep::take(log, following, (fetch, responded), time);
         let Some((mut follow_up, event)) = taken else { return FetchFollowUp::default() };
         state.log_changed();
         state.high_watermark_moved();
@@ -89,9 +89,9 @@ impl Partition {
         let has_moved = state.log.high_watermark() != high_watermark_before;
         drop(state);
         if let Some(event) = event {
-            self.tell(event);
+            self.notify(event);
         }
-        self.throttle.record_received(records_of(answered).len());
+        self.throttle.record_received(records_of(responded).len());
         if self.is_durable() && self.commit.flushed_offset() < end {
             follow_up.sync_to = Some(end);
         }

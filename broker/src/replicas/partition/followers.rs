@@ -72,9 +72,9 @@ impl Partition {
 
     /// Handles the controller's response to this leader's proposal, or an error if none will
     /// arrive.
-    pub fn answered(&self, proposal: ProposalId, answer: Result<CommittedIsr, ErrorCode>) {
+    pub fn on_response(&self, proposal: ProposalId, response: Result<CommittedIsr, ErrorCode>) {
         let state = self.state.lock(Work::ServeFollower);
-        self.step_leader(state, LeaderInput::Answered { proposal, answer });
+        self.step_leader(state, LeaderInput::Answered { proposal, response });
     }
 
     /// Ticks the leader and returns its next deadline.

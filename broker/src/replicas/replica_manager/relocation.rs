@@ -59,7 +59,7 @@ impl ReplicaManager {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         let Some(partition) = hosted else {
-            self.wishes.keep(TopicIdPartition::new(topic_id, index), target.id());
+            self.requests.keep(TopicIdPartition::new(topic_id, index), target.id());
             return Err(ErrorCode::REPLICA_NOT_AVAILABLE);
         };
         let known = self.moves.find(TopicIdPartition::new(topic_id, index));

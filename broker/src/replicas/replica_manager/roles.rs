@@ -187,7 +187,7 @@ impl ReplicaManager {
     /// Deletes a partition that the committed metadata no longer assigns to this broker.
     fn remove(&self, hosted: &Partition) {
         self.registry.remove(hosted.topic_id(), hosted.index());
-        hosted.tell(PartitionEvent::Deleted);
+        hosted.notify(PartitionEvent::Deleted);
         self.discard(hosted, hosted.topic());
     }
 
@@ -281,8 +281,8 @@ impl ReplicaManager {
     fn open_one(&self, assignment: &ReplicaAssignment<'_>) -> Result<Arc<Partition>, OpenLogError> {
         let ReplicaAssignment { topic, index, partition, config, .. } = assignment;
         let key = assignment.key();
-        let wished = self.wishes.find(key);
-        let named = wished.or_else(|| partition.directory_of(self.node));
+        let requested = self.requests.find(key);
+        let named = requested.or_else(|| partition.directory_of(self.node));
         let own = assignment.image.broker(self.node);
         let is_cordoned = |id| own.is_some_and(|broker| broker.is_cordoned(id));
         let OpenedLog { mut log, directory_id, is_orphan, is_after_power_loss } =
@@ -308,8 +308,8 @@ impl ReplicaManager {
         if is_after_power_loss {
             hosted.note_power_loss();
         }
-        if wished.is_some() {
-            self.wishes.forget(|replica| *replica == key);
+        if requested.is_some() {
+            self.requests.forget(|replica| *replica == key);
         }
         // A move was started before the restart.
         if let Some(target) = copy {

@@ -142,7 +142,7 @@ impl SimulatedNetwork {
             request.decide(ClockReading::default(), &controller, &mut sessions)
         };
         self.write(&decided.records);
-        decided.answer
+        decided.response
     }
 }
 
@@ -483,7 +483,7 @@ impl ReplicationCluster {
         let placed = self.append(node, value, -1);
         let partition = self.partition(node);
         let acknowledged = partition.acknowledged(placed.acknowledgement);
-        tokio::time::timeout(PATIENCE, acknowledged).await.expect("in time").unwrap();
+        tokio::time::timeout(TIMEOUT, acknowledged).await.expect("in time").unwrap();
         placed
     }
 
@@ -531,7 +531,7 @@ pub fn partition_record(index: PartitionIndex) -> PartitionRecord {
 }
 
 /// The timeout of any wait, on the runtime's clock.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn eventually(what: &str, holds: impl FnMut() -> bool) {
     eventually_with_status(|| what.to_owned(), holds).await;
@@ -539,7 +539,7 @@ pub async fn eventually(what: &str, holds: impl FnMut() -> bool) {
 
 /// Waits for a condition, and reports the current state on timeout.
 pub async fn eventually_with_status(what: impl Fn() -> String, mut holds: impl FnMut() -> bool) {
-    let until = tokio::time::Instant::now() + PATIENCE;
+    let until = tokio::time::Instant::now() + TIMEOUT;
     let mut looks = tokio::time::interval(Duration::from_millis(1));
     while !holds() {
         assert!(looks.tick().await < until, "not in time: {}", what());

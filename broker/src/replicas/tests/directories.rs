@@ -52,7 +52,7 @@ fn apply(manager: &ReplicaManager, image: &Arc<MetadataImage>) {
 
 /// A directory requested before a reassignment is honoured, even after a restart.
 #[test]
-fn a_replica_is_made_in_the_directory_that_was_wished_for_it() {
+fn a_replica_is_made_in_the_directory_that_was_requested_for_it() {
     let root = tempfile::tempdir().unwrap();
     let place = |name: &str| root.path().join(name).display().to_string();
     let ask = |manager: &ReplicaManager, path: &str| manager.move_replica(TOPIC, PARTITION, path);

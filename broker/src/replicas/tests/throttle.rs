@@ -65,7 +65,7 @@ fn copied_bytes(cluster: &ReplicationCluster) -> f64 {
 /// Adds a replica on node 3. Returns its size after each of `seconds` seconds, and its number of
 /// fetches.
 async fn copy(cluster: &ReplicationCluster, seconds: u64) -> (Vec<f64>, usize) {
-    let asked_before = cluster.world.fetches(3);
+    let requested_before = cluster.world.fetches(3);
     have_replicas(cluster, &[1, 2, 3], None);
     let second = Duration::from_secs(1);
     let mut clock = interval_at(Instant::now() + second, second);
@@ -74,7 +74,7 @@ async fn copy(cluster: &ReplicationCluster, seconds: u64) -> (Vec<f64>, usize) {
         clock.tick().await;
         copied.push(copied_bytes(cluster));
     }
-    (copied, cluster.world.fetches(3) - asked_before)
+    (copied, cluster.world.fetches(3) - requested_before)
 }
 
 /// A reassigned replica neither saturates the network nor stalls.
@@ -83,14 +83,14 @@ async fn a_leader_gives_a_new_replica_so_much_a_second() {
     let cluster = filled(&[], 300).await;
     set_for_topic(&cluster, OF_LEADER.0, Some(OF_LEADER.1));
     set_for_all_brokers(&cluster, LEADER_RATE, Some("50000"));
-    let (copied, asked) = copy(&cluster, 30).await;
+    let (copied, requested) = copy(&cluster, 30).await;
     for (at, bytes) in copied.iter().enumerate() {
         let allowed = 50_000.0 * (at + 2) as f64 + 2.0 * RECORD_BYTES as f64;
         assert!(*bytes <= allowed, "after {} s: {bytes} of {allowed}", at + 1);
     }
     let part = copied[29] / (30.0 * 50_000.0);
     assert!((0.8..1.1).contains(&part), "{copied:?}");
-    assert!(asked < 30 * 15, "no room is asked for again and again: {asked}");
+    assert!(requested < 30 * 15, "no room is asked for again and again: {requested}");
     let now = cluster.broker(1).replicas.shared().clock().now();
     let rate = cluster.broker(1).replicas.shared().throttles().leader.rate(now);
     assert!((40_000.0..60_000.0).contains(&rate), "{rate}");
@@ -111,15 +111,15 @@ async fn a_leader_gives_a_new_replica_so_much_a_second() {
 async fn a_follower_takes_so_much_a_second() {
     let cluster = filled(&[OF_FOLLOWER], 900).await;
     set_for_all_brokers(&cluster, FOLLOWER_RATE, Some("250000"));
-    let (copied, asked) = copy(&cluster, 24).await;
-    let answer = f64::from(1 << 20);
+    let (copied, requested) = copy(&cluster, 24).await;
+    let response = f64::from(1 << 20);
     for (at, bytes) in copied.iter().enumerate() {
         let (taken, limit) = (*bytes, 250_000.0 * (at + 1) as f64);
-        assert!(taken <= limit + answer, "after {} s: {taken}", at + 1);
+        assert!(taken <= limit + response, "after {} s: {taken}", at + 1);
     }
     let part = copied[23] / (24.0 * 250_000.0);
     assert!((0.8..1.2).contains(&part), "{copied:?}");
-    assert!(asked < 50, "no room is asked for again and again: {asked}");
+    assert!(requested < 50, "no room is asked for again and again: {requested}");
     // Lifting the throttle from the topic is enough.
     let before = Instant::now();
     set_for_topic(&cluster, OF_FOLLOWER.0, None);
@@ -156,7 +156,7 @@ fn patient(node: i32, offset: i64) -> FetchRequest {
 
 /// Every follower that waits for the quota eventually gets a share.
 #[tokio::test(start_paused = true)]
-async fn all_who_wait_for_room_are_given_some() {
+async fn all_waiters_get_capacity() {
     let cluster = ReplicationCluster::new(&[OF_LEADER]);
     for node in [2, 3] {
         cluster.cut_off(node);

@@ -36,7 +36,7 @@ fn image() -> MetadataImage {
     delta.finish().0
 }
 
-fn told(records: &[MetadataRecord]) -> Vec<(String, String)> {
+fn reported(records: &[MetadataRecord]) -> Vec<(String, String)> {
     let changes = changes_in(&image(), records).into_iter();
     changes.map(|AuditedChange { resource, change }| (resource, change)).collect()
 }
@@ -56,7 +56,7 @@ fn partitions_are_summed_up_by_topic() {
     let records =
         [partition(ORDERS, 1), new.into(), partition(NEW, 0), partition(NEW, 1), moved(0)];
     assert_eq!(
-        told(&records),
+        reported(&records),
         [
             pair("TOPIC:LITERAL:new", "created with 2 partitions"),
             pair("TOPIC:LITERAL:orders", "1 partition added"),
@@ -64,7 +64,7 @@ fn partitions_are_summed_up_by_topic() {
         ]
     );
     let deleted = RemoveTopicRecord { topic_id: ORDERS };
-    assert_eq!(told(&[deleted.into()]), [pair("TOPIC:LITERAL:orders", "deleted")]);
+    assert_eq!(reported(&[deleted.into()]), [pair("TOPIC:LITERAL:orders", "deleted")]);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn changes_have_no_secrets() {
         credential.into(),
     ];
     assert_eq!(
-        told(&records),
+        reported(&records),
         [
             pair("TOPIC:LITERAL:orders", "retention.ms=5"),
             pair("BROKER:*", "ssl.key.password=[hidden]"),
@@ -101,7 +101,7 @@ fn changes_have_no_secrets() {
 }
 
 #[test]
-fn quotas_features_and_tokens_are_told() {
+fn quotas_features_and_tokens_are_reported() {
     let entity = |kind: &str, name: Option<&str>| ClientQuotaEntity {
         entity_type: kind.into(),
         entity_name: name.map(Into::into),
@@ -127,7 +127,7 @@ fn quotas_features_and_tokens_are_told() {
         RemoveDelegationTokenRecord { token_id: "t1".into() }.into(),
     ];
     assert_eq!(
-        told(&records),
+        reported(&records),
         [
             pair("QUOTA:user=alice,client-id=<default>", "producer_byte_rate=1024"),
             pair("CLUSTER:LITERAL:kafka-cluster", "group.version=1"),

@@ -102,11 +102,11 @@ mod tests {
             client("c", Some("2"), 0, 3.0),
         ];
         let listed = merge_clients([here, there]);
-        let shown = listed
+        let displayed = listed
             .iter()
             .map(|one| (one.client_id.as_str(), one.connections, one.figures.produce_latency_ms));
         let expected = [("c", 1, Some(3.0)), ("a", 3, Some(2.0)), ("b", 1, None)];
-        assert_eq!(shown.collect::<Vec<_>>(), expected);
+        assert_eq!(displayed.collect::<Vec<_>>(), expected);
         let ended = ClientSummary { connections: 0, ..client("d", Some("3"), 0, 1.0) };
         assert_eq!(connected_clients([listed, vec![ended]]).len(), 3);
     }

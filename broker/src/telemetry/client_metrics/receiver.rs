@@ -58,7 +58,7 @@ impl ClientMetrics {
     }
 
     /// Admits a client's push. The metrics are then stored with [`ClientMetrics::keep`] or rejected
-    /// with [`ClientMetrics::refuse`].
+    /// with [`ClientMetrics::reject`].
     ///
     /// # Errors
     /// As [`ClientTable::push`].
@@ -82,7 +82,7 @@ impl ClientMetrics {
     }
 
     /// Records that a client's metrics could not be decoded.
-    pub fn refuse(&self, id: Uuid, error: ErrorCode) {
+    pub fn reject(&self, id: Uuid, error: ErrorCode) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         self.table.lock().fail(id, error);
     }
@@ -101,10 +101,10 @@ impl ClientMetrics {
     #[must_use]
     pub fn details(&self, client: &str) -> Vec<ClientDetails> {
         let reports = self.table.lock().reports(self.clock.now());
-        let asked = reports.iter().filter(|(id, _, report)| {
+        let requested = reports.iter().filter(|(id, _, report)| {
             report.identity.client_id == client || id.to_string() == client
         });
-        asked.map(|(id, age, report)| ClientDetails::of(*id, *age, report)).collect()
+        requested.map(|(id, age, report)| ClientDetails::of(*id, *age, report)).collect()
     }
 
     /// Returns at most `limit` series for the metrics page.

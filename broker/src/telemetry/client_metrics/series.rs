@@ -56,23 +56,23 @@ impl ClientSeries {
                 all.left_out += report.figures.len();
                 continue;
             }
-            for figure in &report.figures {
-                let is_shown = match all.row(figure, &labels) {
+            for metric in &report.figures {
+                let is_displayed = match all.row(metric, &labels) {
                     Some(Entry::Occupied(mut known)) => {
                         let value = known.get_mut();
-                        let is_gauge = figure.kind == PointKind::Gauge;
+                        let is_gauge = metric.kind == PointKind::Gauge;
                         *value =
-                            if is_gauge { value.max(figure.value) } else { *value + figure.value };
+                            if is_gauge { value.max(metric.value) } else { *value + metric.value };
                         true
                     }
                     Some(Entry::Vacant(new)) if count < limit => {
-                        new.insert(figure.value);
+                        new.insert(metric.value);
                         count += 1;
                         true
                     }
                     _ => false,
                 };
-                all.left_out += usize::from(!is_shown);
+                all.left_out += usize::from(!is_displayed);
             }
             last_labels = labels;
         }
@@ -83,23 +83,23 @@ impl ClientSeries {
     /// Returns the slot for a value, or `None` if its name collides with a different metric.
     fn row(
         &mut self,
-        figure: &ClientDataPoint,
+        metric: &ClientDataPoint,
         of_client: &BTreeMap<String, String>,
     ) -> Option<Entry<'_, BTreeMap<String, String>, f64>> {
-        let is_total = figure.kind != PointKind::Gauge;
-        let short = figure.name.strip_prefix(KAFKA).unwrap_or(&figure.name);
+        let is_total = metric.kind != PointKind::Gauge;
+        let short = metric.name.strip_prefix(KAFKA).unwrap_or(&metric.name);
         let name = format!("{PREFIX}{}", identifier(short));
         // The text format appends it to the names of all sums.
         let name = if is_total { name.trim_end_matches("_total") } else { &name };
         let family = self.families.entry(name.to_owned()).or_insert_with(|| SeriesFamily {
-            metric: figure.name.clone(),
+            metric: metric.name.clone(),
             is_total,
             rows: BTreeMap::new(),
         });
         if family.is_total != is_total {
             return None;
         }
-        let own = figure.attributes.iter().map(|(name, value)| (identifier(name), value.clone()));
+        let own = metric.attributes.iter().map(|(name, value)| (identifier(name), value.clone()));
         let mut labels: BTreeMap<String, String> = own.collect();
         labels.extend(of_client.clone());
         Some(family.rows.entry(labels))
@@ -128,8 +128,8 @@ mod tests {
 
     use super::*;
 
-    fn client(id: &str, figures: &[(&str, PointKind, f64)]) -> Arc<ClientReport> {
-        let figure = |(name, kind, value): &(&str, PointKind, f64)| ClientDataPoint {
+    fn client(id: &str, metrics: &[(&str, PointKind, f64)]) -> Arc<ClientReport> {
+        let metric = |(name, kind, value): &(&str, PointKind, f64)| ClientDataPoint {
             name: (*name).to_owned(),
             attributes: vec![("node.id".to_owned(), "7".to_owned())],
             kind: *kind,
@@ -137,20 +137,20 @@ mod tests {
         };
         let mut report = ClientReport::default();
         report.identity = ClientIdentity { client_id: id.to_owned(), ..ClientIdentity::default() };
-        report.figures = figures.iter().map(figure).collect();
+        report.figures = metrics.iter().map(metric).collect();
         Arc::new(report)
     }
 
     /// Many clients, or many restarts, must not flood Prometheus with series.
     #[test]
     fn series_are_shared_and_limited() {
-        let figures = [
+        let metrics = [
             ("org.apache.kafka.producer.request.latency.avg", PointKind::Gauge, 2.0),
             ("org.apache.kafka.producer.record.send.total", PointKind::Delta, 3.0),
         ];
-        let faster = [(figures[0].0, PointKind::Gauge, 1.0), figures[1]];
-        let reports = vec![client("b", &figures), client("a", &figures), client("a", &faster)];
-        let shown = |limit| {
+        let faster = [(metrics[0].0, PointKind::Gauge, 1.0), metrics[1]];
+        let reports = vec![client("b", &metrics), client("a", &metrics), client("a", &faster)];
+        let displayed = |limit| {
             let series = ClientSeries::of(reports.clone(), limit);
             let rows = series.families.iter().flat_map(|(name, family)| {
                 let row = move |(labels, value): (&BTreeMap<String, String>, &f64)| {
@@ -166,8 +166,8 @@ mod tests {
             "kafka_client_producer_request_latency_avg a 7 2",
             "kafka_client_producer_request_latency_avg b 7 2",
         ];
-        assert_eq!(shown(4), (expected.map(str::to_owned).to_vec(), 0));
-        assert_eq!(shown(2), ([expected[0], expected[2]].map(str::to_owned).to_vec(), 2));
-        assert_eq!(shown(0), (Vec::new(), 6));
+        assert_eq!(displayed(4), (expected.map(str::to_owned).to_vec(), 0));
+        assert_eq!(displayed(2), ([expected[0], expected[2]].map(str::to_owned).to_vec(), 2));
+        assert_eq!(displayed(0), (Vec::new(), 6));
     }
 }

@@ -123,11 +123,11 @@ impl ClientSummary {
 
 impl ClientDetails {
     pub(super) fn of(id: Uuid, age: Duration, report: &ClientReport) -> Self {
-        let value = |figure: &ClientDataPoint| ReportedValue {
-            name: figure.name.clone(),
-            attributes: figure.attributes.iter().cloned().collect(),
-            value: figure.value,
-            is_total: figure.kind != PointKind::Gauge,
+        let value = |metric: &ClientDataPoint| ReportedValue {
+            name: metric.name.clone(),
+            attributes: metric.attributes.iter().cloned().collect(),
+            value: metric.value,
+            is_total: metric.kind != PointKind::Gauge,
         };
         Self {
             summary: ClientSummary::of(id, age, report),
@@ -138,10 +138,10 @@ impl ClientDetails {
 }
 
 impl ClientFigures {
-    fn of(figures: &[ClientDataPoint]) -> Self {
+    fn of(metrics: &[ClientDataPoint]) -> Self {
         let named = |name: &str| {
             let name = name.to_owned();
-            figures.iter().filter(move |one| one.name.strip_prefix(KAFKA) == Some(&*name))
+            metrics.iter().filter(move |one| one.name.strip_prefix(KAFKA) == Some(&*name))
         };
         let highest = |name: &str| named(name).map(|one| one.value).reduce(f64::max);
         let throttled = [
@@ -149,10 +149,10 @@ impl ClientFigures {
             "consumer.fetch.manager.fetch.throttle.time.max",
         ];
         let mut latencies = BTreeMap::new();
-        for figure in named("producer.node.request.latency.avg") {
-            if let Some(node) = node_of(figure) {
+        for metric in named("producer.node.request.latency.avg") {
+            if let Some(node) = node_of(metric) {
                 let slowest: &mut f64 = latencies.entry(node).or_default();
-                *slowest = slowest.max(figure.value);
+                *slowest = slowest.max(metric.value);
             }
         }
         let brokers = latencies.into_iter();
@@ -193,9 +193,9 @@ impl ClientFigures {
 }
 
 /// Returns the broker that a metric refers to. Java writes `node-1`, and others `1`.
-fn node_of(figure: &ClientDataPoint) -> Option<i32> {
+fn node_of(metric: &ClientDataPoint) -> Option<i32> {
     let is_node = |name: &str| matches!(name, "node_id" | "node.id" | "node-id");
-    let (_, node) = figure.attributes.iter().find(|(name, _)| is_node(name))?;
+    let (_, node) = metric.attributes.iter().find(|(name, _)| is_node(name))?;
     let id: i64 = node.strip_prefix("node-").unwrap_or(node).parse().ok()?;
     let id = if id >= FIRST_COORDINATOR { COORDINATOR - id } else { id };
     i32::try_from(id).ok().filter(|id| *id >= 0)
@@ -207,20 +207,20 @@ mod tests {
 
     /// Each latency is attributed to the correct broker.
     #[test]
-    fn figures_of_brokers_are_told_apart() {
-        let figure = |attribute: &str, node: &str, value| ClientDataPoint {
+    fn metrics_of_brokers_are_distinguished() {
+        let metric = |attribute: &str, node: &str, value| ClientDataPoint {
             name: "org.apache.kafka.producer.node.request.latency.avg".to_owned(),
             attributes: vec![(attribute.to_owned(), node.to_owned())],
             kind: PointKind::Gauge,
             value,
         };
-        let figures = [
-            figure("node_id", "node-1", 5.0),
-            figure("node_id", "node--1", 99.0),
-            figure("node_id", "node-2147483645", 9.0),
-            figure("node.id", "3", 7.0),
+        let metrics = [
+            metric("node_id", "node-1", 5.0),
+            metric("node_id", "node--1", 99.0),
+            metric("node_id", "node-2147483645", 9.0),
+            metric("node.id", "3", 7.0),
         ];
-        let seen = ClientFigures::of(&figures);
+        let seen = ClientFigures::of(&metrics);
         let brokers = seen.brokers.iter().map(|one| (one.broker_id, one.latency_ms));
         assert_eq!(brokers.collect::<Vec<_>>(), [(1, 5.0), (2, 9.0), (3, 7.0)]);
         assert_eq!(seen.slowest_broker().map(|one| one.broker_id), Some(2));

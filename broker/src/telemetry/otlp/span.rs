@@ -50,7 +50,7 @@ struct SpanRecord {
     attributes: Vec<Value>,
     error: Option<String>,
     stages: Vec<Stage>,
-    answered_at: Option<Instant>,
+    responded_at: Option<Instant>,
     delivery: Option<Delivery>,
 }
 
@@ -120,8 +120,8 @@ impl OpenSpan {
     }
 
     /// Records that the response is complete. The remaining time is spent sending it.
-    pub fn answered(&self) {
-        self.0.span.lock().answered_at = Some(Instant::now());
+    pub fn on_response(&self) {
+        self.0.span.lock().responded_at = Some(Instant::now());
     }
 
     /// Records that the response contains records from sampled traces.
@@ -134,7 +134,7 @@ impl Drop for SpanRecorder {
     fn drop(&mut self) {
         let mut span = std::mem::take(self.span.get_mut());
         let ended_at = Instant::now();
-        if let Some(began_at) = span.answered_at {
+        if let Some(began_at) = span.responded_at {
             span.stages.push(Stage { name: "send the answer", began_at, ended_at });
         }
         let finished = FinishedSpan {
@@ -225,7 +225,7 @@ mod tests {
         }
         drop(span.clone());
         assert!(spans.try_recv().is_err(), "a clone is left");
-        span.answered();
+        span.on_response();
         drop(span);
         let mut finished = spans.try_recv().unwrap();
         let messages = finished.to_messages();

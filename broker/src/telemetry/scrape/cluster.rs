@@ -11,7 +11,7 @@ impl MetricsCollector {
         let state = &self.state;
         let partitions = state.topics.iter().map(|(_, partitions)| partitions).sum::<usize>();
         let prefix = "kafka_controller_kafkacontroller";
-        let figures = [
+        let metrics = [
             (
                 "activecontrollercount",
                 "1 on the active controller, 0 elsewhere",
@@ -28,7 +28,7 @@ impl MetricsCollector {
                 state.preferred_replica_imbalance,
             ),
         ];
-        for (name, help, value) in figures {
+        for (name, help, value) in metrics {
             page.gauge(&format!("{prefix}_{name}"), help, value)?;
         }
         page.counter(
@@ -41,14 +41,14 @@ impl MetricsCollector {
     pub(super) fn quorum(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let quorum = &self.state.quorum;
         let prefix = "kafka_server_raftmetrics";
-        let figures: [(&str, &str, i64); 5] = [
+        let metrics: [(&str, &str, i64); 5] = [
             ("current_leader", "Leader of the metadata quorum, -1 if none", quorum.leader.0.into()),
             ("current_epoch", "Epoch of the metadata quorum", quorum.epoch.0.into()),
             ("current_vote", "Node that this one voted for, -1 if none", quorum.voted_for.0.into()),
             ("high_watermark", "High watermark of the metadata log", quorum.high_watermark.0),
             ("log_end_offset", "End offset of the metadata log", quorum.log_end_offset.0),
         ];
-        for (name, help, value) in figures {
+        for (name, help, value) in metrics {
             page.gauge(&format!("{prefix}_{name}"), help, value)?;
         }
         let name = format!("{prefix}_current_state");

@@ -61,20 +61,20 @@ impl MetricsCollector {
 
     /// Adds Apache Kafka's dead-letter metrics, under the names of its MBeans.
     fn dead_letters(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        type LetterFigure = fn(&DeadLetterCounts) -> u64;
-        let families: [(&str, &str, LetterFigure); 3] = [
+        type LetterMetric = fn(&DeadLetterCounts) -> u64;
+        let families: [(&str, &str, LetterMetric); 3] = [
             ("recordcount", "Dead letters written", |counts| counts.records),
             ("totalproducerequests", "Attempts to write dead letters", |counts| counts.requests),
             ("failedproducerequests", "Failed attempts to write dead letters", |counts| {
                 counts.failed_requests
             }),
         ];
-        for (name, help, figure) in families {
+        for (name, help, metric) in families {
             let name = format!("kafka_server_sharegroupmetrics_deadletterqueue{name}");
             let mut family = page.family(&name, help, MetricType::Counter)?;
             for (group, counts) in &self.state.dead_letters {
                 let labels = [("group", group.as_str())];
-                family.add(&labels, figure(counts))?;
+                family.add(&labels, metric(counts))?;
             }
         }
         Ok(())
@@ -88,12 +88,12 @@ impl MetricsCollector {
             }),
             ("lag_sum", "Consumer lag of a group in a topic, in offsets", |one| one.lag),
         ];
-        for (name, help, figure) in families {
+        for (name, help, metric) in families {
             let rows = self.state.groups.groups.iter().flat_map(|group| {
                 let mut sums: BTreeMap<&str, i64> = BTreeMap::new();
                 for one in &group.partitions {
                     let sum = sums.entry(&one.topic).or_default();
-                    *sum = sum.saturating_add(figure(one));
+                    *sum = sum.saturating_add(metric(one));
                 }
                 sums.into_iter().map(|(topic, sum)| (GroupLabels::of(group).topic(topic), sum))
             });

@@ -21,7 +21,7 @@ impl MetricsCollector {
             family.add(&labels, *partitions)?;
         }
         self.leader_metrics(page)?;
-        let told = self.state.partitions.iter().take(MAX_PARTITIONS);
+        let reported = self.state.partitions.iter().take(MAX_PARTITIONS);
         type PartitionGauge = fn(&PartitionState) -> i64;
         let families: [(&str, &str, PartitionGauge); 10] = [
             (
@@ -55,16 +55,16 @@ impl MetricsCollector {
                 p.standing.in_sync as i64
             }),
         ];
-        for (name, help, figure) in families {
+        for (name, help, metric) in families {
             let mut family = page.family(name, help, MetricType::Gauge)?;
-            for state in told.clone() {
-                partition_gauge(&mut family, state, figure(state))?;
+            for state in reported.clone() {
+                partition_gauge(&mut family, state, metric(state))?;
             }
         }
         let name = "kafka_topic_partition_under_replicated_partition";
         let mut family =
             page.family(name, "Whether the partition is under-replicated", MetricType::Gauge)?;
-        for state in told {
+        for state in reported {
             partition_gauge(&mut family, state, state.standing.is_under_replicated().into())?;
         }
         self.lags(page)?;
@@ -103,12 +103,12 @@ impl MetricsCollector {
                 |it| it.is_at_min_isr().into(),
             ),
         ];
-        let told = self.state.partitions.iter().take(MAX_PARTITIONS);
-        for (name, help, figure) in led {
+        let reported = self.state.partitions.iter().take(MAX_PARTITIONS);
+        for (name, help, metric) in led {
             let name = format!("kafka_cluster_partition_{name}");
             let mut family = page.family(&name, help, MetricType::Gauge)?;
-            for state in told.clone() {
-                let value = if state.is_leader { figure(&state.standing) } else { 0 };
+            for state in reported.clone() {
+                let value = if state.is_leader { metric(&state.standing) } else { 0 };
                 partition_gauge(&mut family, state, value)?;
             }
         }
@@ -116,14 +116,14 @@ impl MetricsCollector {
     }
 
     fn lags(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let told = self.state.partitions.iter().take(MAX_PARTITIONS);
+        let reported = self.state.partitions.iter().take(MAX_PARTITIONS);
         let name = "kafka_server_fetcherlagmetrics_consumerlag";
         let mut family = page.family(
             name,
             "Lag of this node's follower replica, in records",
             MetricType::Gauge,
         )?;
-        for state in told.clone() {
+        for state in reported.clone() {
             if let Some(lag) = state.fetch_lag {
                 partition_gauge(&mut family, state, lag)?;
             }
@@ -131,7 +131,7 @@ impl MetricsCollector {
         let name = "milena_partition_replica_lag";
         let mut family =
             page.family(name, "Lag of a follower of this leader, in records", MetricType::Gauge)?;
-        for state in told {
+        for state in reported {
             for (replica, lag) in &state.replica_lags {
                 let partition = state.partition.to_string();
                 let replica = replica.to_string();

@@ -163,7 +163,7 @@ impl RedpandaCollector {
                 i64::from(one.leader_epoch.0)
             }),
         ];
-        for (name, help, figure) in families {
+        for (name, help, metric) in families {
             let led =
                 self.0.state.partitions.iter().take(MAX_PARTITIONS).filter(|one| one.is_leader);
             let rows = led.map(|one| {
@@ -172,7 +172,7 @@ impl RedpandaCollector {
                     ("redpanda_topic", one.topic.clone()),
                     ("redpanda_partition", one.partition.to_string()),
                 ];
-                (labels, figure(one))
+                (labels, metric(one))
             });
             page.rows(name, help, rows)?;
         }

@@ -276,8 +276,8 @@ fn partitions_are_capped() {
         .map(|index| PartitionState { partition: PartitionIndex(index), ..one.clone() })
         .collect();
     let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics);
-    let told = page.lines().filter(|line| line.starts_with("kafka_log_log_size{")).count();
-    assert_eq!(told, MAX_PARTITIONS);
+    let reported = page.lines().filter(|line| line.starts_with("kafka_log_log_size{")).count();
+    assert_eq!(reported, MAX_PARTITIONS);
     assert!(page.contains("milena_partitions_left_out 7\n"));
 }
 
@@ -289,7 +289,7 @@ fn only_the_leader_counts_a_partition_for_the_cluster() {
         partition.is_leader = false;
     }
     let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics);
-    let told = page.lines().filter(|line| line.starts_with("kafka_cluster_partition_"));
-    assert_eq!(told.clone().count(), 5);
-    assert!(told.clone().all(|line| line.ends_with(" 0")), "{page}");
+    let reported = page.lines().filter(|line| line.starts_with("kafka_cluster_partition_"));
+    assert_eq!(reported.clone().count(), 5);
+    assert!(reported.clone().all(|line| line.ends_with(" 0")), "{page}");
 }

@@ -25,17 +25,17 @@ use super::member::configure;
 use super::{QueueNode, TOPIC};
 
 /// Longer than any response takes, so that a hung test ends.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn consumer(client: &Client, group: &str) -> ShareConsumer {
     ShareConsumer::join(client, [TOPIC], ShareOptions::new(group))
 }
 
 async fn take(consumer: &mut ShareConsumer) -> Vec<SharedRecord> {
-    consumer.poll(PATIENCE).await.unwrap()
+    consumer.poll(TIMEOUT).await.unwrap()
 }
 
-fn shown(records: &[SharedRecord]) -> Vec<(i64, i16)> {
+fn display(records: &[SharedRecord]) -> Vec<(i64, i16)> {
     records.iter().map(|record| (record.offset.0, record.delivery_count)).collect()
 }
 
@@ -49,19 +49,19 @@ async fn the_share_consumer_says_what_became_of_each_record() {
     let client = node.client().await;
     let mut one = consumer(&client, "readers");
     let records = take(&mut one).await;
-    assert_eq!(shown(&records), [(0, 1), (1, 1), (2, 1), (3, 1)]);
+    assert_eq!(display(&records), [(0, 1), (1, 1), (2, 1), (3, 1)]);
     assert_eq!(records[2].value.as_deref(), Some(&b"2"[..]));
     one.acknowledge(&records[0], Acknowledgement::Accept);
     one.acknowledge(&records[1], Acknowledgement::Release);
     one.acknowledge(&records[2], Acknowledgement::Reject);
     one.flush().await.unwrap();
     let again = take(&mut one).await;
-    assert_eq!(shown(&again), [(1, 2)]);
+    assert_eq!(display(&again), [(1, 2)]);
     // What it has not acknowledged goes to others when it leaves.
     one.close().await.unwrap();
     let mut other = consumer(&client, "readers");
     let rest = take(&mut other).await;
-    assert_eq!(shown(&rest), [(1, 3), (3, 2)]);
+    assert_eq!(display(&rest), [(1, 3), (3, 2)]);
     for record in &rest {
         other.acknowledge(record, Acknowledgement::Accept);
     }
@@ -88,29 +88,29 @@ async fn offsets_are_moved_and_groups_deleted_while_nobody_reads() {
     let known = admin.share_group_offsets("moved").await.unwrap()[&place];
     assert_eq!((known.start, known.lag), (Offset(3), Some(2)));
     let mut one = consumer(&client, "moved");
-    assert_eq!(shown(&take(&mut one).await), [(3, 1), (4, 1)]);
+    assert_eq!(display(&take(&mut one).await), [(3, 1), (4, 1)]);
     let group = admin.describe_group("moved").await.unwrap();
     assert_eq!((group.kind, group.state.as_str(), group.members.len()), ("share", "Stable", 1));
-    let code = |refused: ClientError| refused.code();
-    let refused = admin.set_share_group_offsets("moved", &to(0)).await.unwrap_err();
-    assert_eq!(code(refused), Some(ErrorCode::NON_EMPTY_GROUP));
-    let refused = admin.delete_group("moved").await.unwrap_err();
-    assert_eq!(code(refused), Some(ErrorCode::NON_EMPTY_GROUP));
+    let code = |rejected: ClientError| rejected.code();
+    let rejected = admin.set_share_group_offsets("moved", &to(0)).await.unwrap_err();
+    assert_eq!(code(rejected), Some(ErrorCode::NON_EMPTY_GROUP));
+    let rejected = admin.delete_group("moved").await.unwrap_err();
+    assert_eq!(code(rejected), Some(ErrorCode::NON_EMPTY_GROUP));
     one.close().await.unwrap();
     // Leaders that have the old state must not bring it back.
     admin.set_share_group_offsets("moved", &to(1)).await.unwrap();
     let mut other = consumer(&client, "moved");
-    assert_eq!(shown(&take(&mut other).await), [(1, 1), (2, 1), (3, 1), (4, 1)]);
+    assert_eq!(display(&take(&mut other).await), [(1, 1), (2, 1), (3, 1), (4, 1)]);
     other.close().await.unwrap();
     admin.delete_group("moved").await.unwrap();
     assert!(admin.share_group_offsets("moved").await.unwrap().is_empty());
-    let refused = admin.describe_group("moved").await.unwrap_err();
-    assert_eq!(code(refused), Some(ErrorCode::GROUP_ID_NOT_FOUND));
+    let rejected = admin.describe_group("moved").await.unwrap_err();
+    assert_eq!(code(rejected), Some(ErrorCode::GROUP_ID_NOT_FOUND));
 }
 
 /// Clients must not use share groups while older brokers in the cluster do not support them.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_share_api_is_refused_while_the_feature_is_off() {
+async fn every_share_api_is_rejected_while_the_feature_is_off() {
     let node = QueueNode::start(&[]).await;
     let client = node.client().await;
     let off = [("share.version".to_owned(), 0)];
@@ -122,27 +122,29 @@ async fn every_share_api_is_refused_while_the_feature_is_off() {
         request: R,
         code: impl Fn(R::Response) -> ErrorCode,
     ) {
-        let answer = connection.ask(&request).await.unwrap();
-        assert_eq!(code(answer), ErrorCode::UNSUPPORTED_VERSION, "{:?}", R::KEY);
+        let response = connection.ask(&request).await.unwrap();
+        assert_eq!(code(response), ErrorCode::UNSUPPORTED_VERSION, "{:?}", R::KEY);
     }
     let (group, member) = (Some("g".into()), Some("m".into()));
     let heartbeat = ShareGroupHeartbeatRequest { member_id: "m".into(), ..Default::default() };
-    code(&connection, heartbeat, |answer| answer.error_code).await;
+    code(&connection, heartbeat, |response| response.error_code).await;
     let groups = ShareGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    code(&connection, groups, |answer| answer.groups[0].error_code).await;
+    code(&connection, groups, |response| response.groups[0].error_code).await;
     let fetch = ShareFetchRequest {
         group_id: group.clone(),
         member_id: member.clone(),
         ..Default::default()
     };
-    code(&connection, fetch, |answer| answer.error_code).await;
+    code(&connection, fetch, |response| response.error_code).await;
     let done = ShareAcknowledgeRequest { group_id: group, member_id: member, ..Default::default() };
-    code(&connection, done, |answer| answer.error_code).await;
-    let asked = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: None };
-    let offsets = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
-    code(&connection, offsets, |answer| answer.groups[0].error_code).await;
-    code(&connection, AlterShareGroupOffsetsRequest::default(), |answer| answer.error_code).await;
-    code(&connection, DeleteShareGroupOffsetsRequest::default(), |answer| answer.error_code).await;
+    code(&connection, done, |response| response.error_code).await;
+    let requested = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: None };
+    let offsets = DescribeShareGroupOffsetsRequest { groups: vec![requested] };
+    code(&connection, offsets, |response| response.groups[0].error_code).await;
+    code(&connection, AlterShareGroupOffsetsRequest::default(), |response| response.error_code)
+        .await;
+    code(&connection, DeleteShareGroupOffsetsRequest::default(), |response| response.error_code)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,14 +50,14 @@ async fn letters(node: &QueueNode, count: usize) -> Vec<Letter> {
     found
 }
 
-fn shown(letter: &Letter) -> String {
+fn display(letter: &Letter) -> String {
     let (headers, key, value) = letter;
     let headers: Vec<_> = headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
     format!("{} {key:?} {value:?}", headers.join(" "))
 }
 
 /// Fetches all available records and acknowledges them with `kind`.
-async fn answer(member: &mut Member, kind: i8) {
+async fn respond(member: &mut Member, kind: i8) {
     for (first, last, _) in member.fetch().await {
         assert_eq!(member.acknowledge(&[(first, last, &[kind])]).await, ErrorCode::NONE);
     }
@@ -74,8 +74,8 @@ async fn records_that_are_given_up_get_a_letter() {
     assert_eq!(member.fetch().await, [(0, 2, 1)]);
     let types = [REJECT, ACCEPT, RELEASE];
     assert_eq!(member.acknowledge(&[(0, 2, &types)]).await, ErrorCode::NONE);
-    answer(&mut member, RELEASE).await;
-    let found: Vec<_> = letters(&node, 2).await.iter().map(shown).collect();
+    respond(&mut member, RELEASE).await;
+    let found: Vec<_> = letters(&node, 2).await.iter().map(display).collect();
     let expected = [
         "delivery.count=1 group=strict message=Offset rejected by client. offset=0 partition=0 \
          topic=jobs None None",
@@ -87,7 +87,7 @@ async fn records_that_are_given_up_get_a_letter() {
     let copies = "errors.deadletterqueue.copy.record.enable";
     configure(&node.servers(), "strict", copies, "true").await;
     node.produce(1).await;
-    answer(&mut member, REJECT).await;
+    respond(&mut member, REJECT).await;
     let found = letters(&node, 3).await;
     assert_eq!((&found[2].0["offset"], &found[2].2), (&"3".to_owned(), &Some("0".to_owned())));
     while member.stored_start().await.0 != 4 {}
@@ -99,7 +99,7 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     let node = start("waiting", &[]).await;
     node.produce(2).await;
     let mut member = node.join("waiting", "one").await;
-    answer(&mut member, REJECT).await;
+    respond(&mut member, REJECT).await;
     let QueueNode { node, _directory: directory, .. } = node;
     node.stop().unwrap();
 
@@ -117,7 +117,7 @@ async fn letters_wait_until_their_topic_is_fit_for_them() {
     let prefix = "errors.deadletterqueue.topic.name.prefix";
     configure_resource(&node.servers(), (BROKERS, ""), prefix, "other.").await;
     node.produce(1).await;
-    answer(&mut member, REJECT).await;
+    respond(&mut member, REJECT).await;
     assert_eq!(member.look().await, []);
     assert_eq!(member.stored_start().await.0, 2);
     configure(&node.servers(), "waiting", "errors.deadletterqueue.topic.name", "").await;
@@ -130,7 +130,7 @@ async fn letters_that_a_broker_has_left_need_no_member() {
     let node = start("gone", &[]).await;
     node.produce(2).await;
     let mut member = node.join("gone", "one").await;
-    answer(&mut member, REJECT).await;
+    respond(&mut member, REJECT).await;
     let QueueNode { node, _directory: directory, .. } = node;
     node.stop().unwrap();
 

@@ -73,13 +73,13 @@ impl Member {
             ..Default::default()
         };
         loop {
-            let answer = connection.ask(&heartbeat).await.unwrap();
-            if answer.error_code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
+            let response = connection.ask(&heartbeat).await.unwrap();
+            if response.error_code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
                 continue;
             }
-            assert_eq!(answer.error_code, ErrorCode::NONE);
-            heartbeat.member_epoch = answer.member_epoch;
-            let assigned = answer.assignment.map(|assignment| assignment.topic_partitions);
+            assert_eq!(response.error_code, ErrorCode::NONE);
+            heartbeat.member_epoch = response.member_epoch;
+            let assigned = response.assignment.map(|assignment| assignment.topic_partitions);
             if assigned.is_some_and(|topics| !topics.is_empty()) {
                 break;
             }
@@ -125,9 +125,9 @@ impl Member {
         request: ShareFetchRequest,
         acknowledged: &[Acknowledged<'_>],
     ) -> ShareFetchPartitionResponse {
-        let mut answer = self.send(request, acknowledged).await;
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        let partition = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
+        let mut response = self.send(request, acknowledged).await;
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        let partition = response.responses.pop().and_then(|mut topic| topic.partitions.pop());
         let partition = partition.unwrap_or_default();
         assert_eq!(partition.error_code, ErrorCode::NONE);
         partition
@@ -156,8 +156,8 @@ impl Member {
         };
         let request =
             ReadShareGroupStateSummaryRequest { group_id: self.group.into(), topics: vec![topic] };
-        let answer = self.connection.ask(&request).await.unwrap();
-        answer.results[0].partitions[0].start_offset
+        let response = self.connection.ask(&request).await.unwrap();
+        response.results[0].partitions[0].start_offset
     }
 
     /// Sends acknowledgements alone.
@@ -180,15 +180,15 @@ impl Member {
             is_renew_ack,
             topics: vec![topic],
         };
-        let answer = self.connection.ask(&request).await.unwrap();
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        answer.responses[0].partitions[0].error_code
+        let response = self.connection.ask(&request).await.unwrap();
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        response.responses[0].partitions[0].error_code
     }
 }
 
 /// Returns the acquired records of a response.
-pub fn acquired(answer: &ShareFetchPartitionResponse) -> Vec<Acquired> {
-    let ranges = answer.acquired_records.iter();
+pub fn acquired(response: &ShareFetchPartitionResponse) -> Vec<Acquired> {
+    let ranges = response.acquired_records.iter();
     ranges.map(|it| (it.first_offset.0, it.last_offset.0, it.delivery_count)).collect()
 }
 
@@ -216,6 +216,6 @@ pub async fn configure_resource(
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = client.ask_any(&request).await.unwrap();
-    assert_eq!(answer.responses[0].error_code, ErrorCode::NONE, "{answer:?}");
+    let response = client.ask_any(&request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, ErrorCode::NONE, "{response:?}");
 }

@@ -74,9 +74,9 @@ async fn each_record_goes_to_one_member_until_it_is_accepted() {
     let mut one = node.join("workers", "one").await;
     let mut other = node.join("workers", "other").await;
 
-    let answer = one.fetch_with(request(), &[]).await;
-    assert_eq!(acquired(&answer), [(0, 9, 1)]);
-    let records = answer.records.unwrap().0;
+    let response = one.fetch_with(request(), &[]).await;
+    assert_eq!(acquired(&response), [(0, 9, 1)]);
+    let records = response.records.unwrap().0;
     assert_eq!(Batch::parse(&records).unwrap().0.record_count(), 10);
 
     // The other member waits until some records come back.
@@ -86,8 +86,8 @@ async fn each_record_goes_to_one_member_until_it_is_accepted() {
     let (found, mut other) = waiting.await.unwrap();
     assert_eq!(found, [(2, 3, 2)]);
 
-    let answer = other.fetch_with(ShareFetchRequest::default(), &[(2, 3, &[ACCEPT])]).await;
-    assert_eq!(answer.acknowledge_error_code, ErrorCode::NONE);
+    let response = other.fetch_with(ShareFetchRequest::default(), &[(2, 3, &[ACCEPT])]).await;
+    assert_eq!(response.acknowledge_error_code, ErrorCode::NONE);
     assert_eq!(other.acknowledge(&[(6, 6, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
     assert_eq!(one.acknowledge(&[(6, 9, &[ACCEPT])]).await, ErrorCode::NONE);
 
@@ -100,20 +100,21 @@ async fn each_record_goes_to_one_member_until_it_is_accepted() {
 async fn fetches_and_acknowledgements_count_in_one_session() {
     let node = QueueNode::start(&["group.share.max.share.sessions=1"]).await;
     let mut member = node.join("counted", "one").await;
-    let code = |answer: milena_protocol::api::share_fetch::ShareFetchResponse| answer.error_code;
+    let code =
+        |response: milena_protocol::api::share_fetch::ShareFetchResponse| response.error_code;
     let now = || ShareFetchRequest { max_wait_ms: 0, ..request() };
     assert_eq!(code(member.send(now(), &[(0, 0, &[ACCEPT])]).await), ErrorCode::INVALID_REQUEST);
     assert_eq!(code(member.send(now(), &[]).await), ErrorCode::SHARE_SESSION_NOT_FOUND);
     member.epoch = 0;
     assert_eq!(code(member.send(now(), &[]).await), ErrorCode::NONE);
-    let refused = loop {
+    let rejected = loop {
         match member.acknowledge(&[(0, 0, &[ACCEPT])]).await {
             // The state of the partition is being read.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
             code => break code,
         }
     };
-    assert_eq!(refused, ErrorCode::INVALID_REQUEST);
+    assert_eq!(rejected, ErrorCode::INVALID_REQUEST);
     assert_eq!(code(member.send(now(), &[]).await), ErrorCode::NONE);
     member.epoch += 1;
     assert_eq!(code(member.send(now(), &[]).await), ErrorCode::INVALID_SHARE_SESSION_EPOCH);
@@ -143,8 +144,8 @@ async fn records_are_free_when_a_connection_or_a_session_ends() {
     let mut third = node.join("crashing", "third").await;
     let waiting = tokio::spawn(async move { third.fetch().await });
     other.epoch = -1;
-    let answer = other.fetch_with(ShareFetchRequest::default(), &[(1, 1, &[ACCEPT])]).await;
-    assert_eq!(answer.acknowledge_error_code, ErrorCode::NONE);
+    let response = other.fetch_with(ShareFetchRequest::default(), &[(1, 1, &[ACCEPT])]).await;
+    assert_eq!(response.acknowledge_error_code, ErrorCode::NONE);
     assert_eq!(waiting.await.unwrap(), [(0, 0, 3), (2, 2, 3)]);
 }
 
@@ -165,16 +166,16 @@ async fn locks_end_and_can_be_renewed() {
     assert_eq!(one.send(waits, &[(0, 1, &[RENEW])]).await.error_code, ErrorCode::INVALID_REQUEST);
     // Such a request does not count in the session.
     one.epoch -= 1;
-    let untold = one.fetch_with(ShareFetchRequest::default(), &[(0, 1, &[RENEW])]).await;
-    assert_eq!(untold.acknowledge_error_code, ErrorCode::INVALID_REQUEST);
+    let unreported = one.fetch_with(ShareFetchRequest::default(), &[(0, 1, &[RENEW])]).await;
+    assert_eq!(unreported.acknowledge_error_code, ErrorCode::INVALID_REQUEST);
 
     let mut other = node.join("slow", "other").await;
     assert_eq!(other.fetch().await, [(0, 1, 2)]);
     assert_eq!(one.acknowledge(&[(0, 1, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
 
     configure(&servers, "slow", "share.renew.acknowledge.enable", "false").await;
-    let refused = other.fetch_with(renewal, &[(0, 1, &[RENEW])]).await;
-    assert_eq!(refused.acknowledge_error_code, ErrorCode::INVALID_RECORD_STATE);
+    let rejected = other.fetch_with(renewal, &[(0, 1, &[RENEW])]).await;
+    assert_eq!(rejected.acknowledge_error_code, ErrorCode::INVALID_RECORD_STATE);
 }
 
 /// A record that no consumer can process is abandoned without its neighbours.

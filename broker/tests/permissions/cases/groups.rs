@@ -23,7 +23,7 @@ use milena_protocol::api::offset_fetch::{
 };
 use milena_protocol::api::sync_group::SyncGroupRequest;
 
-use super::{Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Refusal, TOPIC, TRANSACTION};
+use super::{Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION};
 use crate::response::error;
 
 /// As [`super::cases`].
@@ -99,7 +99,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(9, move |names| group(names, None))
                     .when("for all topics")
                     .needs(&describe_group, "groups.error_code", GROUP)
-                    .or(&describe_topic, Refusal::Hidden(|_| OFFSET_TOPIC)),
+                    .or(&describe_topic, Rejection::Hidden(|_| OFFSET_TOPIC)),
             ]
         }
         ApiKey::FindCoordinator => {
@@ -167,7 +167,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
         }
         ApiKey::ListGroups => {
             let needs = [(Describe, Cluster), (Describe, Group)];
-            let hidden = Refusal::Hidden(|names| &names.readers);
+            let hidden = Rejection::Hidden(|names| &names.readers);
             vec![Case::new(5, |_| ListGroupsRequest::default()).or(&needs, hidden)]
         }
         ApiKey::DeleteGroups => {
@@ -189,7 +189,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(0, request)
                     .needs(&[(Delete, Group)], "error_code", GROUP)
                     // A group that does not exist has an error of its own.
-                    .or(&[(Read, Topic)], Refusal::IfExists(of_partition))
+                    .or(&[(Read, Topic)], Rejection::IfExists(of_partition))
                     .destroys(),
             ]
         }
@@ -218,7 +218,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             vec![
                 Case::new(1, request)
                     .needs(&[(Describe, Group)], place, GROUP)
-                    .or(&[(Describe, Topic)], Refusal::IfExists(error(place, TOPIC))),
+                    .or(&[(Describe, Topic)], Rejection::IfExists(error(place, TOPIC))),
             ]
         }
         _ => Vec::new(),

@@ -20,7 +20,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
-use crate::node::{Client, Right};
+use crate::node::{Client, Permission};
 use crate::response::{error, text};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -59,12 +59,12 @@ pub struct Case {
 
 /// A requirement for one of these permissions, and the result without it.
 pub struct Need {
-    pub any_of: Vec<Right>,
-    pub refusal: Refusal,
+    pub any_of: Vec<Permission>,
+    pub rejection: Rejection,
 }
 
 /// The result for a client that lacks the permission.
-pub enum Refusal {
+pub enum Rejection {
     /// These errors, whether the names exist or not.
     Errors(Vec<String>),
     /// This error if the names exist. Earlier permissions have already revealed whether they do.
@@ -81,21 +81,21 @@ impl Case {
         request: impl Fn(&Names) -> R + 'static,
     ) -> Self {
         let ask = move |user: &Client<'_>, names: &Names| {
-            let answer = user.try_ask(version, &request(names));
-            answer.map_or_else(|| "closed".to_owned(), |answer| text(&answer))
+            let response = user.try_ask(version, &request(names));
+            response.map_or_else(|| "closed".to_owned(), |response| text(&response))
         };
         Self { when: "", ask: Box::new(ask), needs: Vec::new(), is_destructive: false }
     }
 
     /// Requires any of these permissions, or else expects this error at these space-separated
     /// paths.
-    fn needs(self, any_of: &[Right], places: &str, code: ErrorCode) -> Self {
+    fn needs(self, any_of: &[Permission], places: &str, code: ErrorCode) -> Self {
         let errors = places.split(' ').map(|place| error(place, code)).collect();
-        self.or(any_of, Refusal::Errors(errors))
+        self.or(any_of, Rejection::Errors(errors))
     }
 
-    fn or(mut self, any_of: &[Right], refusal: Refusal) -> Self {
-        self.needs.push(Need { any_of: any_of.to_vec(), refusal });
+    fn or(mut self, any_of: &[Permission], rejection: Rejection) -> Self {
+        self.needs.push(Need { any_of: any_of.to_vec(), rejection });
         self
     }
 
@@ -116,10 +116,10 @@ fn node<R: Request<Response: Debug> + 'static>() -> Vec<Case> {
 
 /// A request of an administrator that is about the whole cluster.
 fn administration<R: Request<Response: Debug> + 'static>(
-    right: Right,
+    permission: Permission,
     request: impl Fn(&Names) -> R + 'static,
 ) -> Vec<Case> {
-    vec![Case::new(R::VERSIONS.max, request).needs(&[right], "error_code", CLUSTER)]
+    vec![Case::new(R::VERSIONS.max, request).needs(&[permission], "error_code", CLUSTER)]
 }
 
 /// The topic of the committed offsets and of the open transaction.

@@ -22,7 +22,7 @@ use milena_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use milena_protocol::codec::Text;
 
-use super::{Case, GROUP, Names, PARTITION, Refusal, TOPIC};
+use super::{Case, GROUP, Names, PARTITION, Rejection, TOPIC};
 use crate::node::Client;
 use crate::response::error;
 
@@ -94,15 +94,15 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             )]
         }
         ApiKey::ShareAcknowledge => {
-            let asked = Case::new(1, acknowledgement)
+            let requested = Case::new(1, acknowledgement)
                 .needs(&[(Read, Group)], "error_code", GROUP)
                 .needs(&[(Read, Topic)], "responses.partitions.error_code", TOPIC);
-            let Case { ask, .. } = asked;
+            let Case { ask, .. } = requested;
             let ask = move |user: &Client<'_>, names: &Names| {
                 let _ = user.try_ask(1, &first_fetch(names));
                 ask(user, names)
             };
-            vec![Case { ask: Box::new(ask), ..asked }]
+            vec![Case { ask: Box::new(ask), ..requested }]
         }
         ApiKey::ShareGroupDescribe => {
             let request = |names: &Names| ShareGroupDescribeRequest {
@@ -113,7 +113,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             vec![
                 Case::new(1, request)
                     .needs(&[(Describe, Group)], place, GROUP)
-                    .or(&[(Describe, Topic)], Refusal::IfExists(error(place, TOPIC))),
+                    .or(&[(Describe, Topic)], Rejection::IfExists(error(place, TOPIC))),
             ]
         }
         ApiKey::DescribeShareGroupOffsets => {
@@ -162,7 +162,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(0, request)
                     .needs(&[(Delete, Group)], "error_code", GROUP)
                     // A group that does not exist has an error of its own.
-                    .or(&[(Read, Topic)], Refusal::IfExists(of_topic))
+                    .or(&[(Read, Topic)], Rejection::IfExists(of_topic))
                     .destroys(),
             ]
         }

@@ -9,7 +9,7 @@ use milena_protocol::api::streams_group_heartbeat::{
 };
 use milena_protocol::api::streams_group_topology_description_update as topology_update;
 
-use super::{Case, GROUP, Names, Refusal, TOPIC};
+use super::{Case, GROUP, Names, Rejection, TOPIC};
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
@@ -31,7 +31,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                     .needs(&[(Read, Group)], "error_code", GROUP)
                     .needs(&[(Describe, Topic)], "error_code", TOPIC)
                     // Which internal topics are missing, and why, is in the status of the group.
-                    .or(&[(Create, Cluster), (Create, Topic)], Refusal::Errors(Vec::new())),
+                    .or(&[(Create, Cluster), (Create, Topic)], Rejection::Errors(Vec::new())),
             ]
         }
         ApiKey::StreamsGroupDescribe => {
@@ -44,7 +44,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(1, request)
                     .needs(&[(Describe, Group)], "groups.error_code", GROUP)
                     // This group has no topology with a topic to hide.
-                    .or(&[(Describe, Topic)], Refusal::Errors(Vec::new())),
+                    .or(&[(Describe, Topic)], Rejection::Errors(Vec::new())),
             ]
         }
         ApiKey::StreamsGroupTopologyDescriptionUpdate => {

@@ -19,7 +19,7 @@ use milena_protocol::api::incremental_alter_configs::{
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::codec::Text;
 
-use super::{CLUSTER, Case, GROUP, Names, Refusal, TOPIC};
+use super::{CLUSTER, Case, GROUP, Names, Rejection, TOPIC};
 use crate::response::error;
 
 /// As [`super::cases`].
@@ -49,10 +49,10 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(12, move |names| named(names, true))
                     .when("that creates topics")
                     .needs(&describe, place, TOPIC)
-                    .or(&create, Refusal::IfMissing(error(place, TOPIC))),
+                    .or(&create, Rejection::IfMissing(error(place, TOPIC))),
                 Case::new(12, |_| MetadataRequest { topics: None, ..Default::default() })
                     .when("for all topics")
-                    .or(&describe, Refusal::Hidden(|names| &names.name)),
+                    .or(&describe, Rejection::Hidden(|names| &names.name)),
             ]
         }
         ApiKey::CreateTopics => {
@@ -70,7 +70,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             vec![
                 Case::new(7, request)
                     .needs(&[(Create, Cluster), (Create, Topic)], "topics.error_code", TOPIC)
-                    .or(&[(DescribeConfigs, Topic)], Refusal::IfMissing(configs)),
+                    .or(&[(DescribeConfigs, Topic)], Rejection::IfMissing(configs)),
             ]
         }
         ApiKey::DeleteTopics => {
@@ -88,7 +88,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             let case = |version| {
                 Case::new(version, named)
                     .needs(&any, place, TOPIC)
-                    .or(&delete, Refusal::IfExists(error(place, TOPIC)))
+                    .or(&delete, Rejection::IfExists(error(place, TOPIC)))
                     .destroys()
             };
             vec![case(5), case(6)]
@@ -158,7 +158,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 Case::new(0, request).needs(&describe, "topics.error_code", TOPIC),
                 Case::new(0, |_| DescribeTopicPartitionsRequest::default())
                     .when("for all topics")
-                    .or(&describe, Refusal::Hidden(|names| &names.name)),
+                    .or(&describe, Rejection::Hidden(|names| &names.name)),
             ]
         }
         _ => Vec::new(),

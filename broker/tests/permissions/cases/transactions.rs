@@ -20,7 +20,7 @@ use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
 };
 
-use super::{CLUSTER, Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Refusal, TOPIC, TRANSACTION};
+use super::{CLUSTER, Case, GROUP, Names, OFFSET_TOPIC, PARTITION, Rejection, TOPIC, TRANSACTION};
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
@@ -121,11 +121,11 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             vec![
                 Case::new(0, request)
                     .needs(&[(Describe, TransactionalId)], place, TRANSACTION)
-                    .or(&[(Describe, Topic)], Refusal::Hidden(|_| OFFSET_TOPIC)),
+                    .or(&[(Describe, Topic)], Rejection::Hidden(|_| OFFSET_TOPIC)),
             ]
         }
         ApiKey::ListTransactions => {
-            let hidden = Refusal::Hidden(|names| &names.name);
+            let hidden = Rejection::Hidden(|names| &names.name);
             let case = Case::new(2, |_| ListTransactionsRequest::default());
             vec![case.or(&[(Describe, TransactionalId)], hidden)]
         }

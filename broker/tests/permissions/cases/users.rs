@@ -23,7 +23,7 @@ use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use milena_protocol::error_code::ErrorCode;
 
-use super::{CLUSTER, Case, Names, Refusal, administration};
+use super::{CLUSTER, Case, Names, Rejection, administration};
 
 /// As [`super::cases`].
 pub fn cases(api: ApiKey) -> Vec<Case> {
@@ -94,7 +94,7 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
             vec![
                 Case::new(3, |_| DescribeDelegationTokenRequest::default())
                     .when("for tokens of others")
-                    .or(&needs, Refusal::Hidden(|names| &names.name)),
+                    .or(&needs, Rejection::Hidden(|names| &names.name)),
             ]
         }
         ApiKey::DescribeClientQuotas => {

@@ -17,7 +17,7 @@ pub const QUEUED_RECORD_BYTES: usize = 1024;
 /// The number of records produced before a group consumes them.
 const QUEUED_RECORDS: usize = 400_000;
 /// How long a consumer waits for the next record.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How many times a record is released. It is then accepted, before it reaches the delivery limit.
 const RELEASES: i16 = 4;
 
@@ -65,7 +65,7 @@ impl PreparedQueue {
         queue.begin_at_the_beginning(&queue.group).await?;
         let mut consumer = queue.join(&queue.group);
         while queue.held.is_empty() {
-            queue.held = consumer.poll(PATIENCE).await?;
+            queue.held = consumer.poll(TIMEOUT).await?;
         }
         queue.consumers.push(consumer);
         Ok(queue)
@@ -141,7 +141,7 @@ impl PreparedQueue {
             if Instant::now() >= end || count >= QUEUED_RECORDS as u64 {
                 break;
             }
-            records = consumer.poll(PATIENCE).await?;
+            records = consumer.poll(TIMEOUT).await?;
         }
         consumer.flush().await?;
         Ok(count)
@@ -151,8 +151,8 @@ impl PreparedQueue {
     pub async fn take(&mut self) -> Result<Option<Instant>, ClientError> {
         let [one, other] = &mut *self.consumers else { return Err(ClientError::Closed) };
         (self.holder, self.held) = tokio::select! {
-            records = one.poll(PATIENCE) => (0, records?),
-            records = other.poll(PATIENCE) => (1, records?),
+            records = one.poll(TIMEOUT) => (0, records?),
+            records = other.poll(TIMEOUT) => (1, records?),
         };
         Ok(self.released_at.take())
     }
@@ -189,7 +189,7 @@ impl PreparedQueue {
         self.begin_at_the_beginning(&group).await?;
         let since = Instant::now();
         let mut consumer = self.join(&group);
-        while consumer.poll(PATIENCE).await?.is_empty() {}
+        while consumer.poll(TIMEOUT).await?.is_empty() {}
         note(since);
         self.end_group(&group, vec![consumer]).await
     }

@@ -65,12 +65,12 @@ impl Balance {
             let moves: Vec<_> = moves.collect();
             write_json(&json!({ "begun": !self.dry_run, "moves": moves }), out)?;
         } else {
-            self.tell(&planned, out)?;
+            self.notify(&planned, out)?;
         }
         ensure_complete(&told.failures, "its disks are missing")
     }
 
-    fn tell(&self, planned: &[(NodeId, DiskMove)], out: &mut impl Write) -> Result<(), CliError> {
+    fn notify(&self, planned: &[(NodeId, DiskMove)], out: &mut impl Write) -> Result<(), CliError> {
         if planned.is_empty() {
             return Ok(writeln!(
                 out,

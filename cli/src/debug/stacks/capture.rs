@@ -19,7 +19,7 @@ use nix::unistd::Pid;
 /// The maximum number of bytes copied from a stack.
 const MAX_STACK_BYTES: usize = 256 << 10;
 /// A thread that has not stopped within this time is blocked in the kernel.
-const PATIENCE: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The registers needed to unwind a stack.
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +146,7 @@ impl StoppedThread {
         let began_at = Instant::now();
         loop {
             match waitpid(id, Some(WaitPidFlag::WNOHANG | WaitPidFlag::__WALL))? {
-                WaitStatus::StillAlive if began_at.elapsed() > PATIENCE => return Ok(None),
+                WaitStatus::StillAlive if began_at.elapsed() > TIMEOUT => return Ok(None),
                 WaitStatus::StillAlive => std::thread::yield_now(),
                 WaitStatus::Stopped(_, signal) => {
                     return Ok(Some(Self { id, signal: Some(signal) }));

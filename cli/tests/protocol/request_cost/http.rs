@@ -49,7 +49,7 @@ fn empty_headers_count_towards_the_size_of_a_page() {
 }
 
 #[test]
-fn a_record_with_too_many_headers_is_not_shown() {
+fn a_record_with_too_many_headers_is_not_displayed() {
     let mut node = node_with(compressed(1, b"", &vec![("", None); 100_001]));
     let path = node.rest.at("/topics/read/partitions/0/records");
     let (status, failure) = node.cheaply(|node| node.rest.get(&path));

@@ -1,12 +1,12 @@
 //! Users, quotas, ACL presets and the explanation of a denial, over REST and on the command line.
 
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::Answer;
+use milena_harness::rest_client::Reply;
 use serde_json::{Value, json};
 
 use super::caller_fixture::{ADMIN, AuditedNode, PASSWORD};
 
-fn call(node: &AuditedNode, user: &str, method: &str, path: &str, body: &Value) -> Answer {
+fn call(node: &AuditedNode, user: &str, method: &str, path: &str, body: &Value) -> Reply {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     node.call(user, method, &format!("{}{path}", node.base), &body)
 }
@@ -25,7 +25,7 @@ fn run_json(node: &AuditedNode, line: &str) -> Value {
 fn a_user_is_created_gets_a_new_password_and_is_deleted() {
     let node = AuditedNode::start(&[]);
     let status =
-        |password| Answer::read(node.send(("carol", password), "GET", "/v3/clusters", "")).status;
+        |password| Reply::read(node.send(("carol", password), "GET", "/v3/clusters", "")).status;
     let new = json!({"user_name": "carol", "password": PASSWORD, "iterations": 5000});
     assert_eq!(call(&node, ADMIN, "POST", "/users", &new).status, 201);
     assert_eq!(status(PASSWORD), 200);

@@ -8,7 +8,7 @@ use milena_auth::authority::Authority;
 use milena_auth::sasl::plain;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
 use milena_harness::process::broker::until;
-use milena_harness::rest_client::Answer;
+use milena_harness::rest_client::Reply;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use serde_json::json;
@@ -53,7 +53,7 @@ fn failed_authentication_names_the_user_and_never_the_password() {
     connection.ask(&SaslAuthenticateRequest { auth_bytes: proof.into() }, 2);
     let long_name = format!("\n\u{1b}{}", "x".repeat(10_000));
     for user in ["bob", &long_name] {
-        assert_eq!(Answer::read(node.send((user, password), "GET", "/metrics", "")).status, 401);
+        assert_eq!(Reply::read(node.send((user, password), "GET", "/metrics", "")).status, 401);
     }
     let cut_name = format!("{}…", &long_name[..256]);
     for (user, listener, mechanism) in [
@@ -78,7 +78,7 @@ fn a_rejected_token_is_audited_without_its_text() {
     let mut client = TcpStream::connect(address).unwrap();
     let headers = format!("Host: {address}\r\nConnection: close\r\nAuthorization: Bearer canary");
     write!(client, "GET /metrics HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
-    assert_eq!(Answer::read(client).status, 401);
+    assert_eq!(Reply::read(client).status, 401);
     let event = node.until_event(&json!({"event": "authentication_failed", "mechanism": "Bearer"}));
     assert!(!event.to_string().contains("canary"), "{event}");
 }
@@ -108,7 +108,7 @@ fn parallel_wrong_passwords_over_http_are_throttled_and_lock_out_no_other_user()
     let guesses: Vec<_> = (0..30).map(guess).collect();
     until("ten failures", || node.metric(FAILED) >= 10);
     assert_eq!(node.call("bob", "GET", "/v3/clusters", "").status, 200);
-    let statuses: Vec<_> = guesses.into_iter().map(|guess| Answer::read(guess).status).collect();
+    let statuses: Vec<_> = guesses.into_iter().map(|guess| Reply::read(guess).status).collect();
     let count = |wanted| statuses.iter().filter(|status| **status == wanted).count();
     assert_eq!((count(401), count(429)), (10, 20));
 }

@@ -12,7 +12,7 @@ use milena_auth::sasl::plain;
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::{Connection, Process};
-use milena_harness::rest_client::Answer;
+use milena_harness::rest_client::Reply;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
@@ -91,8 +91,8 @@ impl AuditedNode {
         stream
     }
 
-    pub fn call(&self, user: &str, method: &str, path: &str, body: &str) -> Answer {
-        Answer::read(self.send((user, PASSWORD), method, path, body))
+    pub fn call(&self, user: &str, method: &str, path: &str, body: &str) -> Reply {
+        Reply::read(self.send((user, PASSWORD), method, path, body))
     }
 
     /// Repeats a request of the super user, below the cluster's path, until it succeeds.

@@ -30,7 +30,7 @@ fn wanted(consumer: &Consumer) -> FetchTarget {
 }
 
 /// Builds a leader's response with one record.
-fn answer(node_id: i32, wanted: &FetchTarget) -> FetchOutcome {
+fn respond(node_id: i32, wanted: &FetchTarget) -> FetchOutcome {
     let record = ConsumedRecord {
         topic: Arc::clone(&wanted.key.0),
         partition: wanted.key.1,
@@ -57,32 +57,32 @@ fn offsets(consumer: &Consumer) -> Vec<i64> {
 
 /// A partition that is reassigned at another offset must not return records from the old position.
 #[test]
-fn an_answer_for_an_earlier_assignment_is_not_used() {
+fn a_response_for_an_earlier_assignment_is_ignored() {
     let mut consumer = consumer();
     consumer.assign("t", P0, Start::Offset(Offset(5)));
     let old = wanted(&consumer);
     consumer.unassign("t", P0);
     consumer.assign("t", P0, Start::Offset(Offset(90)));
-    consumer.handle_fetch(answer(1, &old)).unwrap();
+    consumer.handle_fetch(respond(1, &old)).unwrap();
     assert_eq!(offsets(&consumer), [0; 0]);
     assert_eq!(consumer.position("t", P0), Some(Offset(90)));
     // Not even at the same offset: the topic may have been created again.
     consumer.unassign("t", P0);
     consumer.assign("t", P0, Start::Offset(Offset(5)));
-    consumer.handle_fetch(answer(1, &old)).unwrap();
+    consumer.handle_fetch(respond(1, &old)).unwrap();
     assert_eq!(offsets(&consumer), [0; 0]);
 }
 
 /// Records are not duplicated if both the old and the new leader respond.
 #[test]
-fn of_two_answers_for_one_position_the_first_is_used() {
+fn of_two_responses_for_one_position_the_first_is_used() {
     let mut consumer = consumer();
     consumer.assign("t", P0, Start::Offset(Offset(5)));
-    let asked = wanted(&consumer);
-    consumer.handle_fetch(answer(1, &asked)).unwrap();
-    consumer.handle_fetch(answer(2, &asked)).unwrap();
+    let requested = wanted(&consumer);
+    consumer.handle_fetch(respond(1, &requested)).unwrap();
+    consumer.handle_fetch(respond(2, &requested)).unwrap();
     assert_eq!(offsets(&consumer), [5]);
-    consumer.handle_fetch(answer(2, &wanted(&consumer))).unwrap();
+    consumer.handle_fetch(respond(2, &wanted(&consumer))).unwrap();
     assert_eq!(offsets(&consumer), [5, 6]);
 }
 
@@ -106,8 +106,8 @@ fn with_leaders(leaders: &[i32]) -> Consumer {
         ..Default::default()
     };
     let brokers = leaders.iter().filter(|id| **id >= 0).map(broker).collect();
-    let answer = MetadataResponse { brokers, topics: vec![topic], ..Default::default() };
-    consumer.client.learn(&answer, false);
+    let response = MetadataResponse { brokers, topics: vec![topic], ..Default::default() };
+    consumer.client.learn(&response, false);
     consumer
 }
 
@@ -126,14 +126,14 @@ async fn a_partition_without_leader_holds_up_no_other() {
     assert_eq!(consumer.leaders_in_flight, BTreeSet::from([NodeId(1), NodeId(2)]));
     assert!(consumer.is_refreshing && assigned(&consumer, 1).is_stale);
     // The first partition is retried while the others continue without a pause.
-    let asked = FetchTarget {
+    let requested = FetchTarget {
         key: (Arc::from("t"), P0),
         topic_id: Uuid::ZERO,
         offset: Offset(0),
         epoch: LeaderEpoch::NONE,
         generation: assigned(&consumer, 0).generation,
     };
-    consumer.handle_fetch(answer(1, &asked)).unwrap();
+    consumer.handle_fetch(respond(1, &requested)).unwrap();
     assert!(!consumer.leaders_in_flight.contains(&NodeId(1)));
     consumer.send_requests();
     assert!(
@@ -158,9 +158,9 @@ async fn starts_are_looked_for_together() {
         let generation = assigned(&consumer, partition).generation;
         let key = (Arc::from("t"), PartitionIndex(partition));
         let sought = StartLookup { key, start: Start::End, epoch: LeaderEpoch::NONE, generation };
-        let refused = Refused { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, message: None };
+        let rejected = Refused { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, message: None };
         let outcome =
-            if partition == 0 { Ok(Offset(9)) } else { Err(refused.of("offsets".to_owned())) };
+            if partition == 0 { Ok(Offset(9)) } else { Err(rejected.of("offsets".to_owned())) };
         (sought, outcome)
     });
     consumer.apply_starts(found.into()).unwrap();
@@ -172,14 +172,14 @@ async fn starts_are_looked_for_together() {
 
 /// A consumer of a leaderless partition gets an error instead of waiting forever.
 #[tokio::test(start_paused = true)]
-async fn a_start_that_is_not_found_is_told() {
+async fn a_start_that_is_not_found_is_reported() {
     let mut consumer = with_leaders(&[-1]);
     consumer.assign("t", P0, Start::Beginning);
     consumer.send_requests();
     assert!(consumer.take_start_timeout().is_none());
-    let patience = consumer.client.options().patience;
-    tokio::time::advance(patience).await;
-    let told = consumer.take_start_timeout().unwrap().to_string();
-    assert!(told.contains("partition 0 of topic t"), "{told}");
+    let timeout = consumer.client.options().patience;
+    tokio::time::advance(timeout).await;
+    let reported = consumer.take_start_timeout().unwrap().to_string();
+    assert!(reported.contains("partition 0 of topic t"), "{reported}");
     assert!(consumer.take_start_timeout().is_none(), "the error is returned once");
 }

@@ -65,36 +65,37 @@ impl ClassicMemberHarness {
         })));
     }
 
-    fn refuse_join(&mut self, error_code: ErrorCode) {
-        let answer = JoinGroupResponse { error_code, member_id: "me".into(), ..Default::default() };
-        self.step(MemberInput::Answered(CoordinatorResponse::Join(answer)));
+    fn reject_join(&mut self, error_code: ErrorCode) {
+        let response =
+            JoinGroupResponse { error_code, member_id: "me".into(), ..Default::default() };
+        self.step(MemberInput::Answered(CoordinatorResponse::Join(response)));
     }
 
     fn sync(&mut self, error_code: ErrorCode, partitions: &[i32]) {
         let assignment = embedded::write_assignment(&keys(partitions));
-        let answer = SyncGroupResponse { error_code, assignment, ..Default::default() };
-        self.step(MemberInput::Answered(CoordinatorResponse::Sync(answer)));
+        let response = SyncGroupResponse { error_code, assignment, ..Default::default() };
+        self.step(MemberInput::Answered(CoordinatorResponse::Sync(response)));
     }
 
     fn beat(&mut self, error_code: ErrorCode) {
-        let answer = HeartbeatResponse { error_code, ..Default::default() };
-        self.step(MemberInput::Answered(CoordinatorResponse::Heartbeat(answer)));
+        let response = HeartbeatResponse { error_code, ..Default::default() };
+        self.step(MemberInput::Answered(CoordinatorResponse::Heartbeat(response)));
     }
 
     /// Returns the outputs since the last call, as text.
     fn said(&mut self) -> Vec<String> {
-        let shown = |keys: &BTreeSet<Key>| {
+        let displayed = |keys: &BTreeSet<Key>| {
             keys.iter().map(|key| key.1.to_string()).collect::<Vec<_>>().join(",")
         };
         let word = |output: &MemberAction| match output {
             MemberAction::Notify(MembershipNotice::Assigned(keys)) => {
-                Some(format!("assigned {}", shown(keys)))
+                Some(format!("assigned {}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Revoking(number, keys)) => {
-                Some(format!("revoking {} #{number}", shown(keys)))
+                Some(format!("revoking {} #{number}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Lost(keys)) => {
-                Some(format!("lost {}", shown(keys)))
+                Some(format!("lost {}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Failed(error)) => {
                 Some(format!("failed {:?}", error.code()))
@@ -134,7 +135,7 @@ fn a_leader_counts_and_assigns() {
     let mut play = ClassicMemberHarness::new(EAGER);
     play.step(MemberInput::Tick);
     assert_eq!(play.said(), ["join as \"\""]);
-    play.refuse_join(ErrorCode::MEMBER_ID_REQUIRED);
+    play.reject_join(ErrorCode::MEMBER_ID_REQUIRED);
     assert_eq!(play.said(), ["join as \"me\""]);
     play.join(1, "me");
     assert_eq!(play.said(), ["count"]);
@@ -204,7 +205,7 @@ fn a_removed_member_rejoins() {
 
 /// The member must not wait for the assignment of a generation that has already ended.
 #[test]
-fn a_share_that_was_not_learned_is_asked_for_again() {
+fn an_assignment_that_was_not_received_is_requested_again() {
     let mut play = ClassicMemberHarness::new(EAGER);
     play.step(MemberInput::Tick);
     play.join(1, "other");
@@ -214,7 +215,7 @@ fn a_share_that_was_not_learned_is_asked_for_again() {
     play.step(MemberInput::Unanswered);
     play.wait();
     assert_eq!(play.said(), ["sync 0", "join as \"me\""]);
-    play.refuse_join(ErrorCode::NOT_COORDINATOR);
+    play.reject_join(ErrorCode::NOT_COORDINATOR);
     play.wait();
     assert_eq!(play.said(), ["seek", "join as \"me\""]);
 }

@@ -27,9 +27,9 @@ impl ConsumerMemberHarness {
     fn owning(partitions: &[i32]) -> Self {
         let mut play = Self::new(GroupOptions::new("g"));
         play.report(MemberInput::Tick);
-        play.answer(1, Some(partitions));
+        play.respond(1, Some(partitions));
         play.step(MemberInput::Named(BTreeMap::from([(TOPIC, "t".into())])));
-        play.answer(1, None);
+        play.respond(1, None);
         play.outputs.clear();
         play
     }
@@ -41,10 +41,10 @@ impl ConsumerMemberHarness {
     /// Takes a step and returns the heartbeat that follows.
     fn report(&mut self, input: MemberInput) -> ConsumerGroupHeartbeatRequest {
         self.step(input);
-        self.asked().expect("a report")
+        self.requested().expect("a report")
     }
 
-    fn asked(&mut self) -> Option<ConsumerGroupHeartbeatRequest> {
+    fn requested(&mut self) -> Option<ConsumerGroupHeartbeatRequest> {
         let is_question = |output: &MemberAction| matches!(output, MemberAction::Ask(_));
         let at = self.outputs.iter().position(is_question)?;
         match self.outputs.remove(at) {
@@ -53,7 +53,7 @@ impl ConsumerMemberHarness {
         }
     }
 
-    fn answer(&mut self, epoch: i32, partitions: Option<&[i32]>) {
+    fn respond(&mut self, epoch: i32, partitions: Option<&[i32]>) {
         let assignment = partitions.map(|partitions| ConsumerGroupHeartbeatAssignment {
             topic_partitions: vec![ConsumerGroupHeartbeatResponseTopicPartitions {
                 topic_id: TOPIC,
@@ -70,9 +70,9 @@ impl ConsumerMemberHarness {
         )));
     }
 
-    fn refuse(&mut self, error_code: ErrorCode) {
-        let answer = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-        self.step(MemberInput::Answered(CoordinatorResponse::Report(answer)));
+    fn reject(&mut self, error_code: ErrorCode) {
+        let response = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
+        self.step(MemberInput::Answered(CoordinatorResponse::Report(response)));
     }
 
     /// Advances the clock to the next deadline.
@@ -82,19 +82,19 @@ impl ConsumerMemberHarness {
     }
 
     /// Returns the notices to the application since the last call, as text.
-    fn told(&mut self) -> Vec<String> {
-        let shown = |keys: &BTreeSet<Key>| {
+    fn reported(&mut self) -> Vec<String> {
+        let displayed = |keys: &BTreeSet<Key>| {
             keys.iter().map(|key| key.1.to_string()).collect::<Vec<_>>().join(",")
         };
         let word = |output: &MemberAction| match output {
             MemberAction::Notify(MembershipNotice::Assigned(keys)) => {
-                Some(format!("assigned {}", shown(keys)))
+                Some(format!("assigned {}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Revoking(number, keys)) => {
-                Some(format!("revoking {} #{number}", shown(keys)))
+                Some(format!("revoking {} #{number}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Lost(keys)) => {
-                Some(format!("lost {}", shown(keys)))
+                Some(format!("lost {}", displayed(keys)))
             }
             MemberAction::Notify(MembershipNotice::Failed(error)) => {
                 Some(format!("failed {:?}", error.code()))
@@ -122,10 +122,10 @@ fn the_first_report_says_all_and_the_next_one_what_is_new() {
     assert_eq!(first.rack_id.as_deref(), Some("rack"));
     assert_eq!(first.subscribed_topic_names.as_ref().unwrap().len(), 1);
     assert_eq!(owned(&first), Some(vec![]));
-    play.answer(1, Some(&[]));
-    assert!(play.asked().is_none(), "nothing is due");
+    play.respond(1, Some(&[]));
+    assert!(play.requested().is_none(), "nothing is due");
     play.wait();
-    let next = play.asked().unwrap();
+    let next = play.requested().unwrap();
     assert_eq!((next.member_epoch, next.rebalance_timeout_ms), (1, -1));
     assert!(next.subscribed_topic_names.is_none() && owned(&next).is_none());
 }
@@ -136,14 +136,14 @@ fn the_first_report_says_all_and_the_next_one_what_is_new() {
 fn what_is_assigned_is_taken_and_reported() {
     let mut play = ConsumerMemberHarness::new(GroupOptions::new("g"));
     play.report(MemberInput::Tick);
-    play.answer(1, Some(&[0, 1]));
+    play.respond(1, Some(&[0, 1]));
     assert!(play.outputs.iter().any(|output| matches!(output, MemberAction::ResolveTopicNames(_))));
-    assert!(play.told().is_empty(), "the topic name is unknown");
+    assert!(play.reported().is_empty(), "the topic name is unknown");
     let report = play.report(MemberInput::Named(BTreeMap::from([(TOPIC, "t".into())])));
     assert_eq!(owned(&report), Some(vec![0, 1]));
-    assert_eq!(play.told(), ["assigned 0,1"]);
-    play.answer(1, None);
-    assert!(play.asked().is_none(), "the partitions are reported once");
+    assert_eq!(play.reported(), ["assigned 0,1"]);
+    play.respond(1, None);
+    assert!(play.requested().is_none(), "the partitions are reported once");
 }
 
 /// A partition must be given up before that is reported, or two members would consume it.
@@ -151,60 +151,60 @@ fn what_is_assigned_is_taken_and_reported() {
 fn what_is_revoked_is_reported_when_it_is_given_up() {
     let mut play = ConsumerMemberHarness::owning(&[0, 1]);
     play.wait();
-    play.asked().unwrap();
-    play.answer(1, Some(&[1, 2]));
-    assert_eq!(play.told(), ["revoking 0 #1"]);
+    play.requested().unwrap();
+    play.respond(1, Some(&[1, 2]));
+    assert_eq!(play.reported(), ["revoking 0 #1"]);
     play.wait();
-    let report = play.asked().unwrap();
+    let report = play.requested().unwrap();
     assert_eq!(owned(&report), None, "the owned partitions have not changed");
-    play.answer(1, None);
+    play.respond(1, None);
     play.step(MemberInput::Released(7));
     assert!(
-        play.asked().is_none() && play.told().is_empty(),
+        play.requested().is_none() && play.reported().is_empty(),
         "the confirmation is for another notice"
     );
     let report = play.report(MemberInput::Released(1));
     assert_eq!(owned(&report), Some(vec![1, 2]));
-    assert_eq!(play.told(), ["assigned 2"]);
+    assert_eq!(play.reported(), ["assigned 2"]);
 }
 
 /// A fenced member stops consuming its former partitions and rejoins.
 #[test]
-fn a_fenced_member_begins_anew() {
+fn a_fenced_member_starts_over() {
     for code in [ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::UNKNOWN_MEMBER_ID] {
         let mut play = ConsumerMemberHarness::owning(&[0, 1]);
         play.wait();
-        play.asked().unwrap();
-        play.answer(2, Some(&[1]));
+        play.requested().unwrap();
+        play.respond(2, Some(&[1]));
         play.wait();
-        play.asked().unwrap();
-        play.told();
-        play.refuse(code);
-        assert_eq!(play.told(), ["lost 0,1"]);
+        play.requested().unwrap();
+        play.reported();
+        play.reject(code);
+        assert_eq!(play.reported(), ["lost 0,1"]);
         play.wait();
-        let again = play.asked().unwrap();
+        let again = play.requested().unwrap();
         assert_eq!((again.member_epoch, &*again.member_id), (0, "me"));
         assert_eq!(owned(&again), Some(vec![]));
-        play.answer(3, Some(&[0]));
+        play.respond(3, Some(&[0]));
         play.step(MemberInput::Released(1));
-        assert_eq!(play.told(), ["assigned 0"], "the old notice no longer counts");
+        assert_eq!(play.reported(), ["assigned 0"], "the old notice no longer counts");
     }
 }
 
 /// The fields of a lost heartbeat are sent again.
 #[test]
-fn after_a_question_without_an_answer_all_is_said_again() {
+fn after_a_request_without_a_response_everything_is_resent() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
     play.wait();
-    play.asked().unwrap();
+    play.requested().unwrap();
     play.step(MemberInput::Unanswered);
-    assert!(play.asked().is_none(), "not at once");
+    assert!(play.requested().is_none(), "not at once");
     play.wait();
-    let again = play.asked().unwrap();
+    let again = play.requested().unwrap();
     assert_eq!((again.member_epoch, owned(&again)), (1, Some(vec![0])));
     assert!(again.subscribed_topic_names.is_some() && again.rebalance_timeout_ms > 0);
-    play.refuse(ErrorCode::NOT_COORDINATOR);
-    assert_eq!(play.told(), ["seek"], "and nothing is lost");
+    play.reject(ErrorCode::NOT_COORDINATOR);
+    assert_eq!(play.reported(), ["seek"], "and nothing is lost");
 }
 
 /// A new subscription is sent without waiting for the next heartbeat, and replaces an old pattern.
@@ -214,7 +214,7 @@ fn a_new_subscription_is_said_at_once() {
     let report = play.report(MemberInput::Subscribed(Subscription::pattern("t.*")));
     assert_eq!(report.subscribed_topic_regex.as_deref(), Some("t.*"));
     assert_eq!(report.subscribed_topic_names.unwrap().len(), 0);
-    play.answer(1, None);
+    play.respond(1, None);
     let report = play.report(MemberInput::Subscribed(Subscription::topics(["u"])));
     assert_eq!(report.subscribed_topic_regex.as_deref(), Some(""));
     assert_eq!(report.subscribed_topic_names.unwrap().len(), 1);
@@ -224,14 +224,14 @@ fn a_new_subscription_is_said_at_once() {
 #[test]
 fn a_member_that_stops_polling_leaves_and_rejoins() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
-    while play.told() != ["lost 0"] {
+    while play.reported() != ["lost 0"] {
         play.wait();
-        if play.asked().is_some_and(|request| request.member_epoch > 0) {
-            play.answer(1, None);
+        if play.requested().is_some_and(|request| request.member_epoch > 0) {
+            play.respond(1, None);
         }
     }
     assert_eq!(play.member.deadline(), None);
-    play.answer(-1, None);
+    play.respond(-1, None);
     let again = play.report(MemberInput::Polled);
     assert_eq!(again.member_epoch, 0);
 }
@@ -244,23 +244,23 @@ fn a_leaving_member_reports_it() {
             ConsumerMemberHarness::new(GroupOptions { instance_id, ..GroupOptions::new("g") });
         play.report(MemberInput::Tick);
         play.step(MemberInput::Leave);
-        assert!(play.told().is_empty(), "the join is not confirmed yet");
-        play.answer(1, None);
-        assert_eq!(play.asked().unwrap().member_epoch, epoch);
-        play.answer(epoch, None);
-        assert_eq!(play.told(), ["end"]);
+        assert!(play.reported().is_empty(), "the join is not confirmed yet");
+        play.respond(1, None);
+        assert_eq!(play.requested().unwrap().member_epoch, epoch);
+        play.respond(epoch, None);
+        assert_eq!(play.reported(), ["end"]);
     }
     let mut play = ConsumerMemberHarness::new(GroupOptions::new("g"));
     play.step(MemberInput::Leave);
-    assert_eq!(play.told(), ["end"], "it never joined");
+    assert_eq!(play.reported(), ["end"], "it never joined");
 }
 
 /// A non-retriable error is reported instead of being retried forever.
 #[test]
-fn a_refusal_that_does_not_heal_is_told() {
+fn a_persistent_rejection_is_reported() {
     let mut play = ConsumerMemberHarness::owning(&[0]);
     play.wait();
-    play.asked().unwrap();
-    play.refuse(ErrorCode::UNRELEASED_INSTANCE_ID);
-    assert_eq!(play.told(), ["lost 0", "failed Some(UNRELEASED_INSTANCE_ID)", "end"]);
+    play.requested().unwrap();
+    play.reject(ErrorCode::UNRELEASED_INSTANCE_ID);
+    assert_eq!(play.reported(), ["lost 0", "failed Some(UNRELEASED_INSTANCE_ID)", "end"]);
 }

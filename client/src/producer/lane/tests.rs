@@ -49,7 +49,7 @@ fn delivered() -> Delivered {
     }
 }
 
-fn refused(code: ErrorCode) -> ClientError {
+fn rejected(code: ErrorCode) -> ClientError {
     let refused = Refused::check(code, None).unwrap_err();
     ClientError::Refused { what: "writing".into(), refused }
 }
@@ -62,7 +62,7 @@ fn the_first_batch_of_an_identity_goes_alone() {
     let first = next(&mut lane).unwrap();
     assert!(next(&mut lane).is_none(), "the broker does not know the producer yet");
     let now = Instant::now();
-    assert!(lane.failed(first, refused(ErrorCode::NOT_LEADER_OR_FOLLOWER), now));
+    assert!(lane.failed(first, rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER), now));
     let first = next(&mut lane).unwrap();
     assert_eq!(sequence(&first), 0);
     lane.acknowledged(first, delivered());
@@ -78,9 +78,9 @@ fn what_comes_back_leaves_again_in_order() {
     lane.acknowledged(first, delivered());
     let (second, third) = (next(&mut lane).unwrap(), next(&mut lane).unwrap());
     let now = Instant::now();
-    assert!(lane.failed(second, refused(ErrorCode::NOT_ENOUGH_REPLICAS), now));
+    assert!(lane.failed(second, rejected(ErrorCode::NOT_ENOUGH_REPLICAS), now));
     assert!(!ready(&lane), "the third batch is still in flight");
-    assert!(lane.failed(third, refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER), now));
+    assert!(lane.failed(third, rejected(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER), now));
     let again: Vec<i32> =
         std::iter::from_fn(|| next(&mut lane)).map(|batch| sequence(&batch)).collect();
     assert_eq!(again, [1, 2, 3]);
@@ -88,12 +88,12 @@ fn what_comes_back_leaves_again_in_order() {
 
 /// Sequences restart after a lost batch, which would otherwise leave a permanent gap.
 #[test]
-fn after_a_loss_the_count_begins_anew() {
+fn after_a_loss_the_count_restarts() {
     let mut lane = lane(3);
     let first = next(&mut lane).unwrap();
     lane.acknowledged(first, delivered());
     let second = next(&mut lane).unwrap();
-    assert!(!lane.failed(second, refused(ErrorCode::MESSAGE_TOO_LARGE), Instant::now()));
+    assert!(!lane.failed(second, rejected(ErrorCode::MESSAGE_TOO_LARGE), Instant::now()));
     assert_eq!(lane.identity(Some(IDENTITY)), None, "the identity has a gap here");
     let new = ProducerIdentity { producer_id: ProducerId(8), ..IDENTITY };
     assert_eq!(lane.identity(Some(new)), Some(new));
@@ -110,7 +110,7 @@ fn lost() -> ClientError {
 
 /// Creates a queue whose first batch is acknowledged and whose other batches were sent but got no
 /// response.
-fn unanswered(batches: usize) -> PartitionQueue {
+fn on_no_response(batches: usize) -> PartitionQueue {
     let mut lane = lane(batches);
     let first = next(&mut lane).unwrap();
     lane.acknowledged(first, delivered());
@@ -132,8 +132,8 @@ fn expire_front(lane: &mut PartitionQueue) {
 /// A batch whose response was lost must not be written again under a new producer id when the batch
 /// before it is given up.
 #[test]
-fn what_may_be_written_keeps_its_sequence_until_the_broker_answers() {
-    let mut lane = unanswered(4);
+fn a_possibly_written_batch_keeps_its_sequence_until_the_broker_responds() {
+    let mut lane = on_no_response(4);
     lane.append(
         &NewRecord::new("topic"),
         Arc::new(Semaphore::new(100)).try_acquire_many_owned(100).unwrap(),
@@ -161,11 +161,11 @@ fn what_may_be_written_keeps_its_sequence_until_the_broker_answers() {
 /// Batches that follow one that never arrived are eventually accepted, in order.
 #[test]
 fn what_the_broker_proves_missing_goes_on_under_a_new_identity() {
-    let mut lane = unanswered(4);
+    let mut lane = on_no_response(4);
     expire_front(&mut lane);
     let (third, fourth) = (next(&mut lane).unwrap(), next(&mut lane).unwrap());
     let now = Instant::now();
-    let missing = || refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    let missing = || rejected(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     assert!(lane.failed(third, missing(), now));
     assert!(next(&mut lane).is_none(), "the fourth batch is in flight");
     assert!(lane.failed(fourth, lost(), now));
@@ -183,23 +183,23 @@ fn what_the_broker_proves_missing_goes_on_under_a_new_identity() {
 
 /// A rejection by one leader does not prove that the previous leader did not write the batch.
 #[test]
-fn a_refusal_says_nothing_of_earlier_attempts() {
-    let mut lane = unanswered(3);
+fn a_rejection_says_nothing_of_earlier_attempts() {
+    let mut lane = on_no_response(3);
     expire_front(&mut lane);
     let third = next(&mut lane).unwrap();
     let now = Instant::now();
-    assert!(lane.failed(third, refused(ErrorCode::NOT_LEADER_OR_FOLLOWER), now));
+    assert!(lane.failed(third, rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER), now));
     assert_eq!(lane.identity(Some(NEXT)), Some(IDENTITY));
     let third = next(&mut lane).unwrap();
     assert_eq!(third.sequenced, Some((IDENTITY, Sequence(2))));
-    assert!(lane.failed(third, refused(ErrorCode::REQUEST_TIMED_OUT), now), "it was appended");
+    assert!(lane.failed(third, rejected(ErrorCode::REQUEST_TIMED_OUT), now), "it was appended");
     assert_eq!(next(&mut lane).unwrap().sequenced, Some((IDENTITY, Sequence(2))));
 }
 
 /// A queue whose batches all timed out must not wait for a response that will never come.
 #[test]
 fn an_uncertain_batch_that_expires_holds_nothing_up() {
-    let mut lane = unanswered(3);
+    let mut lane = on_no_response(3);
     expire_front(&mut lane);
     assert_eq!(lane.identity(Some(NEXT)), Some(IDENTITY));
     expire_front(&mut lane);
@@ -241,13 +241,13 @@ async fn a_batch_that_is_too_large_goes_on_in_halves() {
     lane.identity = Some(IDENTITY);
     let (large, behind) = (next(&mut lane).unwrap(), next(&mut lane).unwrap());
     let now = Instant::now();
-    assert!(lane.failed(large, refused(ErrorCode::MESSAGE_TOO_LARGE), now));
+    assert!(lane.failed(large, rejected(ErrorCode::MESSAGE_TOO_LARGE), now));
     assert!(!ready(&lane), "one batch is in flight");
-    assert!(lane.failed(behind, refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER), now));
+    assert!(lane.failed(behind, rejected(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER), now));
     assert!(lane.queue.iter().is_sorted_by_key(|batch| batch.order));
     let sent: Vec<ProducerBatch> = std::iter::from_fn(|| next(&mut lane)).collect();
-    let told = |batch: &ProducerBatch| (sequence(batch), batch.builder.record_count());
-    assert_eq!(sent.iter().map(told).collect::<Vec<_>>(), [(0, 2), (2, 2), (4, 1)]);
+    let reported = |batch: &ProducerBatch| (sequence(batch), batch.builder.record_count());
+    assert_eq!(sent.iter().map(reported).collect::<Vec<_>>(), [(0, 2), (2, 2), (4, 1)]);
     let outcomes: Vec<_> = lane.unsettled.values().cloned().collect();
     for (batch, offset) in sent.into_iter().zip([100, 200, 300]) {
         lane.acknowledged(batch, Delivered { offset: Offset(offset), ..delivered() });
@@ -268,10 +268,10 @@ async fn one_record_that_is_too_large_is_given_up_alone() {
     let (mut lane, deliveries) = wide_lane(2);
     let large = lane.take(Some(IDENTITY)).unwrap();
     let now = Instant::now();
-    assert!(lane.failed(large, refused(ErrorCode::MESSAGE_TOO_LARGE), now));
+    assert!(lane.failed(large, rejected(ErrorCode::MESSAGE_TOO_LARGE), now));
     let first = next(&mut lane).unwrap();
     assert_eq!(first.builder.record_count(), 1);
-    assert!(!lane.failed(first, refused(ErrorCode::MESSAGE_TOO_LARGE), now));
+    assert!(!lane.failed(first, rejected(ErrorCode::MESSAGE_TOO_LARGE), now));
     for sequence in [0, 1] {
         let batch = lane.take(Some(NEXT)).unwrap();
         assert_eq!(batch.sequenced, Some((NEXT, Sequence(sequence))));

@@ -76,7 +76,7 @@ fn values_are_kept_in_one_form() {
 
 /// A misspelled value must not silently fall back to the default.
 #[test]
-fn unknown_words_are_refused() {
+fn unknown_words_are_rejected() {
     for (name, value) in [
         ("group.consumer.assignors", "com.example.MyAssignor"),
         ("group.consumer.assignors", ""),
@@ -91,7 +91,7 @@ fn unknown_words_are_refused() {
 
 /// A setting must not promise a protection that Milena does not provide.
 #[test]
-fn protection_that_there_is_not_is_refused() {
+fn protection_that_there_is_not_is_rejected() {
     for (name, value) in [
         ("create.topic.policy.class.name", "com.example.Policy"),
         ("alter.config.policy.class.name", "com.example.Policy"),

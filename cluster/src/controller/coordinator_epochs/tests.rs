@@ -77,14 +77,14 @@ impl Cluster {
         let (now, timeout) = (MonotonicTime::default(), self.0.session_timeout());
         let sessions = BrokerSessions::begin(now, timeout, self.0.image());
         let decision = self.0.admit_broker(now, &request, &sessions);
-        decision.answer.unwrap();
+        decision.response.unwrap();
         self.replay(&decision.records);
     }
 
     fn raise(&mut self, name: &str, level: i16) {
         let update = FeatureUpdate { name: name.to_owned(), level, upgrade_type: 1 };
         let decision = self.0.update_features(&[update], false);
-        assert!(decision.answer[0].1.is_ok(), "{:?}", decision.answer);
+        assert!(decision.response[0].1.is_ok(), "{:?}", decision.response);
         self.replay(&decision.records);
     }
 

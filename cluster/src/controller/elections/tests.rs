@@ -152,7 +152,7 @@ impl ElectionModel {
         };
         let (leader, epoch) = (partition.leader, epoch_of(partition.leader));
         let decided = self.controller.alter_partitions(leader, epoch, &[change]);
-        assert!(decided.answer.unwrap().iter().all(Result::is_ok), "a proposal is refused");
+        assert!(decided.response.unwrap().iter().all(Result::is_ok), "a proposal is refused");
         decided.records
     }
 

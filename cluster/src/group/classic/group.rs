@@ -17,7 +17,7 @@ use super::member::ClassicGroupMember;
 use super::protocol_support::ProtocolSupport;
 use crate::coordinator::{AtomicAppend, CoordinatorOutput, OnFailure, RequestTicket};
 use crate::group::record;
-use crate::group::request::Answer;
+use crate::group::request::Reply;
 use crate::group::settings::GroupSettings;
 use crate::group::states_change::GroupEffect;
 use crate::time::{ClockReading, MonotonicTime};
@@ -26,7 +26,7 @@ use crate::time::{ClockReading, MonotonicTime};
 pub(super) const CONSUMER: &str = "consumer";
 
 /// The outputs of a group.
-pub type ClassicGroupOutputs = Vec<CoordinatorOutput<Answer, GroupEffect>>;
+pub type ClassicGroupOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
 
 /// The state of a classic group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -484,26 +484,26 @@ pub(super) fn fail_pending(
     outputs: &mut ClassicGroupOutputs,
 ) {
     if let Some(ticket) = member.joining {
-        outputs.push(CoordinatorOutput::Answer(ticket, join_error_response(why, id.clone())));
+        outputs.push(CoordinatorOutput::Reply(ticket, join_error_response(why, id.clone())));
     }
     if let Some(ticket) = member.syncing {
-        outputs.push(CoordinatorOutput::Answer(ticket, sync_error_response(why)));
+        outputs.push(CoordinatorOutput::Reply(ticket, sync_error_response(why)));
     }
 }
 
 /// A JoinGroup response with an error.
-pub(crate) fn join_error_response(why: ErrorCode, member_id: Text) -> Answer {
-    Answer::Join(JoinGroupResponse { error_code: why, member_id, ..Default::default() })
+pub(crate) fn join_error_response(why: ErrorCode, member_id: Text) -> Reply {
+    Reply::Join(JoinGroupResponse { error_code: why, member_id, ..Default::default() })
 }
 
 /// A SyncGroup response with an error.
-pub(super) fn sync_error_response(why: ErrorCode) -> Answer {
-    Answer::Sync(SyncGroupResponse { error_code: why, ..Default::default() })
+pub(super) fn sync_error_response(why: ErrorCode) -> Reply {
+    Reply::Sync(SyncGroupResponse { error_code: why, ..Default::default() })
 }
 
 /// Queues the response to a request.
-pub(super) fn answer(ticket: RequestTicket, answer: Answer, outputs: &mut ClassicGroupOutputs) {
-    outputs.push(CoordinatorOutput::Answer(ticket, answer));
+pub(super) fn respond(ticket: RequestTicket, response: Reply, outputs: &mut ClassicGroupOutputs) {
+    outputs.push(CoordinatorOutput::Reply(ticket, response));
 }
 
 pub(super) fn millis(count: i32) -> Duration {

@@ -10,12 +10,12 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::group::{
-    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, InitialRebalance, answer, fail_pending,
-    join_error_response, millis, sync_error_response,
+    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, InitialRebalance, fail_pending,
+    join_error_response, millis, respond, sync_error_response,
 };
 use super::member::{ClassicGroupMember, metadata_bytes};
 use crate::coordinator::RequestTicket;
-use crate::group::request::{Answer, GroupRequestContext};
+use crate::group::request::{GroupRequestContext, Reply};
 use crate::group::settings::GroupSettings;
 use crate::time::ClockReading;
 
@@ -52,7 +52,7 @@ impl ClassicGroup {
     ) {
         let join = JoinGroupContext { now, ticket, caller, request, settings };
         if let Err((why, id)) = self.try_join(&join, outputs) {
-            answer(ticket, join_error_response(why, id), outputs);
+            respond(ticket, join_error_response(why, id), outputs);
         }
     }
 
@@ -63,7 +63,7 @@ impl ClassicGroup {
     ) -> Result<(), (ErrorCode, Text)> {
         let request = &join.request;
         let id = &request.member_id;
-        if !self.has_room_for(id, join.settings.max_size) {
+        if !self.has_space_for(id, join.settings.max_size) {
             self.remove(id, ErrorCode::GROUP_MAX_SIZE_REACHED, outputs);
             return Err((ErrorCode::GROUP_MAX_SIZE_REACHED, Text::default()));
         }
@@ -96,7 +96,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    fn has_room_for(&self, id: &Text, max_size: usize) -> bool {
+    fn has_space_for(&self, id: &Text, max_size: usize) -> bool {
         match self.state {
             ClassicGroupState::Empty => true,
             ClassicGroupState::PreparingRebalance => {
@@ -219,7 +219,7 @@ impl ClassicGroup {
             && let Some(older) = member.joining.replace(join.ticket)
         {
             let why = join_error_response(ErrorCode::REBALANCE_IN_PROGRESS, id.clone());
-            answer(older, why, outputs);
+            respond(older, why, outputs);
         }
     }
 
@@ -258,7 +258,7 @@ impl ClassicGroup {
             self.subscribed = self.read_subscriptions();
             let stored = self.stored(|_, member| member.assignment.clone());
             if let Err(why) = self.record(&stored, outputs) {
-                answer(join.ticket, join_error_response(why, id), outputs);
+                respond(join.ticket, join_error_response(why, id), outputs);
                 return;
             }
             let skips = join.caller.version >= SKIPS_ASSIGNMENT;
@@ -274,7 +274,7 @@ impl ClassicGroup {
             if !response.skip_assignment {
                 response.members = Vec::new();
             }
-            answer(join.ticket, Answer::Join(response), outputs);
+            respond(join.ticket, Reply::Join(response), outputs);
         } else {
             self.prepare_rebalance(join.now, join.settings, outputs);
             self.wait_to_join(join, &id, outputs);
@@ -297,7 +297,7 @@ impl ClassicGroup {
                 member.assignment = Bytes::new();
                 if let Some(ticket) = member.syncing.take() {
                     let why = sync_error_response(ErrorCode::REBALANCE_IN_PROGRESS);
-                    answer(ticket, why, outputs);
+                    respond(ticket, why, outputs);
                 }
             }
             // New members do not know their id yet and cannot send heartbeats, so they keep their
@@ -310,13 +310,13 @@ impl ClassicGroup {
         let was_empty = self.state == ClassicGroupState::Empty;
         self.enter(ClassicGroupState::PreparingRebalance, now);
         let delay = settings.initial_rebalance_delay;
-        let patience = self.rebalance_timeout();
+        let timeout = self.rebalance_timeout();
         let ends_at = if was_empty && !delay.is_zero() {
-            let latest_at = now.instant.plus(patience.max(delay));
+            let latest_at = now.instant.plus(timeout.max(delay));
             self.initial = Some(InitialRebalance { latest_at, has_new_members: false });
             now.instant.plus(delay)
         } else {
-            now.instant.plus(patience)
+            now.instant.plus(timeout)
         };
         self.join_ends_at = Some(ends_at);
         self.schedule_at(ends_at);
@@ -390,7 +390,7 @@ impl ClassicGroup {
             let joining = member.joining.take();
             member.is_new = false;
             if let Some(ticket) = joining {
-                answer(ticket, Answer::Join(self.join_response(id)), outputs);
+                respond(ticket, Reply::Join(self.join_response(id)), outputs);
             }
             self.extend_session(now, id);
         }
@@ -436,7 +436,7 @@ impl ClassicGroup {
         self.update(join, id);
         self.extend_session(join.now, id);
         let response = self.join_response(id);
-        answer(join.ticket, Answer::Join(response), outputs);
+        respond(join.ticket, Reply::Join(response), outputs);
     }
 
     /// The response for the current generation. The leader's lists all members.

@@ -58,7 +58,7 @@ impl ClassicGroup {
         outputs: &mut ClassicGroupOutputs,
     ) -> Vec<LeaveGroupMemberResponse> {
         let count = self.members.len();
-        let answers = leaving
+        let responses = leaving
             .iter()
             .map(|leaving| LeaveGroupMemberResponse {
                 member_id: leaving.member_id.clone(),
@@ -67,7 +67,7 @@ impl ClassicGroup {
             })
             .collect();
         self.rebalance_without(self.members.len() < count, now, settings, outputs);
-        answers
+        responses
     }
 
     fn leave_one(

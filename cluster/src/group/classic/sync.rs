@@ -8,10 +8,10 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
 use super::group::{
-    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, answer, sync_error_response,
+    ClassicGroup, ClassicGroupOutputs, ClassicGroupState, respond, sync_error_response,
 };
 use crate::coordinator::RequestTicket;
-use crate::group::request::Answer;
+use crate::group::request::Reply;
 use crate::group::settings::GroupSettings;
 use crate::time::ClockReading;
 
@@ -26,7 +26,7 @@ impl ClassicGroup {
         outputs: &mut ClassicGroupOutputs,
     ) {
         if let Err(why) = self.check_sync(&request) {
-            answer(ticket, sync_error_response(why), outputs);
+            respond(ticket, sync_error_response(why), outputs);
             return;
         }
         let id = request.member_id.detach();
@@ -37,11 +37,11 @@ impl ClassicGroup {
         };
         if stable {
             let assignment = member.assignment.clone();
-            answer(ticket, Answer::Sync(self.sync_response(assignment)), outputs);
+            respond(ticket, Reply::Sync(self.sync_response(assignment)), outputs);
             return;
         }
         if let Some(older) = member.syncing.replace(ticket) {
-            answer(older, sync_error_response(ErrorCode::REBALANCE_IN_PROGRESS), outputs);
+            respond(older, sync_error_response(ErrorCode::REBALANCE_IN_PROGRESS), outputs);
         }
         if self.is_leader(&id) {
             self.assign(now, request, settings, outputs);
@@ -102,7 +102,7 @@ impl ClassicGroup {
             let Some(member) = self.members.get_mut(id) else { continue };
             let (syncing, assignment) = (member.syncing.take(), member.assignment.clone());
             if let Some(ticket) = syncing {
-                answer(ticket, Answer::Sync(self.sync_response(assignment)), outputs);
+                respond(ticket, Reply::Sync(self.sync_response(assignment)), outputs);
             }
             self.extend_session(now, id);
         }

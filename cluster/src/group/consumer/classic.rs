@@ -73,12 +73,12 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
         }
         if is_nameless && request.group_instance_id.is_none() && caller.version >= HANDS_OUT_IDS {
-            let answer = JoinGroupResponse {
+            let response = JoinGroupResponse {
                 error_code: ErrorCode::MEMBER_ID_REQUIRED,
                 member_id: id,
                 ..Default::default()
             };
-            return Ok((Vec::new(), answer));
+            return Ok((Vec::new(), response));
         }
         let found = self.find_classic(id, is_nameless, request)?;
         // A member that was removed without knowing it must first give up its partitions, as in a
@@ -88,7 +88,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         if is_unknown && owns_some {
             return Err(unknown_member(&self.id, &found.before.id));
         }
-        let updated = told(&found.before, caller, request, &said);
+        let updated = reported(&found.before, caller, request, &said);
         let reported: Vec<ConsumerGroupHeartbeatTopicPartitions> = said
             .owned_partitions
             .iter()
@@ -98,20 +98,20 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 Some(ConsumerGroupHeartbeatTopicPartitions { topic_id, partitions })
             })
             .collect();
-        let asked = MemberReport { epoch: None, reported: Some(&reported) };
-        let admitted = self.admit(context, &found, &updated, &asked)?;
+        let requested = MemberReport { epoch: None, reported: Some(&reported) };
+        let admitted = self.admit(context, &found, &updated, &requested)?;
         // It has joined, and has to send SyncGroup next.
         self.volatile_state.timers.cancel_classic_step(&updated.id);
         self.await_classic_step(context.now, &admitted.member);
         let protocol = request.protocols.first().map(|protocol| protocol.name.clone());
-        let answer = JoinGroupResponse {
+        let response = JoinGroupResponse {
             generation_id: admitted.member.epoch,
             protocol_type: Some(CONSUMER.into()),
             protocol_name: protocol,
             member_id: admitted.member.id,
             ..Default::default()
         };
-        Ok((admitted.records, answer))
+        Ok((admitted.records, response))
     }
 
     fn check_protocols(
@@ -119,10 +119,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         request: &JoinGroupRequest,
         settings: &ConsumerGroupSettings,
     ) -> Result<ConsumerProtocolSubscription, GroupError> {
-        let refuse =
+        let reject =
             |message: String| GroupError::new(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, message);
         if settings.migration == GroupMigrationPolicy::Disabled {
-            return Err(refuse(format!(
+            return Err(reject(format!(
                 "Cannot join the consumer group {} with the classic protocol because the group \
                  migration is disabled.",
                 self.id
@@ -132,11 +132,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         let fits = protocols.any(|protocol| self.subscription_counts.is_common(&protocol.name));
         if request.protocol_type != *CONSUMER || !fits {
             let id = &request.member_id;
-            return Err(refuse(format!("Member {id}'s protocols are not supported.")));
+            return Err(reject(format!("Member {id}'s protocols are not supported.")));
         }
         let said = request.protocols.first().and_then(|it| subscription(&it.metadata));
         said.ok_or_else(|| {
-            refuse("the protocol metadata is not a consumer subscription".to_owned())
+            reject("the protocol metadata is not a consumer subscription".to_owned())
         })
     }
 
@@ -189,7 +189,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             self.await_classic_step(now, &member);
             return Err(ErrorCode::REBALANCE_IN_PROGRESS);
         }
-        let answer = SyncGroupResponse {
+        let response = SyncGroupResponse {
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
             assignment: written_assignment(&member, topics),
@@ -197,7 +197,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         };
         self.volatile_state.timers.cancel_classic_step(&member.id);
         self.extend_session(now, &member, settings);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Extends a member's session and returns whether it must rejoin, as an error code.
@@ -262,7 +262,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         settings: &ConsumerGroupSettings,
     ) -> (Vec<CoordinatorRecord>, Vec<LeaveGroupMemberResponse>) {
         let mut gone: BTreeSet<Text> = BTreeSet::new();
-        let mut answers = Vec::with_capacity(leaving.len());
+        let mut responses = Vec::with_capacity(leaving.len());
         for leaver in leaving {
             let found = self.leaver(leaver);
             // A member that is named twice has been removed the first time.
@@ -270,7 +270,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
                 if gone.contains(&id) { Err(ErrorCode::UNKNOWN_MEMBER_ID) } else { Ok(id) }
             });
             // Echo the ids from the request, which the client uses to find its result.
-            answers.push(LeaveGroupMemberResponse {
+            responses.push(LeaveGroupMemberResponse {
                 member_id: leaver.member_id.clone(),
                 group_instance_id: leaver.group_instance_id.clone(),
                 error_code: found.as_ref().err().copied().unwrap_or(ErrorCode::NONE),
@@ -278,10 +278,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             gone.extend(found);
         }
         if gone.is_empty() {
-            return (Vec::new(), answers);
+            return (Vec::new(), responses);
         }
         let context = GroupContext { now, topics, settings };
-        (self.remove_members(&context, gone.iter().collect()), answers)
+        (self.remove_members(&context, gone.iter().collect()), responses)
     }
 
     /// The member that leaves. An administrator can name a static member by its instance id alone.
@@ -299,7 +299,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 }
 
 /// Returns the member updated with the metadata of this request.
-fn told(
+fn reported(
     before: &ConsumerGroupMember,
     caller: &GroupRequestContext,
     request: &JoinGroupRequest,

@@ -332,7 +332,7 @@ mod tests {
             r#"é"#,
             r#"\é"#,
         ];
-        let refused = [
+        let rejected = [
             r#"t**"#,
             r#"t++"#,
             r#"t+*"#,
@@ -365,7 +365,7 @@ mod tests {
             r#"\X"#,
         ];
         taken.iter().for_each(|it| assert!(compile(it).is_ok(), "{it} {:?}", compile(it)));
-        refused.iter().for_each(|it| assert!(compile(it).is_err(), "{it}"));
+        rejected.iter().for_each(|it| assert!(compile(it).is_err(), "{it}"));
     }
 
     /// A client's expression must not exhaust the broker's memory.

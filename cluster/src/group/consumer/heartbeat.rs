@@ -83,8 +83,8 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
         self.restore_visible_topics(caller, request);
         self.check_not_rejected(request)?;
-        if let Some(answer) = self.unchanged_response(context, caller, request) {
-            return Ok((Vec::new(), answer));
+        if let Some(response) = self.unchanged_response(context, caller, request) {
+            return Ok((Vec::new(), response));
         }
         self.check_capacity(&request.member_id, context.settings)?;
         let found = self.find(caller, request)?;
@@ -95,13 +95,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let visible = caller.visible_topics.clone();
             self.volatile_state.visible_topics.insert(expression.clone(), visible);
         }
-        let asked = MemberReport {
+        let requested = MemberReport {
             epoch: Some(request.member_epoch),
             reported: request.topic_partitions.as_deref(),
         };
-        let admitted = self.admit(context, &found, &updated, &asked)?;
-        let answer = self.answer(context, &found.before, &admitted, request);
-        Ok((admitted.records, answer))
+        let admitted = self.admit(context, &found, &updated, &requested)?;
+        let response = self.respond(context, &found.before, &admitted, request);
+        Ok((admitted.records, response))
     }
 
     /// After a restart, records which topics the member's expression may match and triggers
@@ -168,7 +168,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         context: &GroupContext<'_>,
         found: &RequestingMember,
         updated: &ConsumerGroupMember,
-        asked: &MemberReport<'_>,
+        requested: &MemberReport<'_>,
     ) -> Result<MemberAdmission, GroupError> {
         let RequestingMember { before, replaced } = found;
         if !updated.has_same_metadata(before) || !self.members.contains_key(&before.id) {
@@ -198,7 +198,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         } else {
             self.unchanged()
         };
-        let member = self.step(context, &plan, &change, asked, has_new_subscription)?;
+        let member = self.step(context, &plan, &change, requested, has_new_subscription)?;
         if !member.has_same_assignment(before) {
             records.current(&member.id, &current_value(&member));
         }
@@ -213,11 +213,11 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         context: &GroupContext<'_>,
         plan: &RebalancePlan,
         change: &MembershipChange<'_>,
-        asked: &MemberReport<'_>,
+        requested: &MemberReport<'_>,
         has_new_subscription: bool,
     ) -> Result<ConsumerGroupMember, GroupError> {
         let updated = change.updated.expect("the change contains the member that asks");
-        let reported = asked.reported;
+        let reported = requested.reported;
         if matches!(updated.state, MemberState::Unknown(_))
             && reported.is_none_or(|it| !it.is_empty())
         {
@@ -243,15 +243,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         };
         let mut member = self.reconcile(updated, &aim, is_own);
         // A member that has not received its current epoch may miss this response too.
-        let is_behind =
-            asked.epoch == Some(updated.previous_epoch) && asked.epoch != Some(updated.epoch);
+        let is_behind = requested.epoch == Some(updated.previous_epoch)
+            && requested.epoch != Some(updated.epoch);
         if is_behind && member.epoch == updated.epoch {
             member.previous_epoch = updated.previous_epoch;
         }
         Ok(member)
     }
 
-    fn answer(
+    fn respond(
         &self,
         context: &GroupContext<'_>,
         before: &ConsumerGroupMember,
@@ -264,7 +264,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
         let has_changed = !same_partitions(&before.assigned, &member.assigned);
-        let is_told = request.member_epoch == 0 || says_all || has_changed;
+        let is_notified = request.member_epoch == 0 || says_all || has_changed;
         let is_settled = member.is_reconciled_to(plan.epoch);
         let heartbeat_interval_ms = self.volatile_state.pace.heartbeat_interval_ms(
             context.now.instant,
@@ -276,7 +276,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
             heartbeat_interval_ms,
-            assignment: is_told.then(|| assignment(&member.assigned)),
+            assignment: is_notified.then(|| assignment(&member.assigned)),
             ..Default::default()
         }
     }
@@ -318,7 +318,7 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             return Err(GroupProtocol::Consumer.not_found(&self.id));
         }
         let member = self.known_member(&request.member_id, request.instance_id.as_ref())?;
-        let answer = ConsumerGroupHeartbeatResponse {
+        let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..Default::default()
@@ -329,10 +329,10 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
             let epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
             let left = ConsumerGroupMember { epoch, pending, ..member.clone() };
             records.current(&left.id, &current_value(&left));
-            return Ok((records.list, answer));
+            return Ok((records.list, response));
         }
         let id = member.id.clone();
-        Ok((self.remove_members(context, [&id].into_iter().collect()), answer))
+        Ok((self.remove_members(context, [&id].into_iter().collect()), response))
     }
 
     /// Removes members, and reassigns their partitions if an assignment is due.

@@ -78,17 +78,17 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         topics: &MetadataImage,
         settings: &ConsumerGroupSettings,
     ) -> Result<Vec<CoordinatorRecord>, GroupError> {
-        let refuse = |why: &str| {
+        let reject = |why: &str| {
             let message = format!("Group {id} is not a consumer group: {why}.");
             GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
         };
         if !settings.migration.upgrades() {
-            return Err(refuse(
+            return Err(reject(
                 "group.consumer.migration.policy does not allow upgrading classic groups",
             ));
         }
         if classic.members.len() > settings.membership.max_size {
-            return Err(refuse("it has too many members"));
+            return Err(reject("it has too many members"));
         }
         // Epoch 0 means none; a group without a generation starts with 1.
         let epoch = classic.generation.max(1);
@@ -97,13 +97,13 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         for member in &classic.members {
             let member = upgraded(member, classic.protocol.as_ref(), epoch, topics, &mut taken);
             members.push(member.ok_or_else(|| {
-                refuse("its members are not consumers, or use a custom assignor")
+                reject("its members are not consumers, or use a custom assignor")
             })?);
         }
         if members.iter().map(ConsumerGroupMember::metadata_bytes).sum::<usize>()
             > settings.membership.max_bytes
         {
-            return Err(refuse("the metadata of its members is too large"));
+            return Err(reject("the metadata of its members is too large"));
         }
         let names: BTreeSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
         let metadata_hash = MetadataHash::of(None, &names, topics).hash;

@@ -37,8 +37,8 @@ pub trait ConsumerGroupRules {
     /// Returns whether a member has missed its revocation deadline: it is still in the epoch in
     /// which it was instructed to revoke.
     #[must_use]
-    fn is_late(epoch: i32, asked_in: i32) -> bool {
-        epoch == asked_in
+    fn is_late(epoch: i32, requested_in: i32) -> bool {
+        epoch == requested_in
     }
 }
 

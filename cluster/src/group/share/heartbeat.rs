@@ -56,8 +56,8 @@ impl ShareGroup {
         let decided = self.check(request, context.settings).and_then(|()| {
             if request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH {
                 Ok(self.leave(context, request))
-            } else if let Some(answer) = self.unchanged_response(context, caller, request) {
-                Ok((Vec::new(), answer))
+            } else if let Some(response) = self.unchanged_response(context, caller, request) {
+                Ok((Vec::new(), response))
             } else {
                 self.admit(context, caller, request)
             }
@@ -111,14 +111,14 @@ impl ShareGroup {
             return None;
         }
         let is_settled = member.epoch == self.epoch;
-        let answer = ShareGroupHeartbeatResponse {
+        let response = ShareGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
             heartbeat_interval_ms: self.heartbeat_interval(context, self.members.len(), is_settled),
             ..Default::default()
         };
         self.extend_session(context.now, &request.member_id, context.settings);
-        Some(answer)
+        Some(response)
     }
 
     /// Adds or updates a member, and moves it to the newest assignment.
@@ -157,17 +157,17 @@ impl ShareGroup {
         self.note(context, &plan);
         self.extend_session(context.now, &member.id, context.settings);
         let is_settled = member.epoch == plan.epoch;
-        let is_told = request.member_epoch == 0
+        let is_notified = request.member_epoch == 0
             || request.subscribed_topic_names.is_some()
             || member.assigned != before.assigned;
-        let answer = ShareGroupHeartbeatResponse {
+        let response = ShareGroupHeartbeatResponse {
             member_id: Some(member.id.clone()),
             member_epoch: member.epoch,
             heartbeat_interval_ms: self.heartbeat_interval(context, plan.member_count, is_settled),
-            assignment: is_told.then(|| assignment(&member.assigned)),
+            assignment: is_notified.then(|| assignment(&member.assigned)),
             ..Default::default()
         };
-        Ok((records.list, answer))
+        Ok((records.list, response))
     }
 
     /// Moves the member to the newest assignment. There is nothing to wait for.
@@ -233,12 +233,12 @@ impl ShareGroup {
         context: &GroupContext<'_>,
         request: &ShareGroupHeartbeatRequest,
     ) -> Decided {
-        let answer = ShareGroupHeartbeatResponse {
+        let response = ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        (self.remove_members(context, [&request.member_id].into_iter().collect()), answer)
+        (self.remove_members(context, [&request.member_id].into_iter().collect()), response)
     }
 
     /// Removes members that leave or whose session has expired, and reassigns their partitions if

@@ -32,7 +32,7 @@ use super::states::{PartitionStates, StatesByTopic, TopicStates};
 use super::step::ShareGroupStep;
 use crate::coordinator::RequestTicket;
 use crate::group::decision::GroupError;
-use crate::group::request::Answer;
+use crate::group::request::Reply;
 use crate::group::states_change::{ShareStatesChange, ShareStatesReport};
 use crate::metadata::image::MetadataImage;
 use crate::time::ClockReading;
@@ -48,7 +48,7 @@ impl ShareGroup {
         &mut self,
         now: ClockReading,
         ticket: RequestTicket,
-        asked: Vec<AlterShareGroupOffsetsRequestTopic>,
+        requested: Vec<AlterShareGroupOffsetsRequestTopic>,
         topics: &MetadataImage,
         settings: &ShareGroupSettings,
     ) -> ShareGroupStep {
@@ -58,32 +58,35 @@ impl ShareGroup {
                 error_message: Some(message.into()),
                 ..Default::default()
             };
-            return ShareGroupStep::answer(ticket, Answer::AlterShareOffsets(response));
+            return ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         }
         let mut starts = BTreeMap::new();
         let mut altered = StatesByTopic::new();
-        let mut responses = Vec::with_capacity(asked.len());
-        for topic in asked {
+        let mut responses = Vec::with_capacity(requested.len());
+        for topic in requested {
             let found = topics.topic(&topic.topic_name);
             let topic_id = found.map_or(Uuid::ZERO, |found| found.id());
-            let mut admit = |asked: &AlterShareGroupOffsetsRequestPartition| {
-                let exists = found.is_some_and(|it| it.partition(asked.partition_index).is_some());
-                let code = match asked.start_offset {
+            let mut admit = |requested: &AlterShareGroupOffsetsRequestPartition| {
+                let exists =
+                    found.is_some_and(|it| it.partition(requested.partition_index).is_some());
+                let code = match requested.start_offset {
                     _ if !exists => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     // −1 leaves the start to the partition's leader, as for a new group.
                     Offset(..-1) => ErrorCode::INVALID_REQUEST,
                     offset => {
                         let start = Some(offset).filter(|offset| *offset != Offset::NONE);
-                        starts
-                            .insert(TopicIdPartition::new(topic_id, asked.partition_index), start);
+                        starts.insert(
+                            TopicIdPartition::new(topic_id, requested.partition_index),
+                            start,
+                        );
                         let states = altered.entry(topic_id).or_default();
                         states.name.clone_from(&topic.topic_name);
-                        states.partitions.insert(asked.partition_index);
+                        states.partitions.insert(requested.partition_index);
                         ErrorCode::NONE
                     }
                 };
                 AlterShareGroupOffsetsResponsePartition {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: code,
                     error_message: code.text().map(Text::from_static),
                 }
@@ -98,7 +101,7 @@ impl ShareGroup {
         }
         let response = AlterShareGroupOffsetsResponse { responses, ..Default::default() };
         if starts.is_empty() {
-            return ShareGroupStep::answer(ticket, Answer::AlterShareOffsets(response));
+            return ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         }
         self.add_other_partitions(&mut altered, &mut starts, topics);
         let context = GroupContext { now, topics, settings };
@@ -166,7 +169,7 @@ impl ShareGroup {
             });
         }
         altered.retain(|_, states| !states.partitions.is_empty());
-        let mut step = ShareGroupStep::answer(ticket, Answer::AlterShareOffsets(response));
+        let mut step = ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         let mut states = self.states.clone().unwrap_or_default();
         states.complete(&altered);
         step.records = self.states_record(&states);
@@ -181,7 +184,7 @@ impl ShareGroup {
     pub fn delete_offsets(
         &mut self,
         ticket: RequestTicket,
-        asked: Vec<DeleteShareGroupOffsetsRequestTopic>,
+        requested: Vec<DeleteShareGroupOffsetsRequestTopic>,
         topics: &MetadataImage,
     ) -> ShareGroupStep {
         if let Err(GroupError { code, message }) = self.check_idle() {
@@ -190,13 +193,13 @@ impl ShareGroup {
                 error_message: Some(message.into()),
                 ..Default::default()
             };
-            return ShareGroupStep::answer(ticket, Answer::DeleteShareOffsets(response));
+            return ShareGroupStep::respond(ticket, Reply::DeleteShareOffsets(response));
         }
         let mut states = self.states.clone().unwrap_or_default();
         let mut deleted = Vec::new();
         let mut named = BTreeSet::new();
-        let mut responses = Vec::with_capacity(asked.len());
-        for topic in asked {
+        let mut responses = Vec::with_capacity(requested.len());
+        for topic in requested {
             if !named.insert(topic.topic_name.clone()) {
                 continue;
             }
@@ -218,7 +221,7 @@ impl ShareGroup {
         }
         let response = DeleteShareGroupOffsetsResponse { responses, ..Default::default() };
         if deleted.is_empty() {
-            return ShareGroupStep::answer(ticket, Answer::DeleteShareOffsets(response));
+            return ShareGroupStep::respond(ticket, Reply::DeleteShareOffsets(response));
         }
         let records = self.states_record(&states);
         let mut step = ShareGroupStep { records, ..ShareGroupStep::default() };
@@ -247,7 +250,7 @@ impl ShareGroup {
                 }
             }
         }
-        let mut step = ShareGroupStep::answer(ticket, Answer::DeleteShareOffsets(response));
+        let mut step = ShareGroupStep::respond(ticket, Reply::DeleteShareOffsets(response));
         step.records = self.states_record(&states);
         step
     }
@@ -273,8 +276,8 @@ impl ShareGroup {
         ticket: Option<RequestTicket>,
         topics: &MetadataImage,
     ) -> ShareGroupStep {
-        if let Err(refused) = self.check_idle() {
-            return self.deleted(ticket, refused.code, Some(refused.message));
+        if let Err(error) = self.check_idle() {
+            return self.deleted(ticket, error.code, Some(error.message));
         }
         let mut states = self.states.clone().unwrap_or_default();
         let mut deleted: Vec<TopicIdPartition> = Vec::new();
@@ -318,8 +321,8 @@ impl ShareGroup {
             error_code,
             error_message: message.map(Text::from),
         };
-        let answer = |ticket| ShareGroupStep::answer(ticket, Answer::Delete(result));
-        ticket.map(answer).unwrap_or_default()
+        let response = |ticket| ShareGroupStep::respond(ticket, Reply::Delete(result));
+        ticket.map(response).unwrap_or_default()
     }
 
     /// The partitions with an offset, by topic.

@@ -1,7 +1,7 @@
 //! The result of a step of a share group.
 
 use crate::coordinator::{CoordinatorRecord, RequestTicket};
-use crate::group::request::Answer;
+use crate::group::request::Reply;
 use crate::group::states_change::ShareStatesEffect;
 
 /// The output of one step of a share group. Its records are replayed before the next step.
@@ -10,13 +10,13 @@ pub struct ShareGroupStep {
     /// Records to append as one atomic batch.
     pub records: Vec<CoordinatorRecord>,
     /// Responses to send once they are committed. A request may get its response in a later step.
-    pub answers: Vec<(RequestTicket, Answer)>,
+    pub responses: Vec<(RequestTicket, Reply)>,
     /// A state change to request once they are committed.
     pub effect: Option<ShareStatesEffect>,
 }
 
 impl ShareGroupStep {
-    pub(super) fn answer(ticket: RequestTicket, answer: Answer) -> Self {
-        Self { answers: vec![(ticket, answer)], ..Self::default() }
+    pub(super) fn respond(ticket: RequestTicket, response: Reply) -> Self {
+        Self { responses: vec![(ticket, response)], ..Self::default() }
     }
 }

@@ -18,7 +18,7 @@ use super::step::ShareGroupStep;
 use crate::coordinator::{CoordinatorRecord, RequestTicket};
 use crate::group::decision::GroupError;
 use crate::group::membership::{LEAVE_GROUP_MEMBER_EPOCH, UNUSED_EPOCH};
-use crate::group::request::{Answer, GroupRequestContext};
+use crate::group::request::{GroupRequestContext, Reply};
 use crate::group::states_change::{ShareStatesChange, ShareStatesEffect, ShareStatesReport};
 use crate::metadata::image::MetadataImage;
 use crate::time::{ClockReading, MonotonicTime};
@@ -37,10 +37,10 @@ impl ShareGroup {
     ) -> ShareGroupStep {
         let context = GroupContext { now, topics, settings };
         self.discard_unrecorded_change();
-        let refused = self.check(&request, settings).err().or_else(|| self.is_administered());
-        if let Some(refused) = refused {
-            let answer = Answer::ShareHeartbeat(refused.to_share_response());
-            return ShareGroupStep::answer(ticket, answer);
+        let rejected = self.check(&request, settings).err().or_else(|| self.is_administered());
+        if let Some(rejected) = rejected {
+            let response = Reply::ShareHeartbeat(rejected.to_share_response());
+            return ShareGroupStep::respond(ticket, response);
         }
         let leaves = request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH;
         let names = request.subscribed_topic_names.as_deref().filter(|_| !leaves);
@@ -54,9 +54,10 @@ impl ShareGroup {
             self.volatile_state.waiting.push(WaitingMember { ticket, caller, request, until });
         } else {
             let decision = self.decide(&context, &caller, &request);
-            let answer = decision.answer.unwrap_or_else(|refused| refused.to_share_response());
+            let response =
+                decision.response.unwrap_or_else(|rejected| rejected.to_share_response());
             step.records = decision.records;
-            step.answers.push((ticket, Answer::ShareHeartbeat(answer)));
+            step.responses.push((ticket, Reply::ShareHeartbeat(response)));
         }
         if may_create && !leaves {
             self.create_states(missing, &mut step);
@@ -153,8 +154,8 @@ impl ShareGroup {
     ) {
         let decision = self.decide(context, &member.caller, &member.request);
         self.decided(decision.records, step);
-        let answer = decision.answer.unwrap_or_else(|refused| refused.to_share_response());
-        step.answers.push((member.ticket, Answer::ShareHeartbeat(answer)));
+        let response = decision.response.unwrap_or_else(|rejected| rejected.to_share_response());
+        step.responses.push((member.ticket, Reply::ShareHeartbeat(response)));
     }
 
     /// Applies records to this copy of the group, and adds them to the step.

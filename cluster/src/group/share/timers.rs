@@ -49,13 +49,13 @@ impl ShareGroup {
     /// When the next tick is due.
     #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
-        let answers_at = self.volatile_state.waiting.iter().map(|member| member.until).min();
+        let responses_at = self.volatile_state.waiting.iter().map(|member| member.until).min();
         self.volatile_state
             .timers
             .earliest_at()
             .into_iter()
             .chain(self.assigns_at())
-            .chain(answers_at)
+            .chain(responses_at)
             .min()
     }
 

@@ -29,7 +29,7 @@ const MAX_BYTES: usize = 1 << 18;
 const NODE_BYTES: usize = 100;
 /// How long a member has to send the description before it is requested from another one.
 /// Applications may have disabled descriptions.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The first heartbeat version that can request a description.
 const MIN_VERSION: i16 = 1;
 
@@ -39,12 +39,12 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     pub fn requests_description(&mut self, now: MonotonicTime, version: i16, epoch: i32) -> bool {
         let is_due = match self.volatile_state.description {
             DescribedTopology::Unknown => true,
-            DescribedTopology::Asked(until) => until <= now,
+            DescribedTopology::Requested(until) => until <= now,
             DescribedTopology::Refused | DescribedTopology::Known(_) => false,
         };
         let asks = is_due && version >= MIN_VERSION && epoch >= 0 && self.topology.is_some();
         if asks {
-            self.volatile_state.description = DescribedTopology::Asked(now.plus(PATIENCE));
+            self.volatile_state.description = DescribedTopology::Requested(now.plus(TIMEOUT));
         }
         asks
     }

@@ -135,8 +135,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         let known = self.group.volatile_state.hashed.as_ref();
         let hashed = MetadataHash::of(known, &names, context.topics);
         let resolved =
-            partition_counts::resolve(topology, context.topics).unwrap_or_else(|refused| {
-                let problem = Some(TopologyProblem::IncorrectlyPartitioned(refused.message));
+            partition_counts::resolve(topology, context.topics).unwrap_or_else(|rejected| {
+                let problem = Some(TopologyProblem::IncorrectlyPartitioned(rejected.message));
                 ResolvedTopology { problem, ..Default::default() }
             });
         let validated_topology_epoch = if resolved.problem.is_none() { topology.epoch } else { -1 };

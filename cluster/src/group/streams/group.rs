@@ -52,7 +52,7 @@ pub(super) enum DescribedTopology {
     #[default]
     Unknown,
     /// It was requested from a member, and is not requested from another until this time.
-    Asked(MonotonicTime),
+    Requested(MonotonicTime),
     /// It is too large.
     Refused,
     /// A member has sent it.

@@ -66,8 +66,8 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     ) -> GroupDecision<StreamsHeartbeatResult> {
         let context = GroupContext { now, topics, settings };
         if let Some(response) = self.unchanged_response(&context, caller, request) {
-            let answer = StreamsHeartbeatResult { response, missing_topics: Vec::new() };
-            return GroupDecision { records: Vec::new(), answer: Ok(answer) };
+            let reply = StreamsHeartbeatResult { response, missing_topics: Vec::new() };
+            return GroupDecision { records: Vec::new(), response: Ok(reply) };
         }
         let mut draft = self.draft();
         let decided = check_form(request).and_then(|()| match request.member_epoch {
@@ -215,8 +215,8 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             self.plan(context, must_plan);
         }
         if request.shutdown_application {
-            let asked_by = || updated.id.clone();
-            self.group.volatile_state.stopped_by.get_or_insert_with(asked_by);
+            let requested_by = || updated.id.clone();
+            self.group.volatile_state.stopped_by.get_or_insert_with(requested_by);
         }
         let mut member = self.group.reconcile(&updated, reported.as_ref());
         // A member that has not received its current epoch may miss this response too.
@@ -233,15 +233,15 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
         // A member reports its tasks when they have changed, or after a request that got no
         // response.
         let has_missed = reported.is_some() || request.member_epoch != before.epoch;
-        let is_told = R::is_told(have_changed, has_missed);
-        Ok(self.answer(context, &member, is_told, request))
+        let is_notified = R::is_notified(have_changed, has_missed);
+        Ok(self.respond(context, &member, is_notified, request))
     }
 
-    fn answer(
+    fn respond(
         &mut self,
         context: &GroupContext<'_>,
         member: &StreamsGroupMember,
-        is_told: bool,
+        is_notified: bool,
         request: &StreamsGroupHeartbeatRequest,
     ) -> StreamsHeartbeatResult {
         let status = self.group.status(member);
@@ -258,7 +258,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
                 &context.settings.membership,
             ),
         };
-        let ids = |role| is_told.then(|| task_ids(&member.assigned, role));
+        let ids = |role| is_notified.then(|| task_ids(&member.assigned, role));
         let endpoint_information_epoch = self.group.endpoint_epoch();
         let wants_endpoints = request.endpoint_information_epoch != endpoint_information_epoch;
         let response = StreamsGroupHeartbeatResponse {
@@ -269,7 +269,7 @@ impl<R: StreamsGroupRules> GroupDraft<R> {
             status: Some(status.map_or_else(Vec::new, |status| statuses(&status.list))),
             active_tasks: ids(TaskRole::Active),
             standby_tasks: ids(TaskRole::Standby),
-            warmup_tasks: is_told.then(Vec::new),
+            warmup_tasks: is_notified.then(Vec::new),
             endpoint_information_epoch,
             partitions_by_user_endpoint: wants_endpoints
                 .then(|| self.group.endpoints(context.topics)),

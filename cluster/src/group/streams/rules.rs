@@ -23,7 +23,7 @@ pub trait StreamsGroupRules {
     /// Returns whether the response must include the member's tasks: if they have changed, or if
     /// the member missed the response that contained them.
     #[must_use]
-    fn is_told(have_changed: bool, has_missed: bool) -> bool {
+    fn is_notified(have_changed: bool, has_missed: bool) -> bool {
         have_changed || has_missed
     }
 

@@ -45,7 +45,7 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Returns the conditions to report to a member, or `None` if there are none.
     pub(super) fn status(&self, member: &StreamsGroupMember) -> Option<GroupStatus> {
         let mut status = GroupStatus::default();
-        let mut tell = |code, detail| status.list.push((code, detail));
+        let mut report = |code, detail| status.list.push((code, detail));
         let state = &self.volatile_state;
         if let Some(topology) = &self.topology
             && member.topology_epoch < topology.epoch
@@ -54,20 +54,20 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
                 member.topology_epoch, topology.epoch
             );
-            tell(StatusCode::StaleTopology, detail);
+            report(StatusCode::StaleTopology, detail);
         }
         match state.resolved.as_ref().and_then(|resolved| resolved.problem.as_ref()) {
             None => {}
             Some(TopologyProblem::MissingSourceTopics(detail)) => {
-                tell(StatusCode::MissingSourceTopics, detail.clone());
+                report(StatusCode::MissingSourceTopics, detail.clone());
             }
             Some(TopologyProblem::IncorrectlyPartitioned(detail)) => {
-                tell(StatusCode::IncorrectlyPartitionedTopics, detail.clone());
+                report(StatusCode::IncorrectlyPartitionedTopics, detail.clone());
             }
             Some(TopologyProblem::MissingInternalTopics(missing)) => {
                 let names: Vec<&str> = missing.iter().map(|topic| &*topic.name).collect();
                 let detail = format!("Internal topics are missing: {}", names.join(", "));
-                tell(StatusCode::MissingInternalTopics, detail);
+                report(StatusCode::MissingInternalTopics, detail);
             }
         }
         if let Some(member) = &state.stopped_by {
@@ -75,12 +75,12 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
                 "Streams group member {member} encountered a fatal error and requested a shutdown \
                  for the entire application."
             );
-            tell(StatusCode::ShutdownApplication, detail);
+            report(StatusCode::ShutdownApplication, detail);
         }
         if state.gathers_until.is_some() {
             let detail =
                 "The group is waiting for more members before it assigns tasks.".to_owned();
-            tell(StatusCode::AssignmentDelayed, detail);
+            report(StatusCode::AssignmentDelayed, detail);
         }
         status.lacks_sources =
             status.list.iter().any(|(code, _)| *code == StatusCode::MissingSourceTopics);

@@ -106,7 +106,7 @@ struct World {
     now: ClockReading,
 }
 
-type Answer = Result<StreamsGroupHeartbeatResponse, ErrorCode>;
+type Reply = Result<StreamsGroupHeartbeatResponse, ErrorCode>;
 
 impl World {
     /// A group that does not wait for more members, with six tasks.
@@ -131,28 +131,28 @@ impl World {
     fn decide(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> (Vec<CoordinatorRecord>, Answer) {
+    ) -> (Vec<CoordinatorRecord>, Reply) {
         let (now, caller) = (self.now, GroupRequestContext::default());
         let decision = self.group.heartbeat(now, &caller, request, &self.topics, &self.settings);
-        let answer = decision.answer.map(|it| it.response).map_err(|refused| refused.code);
-        (decision.records, answer)
+        let response = decision.response.map(|it| it.response).map_err(|rejected| rejected.code);
+        (decision.records, response)
     }
 
-    fn ask(&mut self, request: &StreamsGroupHeartbeatRequest) -> Answer {
-        let (records, answer) = self.decide(request);
+    fn ask(&mut self, request: &StreamsGroupHeartbeatRequest) -> Reply {
+        let (records, response) = self.decide(request);
         self.append(&records);
-        answer
+        response
     }
 
     /// Sends a client's heartbeat and applies the response.
     fn beat(&mut self, client: &mut Client) -> StreamsGroupHeartbeatResponse {
-        let answer = self.ask(&client.request()).unwrap();
-        client.epoch = answer.member_epoch;
-        if let (Some(active), Some(standby)) = (&answer.active_tasks, &answer.standby_tasks) {
+        let response = self.ask(&client.request()).unwrap();
+        client.epoch = response.member_epoch;
+        if let (Some(active), Some(standby)) = (&response.active_tasks, &response.standby_tasks) {
             client.tasks = tasks(TaskRole::Active, active);
             client.tasks.extend(tasks(TaskRole::Standby, standby));
         }
-        answer
+        response
     }
 
     fn pass(&mut self, span_ms: u64) {
@@ -257,7 +257,7 @@ fn a_static_member_that_returns_in_another_process_gets_no_task_that_is_there() 
 
 /// Otherwise the tasks would stall until the group next changes.
 #[test]
-fn a_member_that_missed_an_answer_is_told_its_tasks_again() {
+fn a_member_that_missed_a_response_gets_its_tasks_again() {
     let mut world = World::new();
     world.settings.standby_replicas = 0;
     let mut clients = [Client::new("a", "p"), Client::new("b", "q")];
@@ -274,7 +274,7 @@ fn a_member_that_missed_an_answer_is_told_its_tasks_again() {
 
 /// Kafka Streams keeps the last status list, so it would fail over topics that now exist.
 #[test]
-fn a_member_is_told_that_nothing_is_missing_any_more() {
+fn a_member_is_notified_that_nothing_is_missing_any_more() {
     let mut world = World::new();
     world.topics = topics(&[]);
     let mut client = Client::new("a", "p");

@@ -24,9 +24,9 @@ fn step(follower: &mut PartitionFollower, input: FollowerInput) -> Vec<FollowerO
     outputs
 }
 
-fn fetched(follower: &mut PartitionFollower, answer: ReplicaFetchResult) -> Vec<FollowerOutput> {
+fn fetched(follower: &mut PartitionFollower, response: ReplicaFetchResult) -> Vec<FollowerOutput> {
     let epoch = follower.leadership().epoch;
-    step(follower, FollowerInput::Fetched { epoch, answer })
+    step(follower, FollowerInput::Fetched { epoch, response })
 }
 
 fn records(base: i64, end: i64, epoch: i32, high_watermark: i64) -> ReplicaFetchResult {
@@ -99,12 +99,12 @@ fn the_high_watermark_stays_within_the_log() {
 
 /// Records from a deposed leader must not be appended after a leader change.
 #[test]
-fn an_answer_of_another_epoch_is_ignored() {
+fn a_response_of_another_epoch_is_ignored() {
     let mut follower = follower();
     let next = LeaderAndEpoch { leader: NodeId(2), epoch: LeaderEpoch(6) };
     let outputs = step(&mut follower, FollowerInput::Follow(next));
     assert!(matches!(outputs[..], [FollowerOutput::Fetch { from, .. }] if from == next));
-    let late = FollowerInput::Fetched { epoch: LeaderEpoch(5), answer: records(10, 12, 5, 12) };
+    let late = FollowerInput::Fetched { epoch: LeaderEpoch(5), response: records(10, 12, 5, 12) };
     assert_eq!(step(&mut follower, late), []);
     assert_eq!(step(&mut follower, FollowerInput::Follow(LEADER)), [], "epochs never decrease");
 }
@@ -112,15 +112,15 @@ fn an_answer_of_another_epoch_is_ignored() {
 /// A corrupt or misdirected response must not produce overlapping offsets.
 #[test]
 fn records_have_to_follow_the_log() {
-    for answer in [records(8, 12, 5, 12), records(10, 12, 3, 12), records(10, 12, 6, 12)] {
-        let outputs = fetched(&mut follower(), answer);
-        assert_eq!(outputs, [FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE)], "{answer:?}");
+    for response in [records(8, 12, 5, 12), records(10, 12, 3, 12), records(10, 12, 6, 12)] {
+        let outputs = fetched(&mut follower(), response);
+        assert_eq!(outputs, [FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE)], "{response:?}");
     }
 }
 
 /// A follower that was down for longer than the retention time must still catch up.
 #[test]
-fn it_starts_anew_at_the_leaders_log_start() {
+fn it_is_reset_to_the_leaders_log_start() {
     let mut follower = follower();
     let code = ErrorCode::OFFSET_OUT_OF_RANGE;
     let gone = ReplicaFetchResult::Error { code, log_start_offset: Offset(50) };
@@ -154,14 +154,14 @@ fn an_empty_log_begins_with_a_whole_batch() {
     let ReplicaFetchResult::Records { end_offset, last_epoch, .. } = records(45, 55, 4, 55) else {
         return;
     };
-    let answer = ReplicaFetchResult::Records {
+    let response = ReplicaFetchResult::Records {
         base_offset: Offset(45),
         end_offset,
         last_epoch,
         high_watermark: Offset(55),
         log_start_offset: at,
     };
-    let outputs = fetched(&mut follower, answer);
+    let outputs = fetched(&mut follower, response);
     let raised =
         [FollowerOutput::AdvanceHighWatermark(Offset(55)), FollowerOutput::AdvanceLogStart(at)];
     assert_eq!(outputs, [&[FollowerOutput::Append], &raised[..], &[fetch(55, 4)]].concat());
@@ -172,7 +172,7 @@ fn an_empty_log_begins_with_a_whole_batch() {
 /// A follower whose records were all deleted may follow a leader that was elected without them. It
 /// must fetch the records that this leader wrote at the same offsets.
 #[test]
-fn a_log_that_begins_behind_the_leaders_end_begins_anew() {
+fn a_log_that_starts_after_the_leaders_end_is_reset() {
     let empty = LogPosition { start_offset: Offset(10), ..position() };
     let mut outputs = Vec::new();
     let mut follower = PartitionFollower::begin(LEADER, empty, &mut outputs);
@@ -198,9 +198,9 @@ fn a_blank_log_begins_where_its_leader_does() {
         code: ErrorCode::OFFSET_OUT_OF_RANGE,
         log_start_offset: Offset(0),
     };
-    for answer in [out_of_range, records(100, 105, 5, 105), records(100, 100, -1, 50)] {
+    for response in [out_of_range, records(100, 105, 5, 105), records(100, 100, -1, 50)] {
         let mut follower = PartitionFollower::begin(LEADER, blank(100), &mut Vec::new());
-        assert_eq!(fetched(&mut follower, answer), [FollowerOutput::StartAt(Offset(0))]);
+        assert_eq!(fetched(&mut follower, response), [FollowerOutput::StartAt(Offset(0))]);
         assert_eq!(step(&mut follower, FollowerInput::Truncated(blank(0))), [fetch(0, -1)]);
     }
 }

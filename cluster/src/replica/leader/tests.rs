@@ -100,8 +100,8 @@ impl LeaderFixture {
         self.proposed().map(|proposal| proposal.isr.iter().map(|(id, _)| id.0).collect())
     }
 
-    fn answer(&mut self, to: &IsrProposal, answer: Result<CommittedIsr, ErrorCode>) -> Offset {
-        self.step(LeaderInput::Answered { proposal: to.id, answer })
+    fn respond(&mut self, to: &IsrProposal, response: Result<CommittedIsr, ErrorCode>) -> Offset {
+        self.step(LeaderInput::Answered { proposal: to.id, response })
     }
 }
 
@@ -172,7 +172,7 @@ fn a_proposed_replica_counts_at_once() {
     case.appended(9);
     assert_eq!(case.fetched(2, 9), Offset(5));
     assert_eq!(case.leader.maximal_isr(), [1, 2, 3].map(NodeId));
-    case.answer(&proposal, Ok(decided(&[1, 2, 3], 10)));
+    case.respond(&proposal, Ok(decided(&[1, 2, 3], 10)));
     assert_eq!(case.leader.standing().isr, [1, 2, 3].map(NodeId));
     assert_eq!(case.fetched(3, 9), Offset(9));
 }
@@ -195,7 +195,7 @@ fn a_lagging_replica_counts_until_the_controller_removes_it() {
     let proposal = case.proposed().unwrap();
     assert_eq!(proposal.isr.len(), 2);
     assert_eq!(case.appended(9), Offset(5));
-    assert_eq!(case.answer(&proposal, Ok(decided(&[1, 2], 10))), Offset(9));
+    assert_eq!(case.respond(&proposal, Ok(decided(&[1, 2], 10))), Offset(9));
 }
 
 /// Otherwise a stopped follower would leave and rejoin the ISR as fast as the controller responds:
@@ -212,7 +212,7 @@ fn a_removed_replica_joins_again_after_a_fetch() {
     case.later(MAX_LAG / 2 + Duration::from_millis(1));
     let proposal = case.proposed().unwrap();
     assert_eq!(proposal.isr.len(), 2);
-    assert_eq!(case.answer(&proposal, Ok(decided(&[1, 2], 10))), Offset(9));
+    assert_eq!(case.respond(&proposal, Ok(decided(&[1, 2], 10))), Offset(9));
     assert_eq!(case.proposed_isr(), None, "it has not fetched since");
     case.fetched(3, 9);
     assert_eq!(case.proposed_isr(), Some(vec![1, 2, 3]));
@@ -246,22 +246,22 @@ fn only_active_brokers_are_proposed() {
 fn a_fetch_counts_in_its_leader_epoch_and_broker_epoch() {
     let mut case = LeaderFixture::begin(&[1, 2, 3], 1);
     let fetch = case.fetch(2, 5);
-    let refused = |case: &LeaderFixture, fetch| case.leader.check_fetch(&fetch).unwrap_err();
+    let error = |case: &LeaderFixture, fetch| case.leader.check_fetch(&fetch).unwrap_err();
     let of_epoch = |epoch| FollowerFetch { leader_epoch: LeaderEpoch(epoch), ..fetch };
-    assert_eq!(refused(&case, of_epoch(4)), ErrorCode::FENCED_LEADER_EPOCH);
-    assert_eq!(refused(&case, of_epoch(6)), ErrorCode::UNKNOWN_LEADER_EPOCH);
-    let stranger = FollowerFetch { follower: NodeId(9), ..fetch };
-    assert_eq!(refused(&case, stranger), ErrorCode::UNKNOWN_LEADER_EPOCH);
+    assert_eq!(error(&case, of_epoch(4)), ErrorCode::FENCED_LEADER_EPOCH);
+    assert_eq!(error(&case, of_epoch(6)), ErrorCode::UNKNOWN_LEADER_EPOCH);
+    let outsider = FollowerFetch { follower: NodeId(9), ..fetch };
+    assert_eq!(error(&case, outsider), ErrorCode::UNKNOWN_LEADER_EPOCH);
     case.fetched(3, 5);
     case.fetched(2, 5);
     assert_eq!(case.leader.high_watermark(), Offset(5));
     // The broker registers again, so its earlier fetches do not count.
-    let mut anew = standing(&[1, 2, 3], 9);
-    anew.peers.get_mut(&NodeId(2)).unwrap().epoch = BrokerEpoch(200);
+    let mut again = standing(&[1, 2, 3], 9);
+    again.peers.get_mut(&NodeId(2)).unwrap().epoch = BrokerEpoch(200);
     case.appended(6);
-    case.step(LeaderInput::Learned(anew));
+    case.step(LeaderInput::Learned(again));
     let late = FollowerFetch { fetch_offset: Offset(6), leader_end_offset: Offset(6), ..fetch };
-    assert_eq!(refused(&case, late), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(error(&case, late), ErrorCode::NOT_LEADER_OR_FOLLOWER);
     case.fetched(3, 6);
     assert_eq!(case.step(LeaderInput::Fetched(late)), Offset(5));
     let now = FollowerFetch { broker_epoch: Some(BrokerEpoch(200)), ..late };
@@ -276,9 +276,9 @@ fn a_broker_newer_than_the_metadata_waits() {
     let newer = FollowerFetch { broker_epoch: Some(BrokerEpoch(200)), ..case.fetch(3, 5) };
     case.step(LeaderInput::Fetched(newer));
     assert_eq!(case.proposed(), None);
-    let mut anew = standing(&[1, 2], 9);
-    anew.peers.get_mut(&NodeId(3)).unwrap().epoch = BrokerEpoch(200);
-    case.step(LeaderInput::Learned(anew));
+    let mut again = standing(&[1, 2], 9);
+    again.peers.get_mut(&NodeId(3)).unwrap().epoch = BrokerEpoch(200);
+    case.step(LeaderInput::Learned(again));
     let proposal = case.proposed().unwrap();
     assert_eq!(proposal.isr.last(), Some(&(NodeId(3), Some(BrokerEpoch(200)))));
 }
@@ -286,17 +286,17 @@ fn a_broker_newer_than_the_metadata_waits() {
 /// A duplicate of a rejected proposal may be accepted later. Ignoring the replica immediately would
 /// lose records; counting it forever would block all writes if its broker is gone.
 #[test]
-fn a_refused_replica_counts_until_another_proposal_is_accepted() {
+fn a_rejected_replica_counts_until_another_proposal_is_accepted() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
     case.fetched(2, 5);
     case.fetched(3, 5);
     let proposal = case.proposed().unwrap();
     case.appended(9);
-    case.answer(&proposal, Err(ErrorCode::INELIGIBLE_REPLICA));
+    case.respond(&proposal, Err(ErrorCode::INELIGIBLE_REPLICA));
     let withdrawal = case.proposed().unwrap();
     assert_eq!((withdrawal.isr.len(), withdrawal.partition_epoch), (2, 9));
     assert_eq!(case.fetched(2, 9), Offset(5), "it counts still");
-    assert_eq!(case.answer(&withdrawal, Ok(decided(&[1, 2], 10))), Offset(9));
+    assert_eq!(case.respond(&withdrawal, Ok(decided(&[1, 2], 10))), Offset(9));
     assert_eq!(case.leader.maximal_isr(), [1, 2].map(NodeId));
     // The metadata here may be outdated, so no replica is proposed at once.
     case.fetched(3, 9);
@@ -308,11 +308,11 @@ fn a_refused_replica_counts_until_another_proposal_is_accepted() {
 
 /// A lost response must not block later ISR changes.
 #[test]
-fn a_proposal_without_an_answer_is_made_again() {
+fn a_proposal_without_a_response_is_retried() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
     case.fetched(3, 5);
     let lost = case.proposed().unwrap();
-    case.answer(&lost, Err(ErrorCode::REQUEST_TIMED_OUT));
+    case.respond(&lost, Err(ErrorCode::REQUEST_TIMED_OUT));
     assert_eq!(case.proposed(), None);
     let retry_at = case.leader.deadline().unwrap();
     case.later(retry_at.since(case.now));
@@ -320,20 +320,20 @@ fn a_proposal_without_an_answer_is_made_again() {
     assert_eq!((&again.isr, again.partition_epoch), (&lost.isr, 9));
     assert_ne!(again.id, lost.id);
     // The first proposal was accepted after all, and its response arrives last.
-    case.answer(&again, Err(ErrorCode::INVALID_UPDATE_VERSION));
+    case.respond(&again, Err(ErrorCode::INVALID_UPDATE_VERSION));
     assert_eq!(case.leader.maximal_isr(), [1, 2, 3].map(NodeId));
-    case.answer(&lost, Ok(decided(&[1, 2, 3], 10)));
+    case.respond(&lost, Ok(decided(&[1, 2, 3], 10)));
     assert_eq!(case.leader.standing().partition_epoch, 10);
 }
 
 /// Reverting to the ISR from before the response would acknowledge records that an in-sync replica
 /// lacks.
 #[test]
-fn metadata_that_is_older_than_an_answer_is_ignored() {
+fn metadata_that_is_older_than_a_response_is_ignored() {
     let mut case = LeaderFixture::begin(&[1, 2], 1);
     case.fetched(3, 5);
     let proposal = case.proposed().unwrap();
-    case.answer(&proposal, Ok(decided(&[1, 2, 3], 10)));
+    case.respond(&proposal, Ok(decided(&[1, 2, 3], 10)));
     case.step(LeaderInput::Learned(standing(&[1, 2], 9)));
     assert_eq!(case.leader.standing().isr, [1, 2, 3].map(NodeId));
     let other = PartitionEpochState { leader_epoch: LeaderEpoch(6), ..standing(&[1], 11) };
@@ -348,7 +348,7 @@ fn a_leader_after_an_unclean_election_reports_its_recovery() {
         LeaderFixture::on(PartitionEpochState { is_recovering: true, ..standing(&[1], 9) }, 1);
     let proposal = case.proposed().unwrap();
     assert_eq!((proposal.isr.len(), proposal.is_recovering), (1, false));
-    case.answer(&proposal, Ok(decided(&[1], 10)));
+    case.respond(&proposal, Ok(decided(&[1], 10)));
     case.later(MAX_LAG);
     assert_eq!(case.proposed(), None);
 }
@@ -361,8 +361,8 @@ fn a_reassignment_changes_the_followers() {
         ..standing(isr, partition_epoch)
     };
     let mut case = LeaderFixture::on(with(&[1, 2], &[1, 2], 9), 2);
-    let stranger = case.fetch(3, 5);
-    assert!(case.leader.check_fetch(&stranger).is_err());
+    let outsider = case.fetch(3, 5);
+    assert!(case.leader.check_fetch(&outsider).is_err());
     case.step(LeaderInput::Learned(with(&[1, 2, 3], &[1, 2], 10)));
     case.fetched(3, 5);
     assert_eq!(case.proposed_isr(), Some(vec![1, 2, 3]));

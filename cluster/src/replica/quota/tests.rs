@@ -91,10 +91,10 @@ fn the_rate_slides_with_the_windows() {
 fn the_long_term_rate_is_the_limit() {
     for (limit, batch) in [(1_000, 100), (100_000, 7_777), (1_000_000, 1_000_000)] {
         let mut quota = limited(limit);
-        let (mut gone, mut asked) = (0_u64, 0);
+        let (mut gone, mut requested) = (0_u64, 0);
         let end = 600_000;
         while quota.latest < at(end) {
-            asked += 1;
+            requested += 1;
             match quota.allowance(quota.latest) {
                 QuotaAllowance::Unlimited => panic!("there is a limit"),
                 QuotaAllowance::Bytes(bytes) => {
@@ -108,7 +108,7 @@ fn the_long_term_rate_is_the_limit() {
         let per_second = gone as f64 / (end as f64 / 1_000.0);
         let part = per_second / limit as f64;
         assert!((0.85..1.1).contains(&part), "{limit} by {batch}: {per_second}");
-        assert!(asked < 30 * end / 1_000, "{limit} by {batch}: asked {asked} times");
+        assert!(requested < 30 * end / 1_000, "{limit} by {batch}: asked {requested} times");
     }
 }
 

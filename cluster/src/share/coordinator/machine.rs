@@ -269,14 +269,14 @@ impl ShareState {
 }
 
 fn append(record: CoordinatorRecord) -> AtomicAppend {
-    AtomicAppend { records: vec![record], transaction: None, on_failure: OnFailure::Refuse }
+    AtomicAppend { records: vec![record], transaction: None, on_failure: OnFailure::Reject }
 }
 
 impl CoordinatorMachine for ShareCoordinator {
     type Request = ShareStateRequest;
     /// The state that was read, without its batches for a summary. It is meaningless for other
     /// requests.
-    type Answer = Result<ShareState, ErrorCode>;
+    type Reply = Result<ShareState, ErrorCode>;
     type Effect = ShareCoordinatorEffect;
 
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
@@ -294,11 +294,11 @@ impl CoordinatorMachine for ShareCoordinator {
         request: ShareStateRequest,
         outputs: &mut CoordinatorOutputs<Self>,
     ) {
-        let answer = self.decide(now.wall, request).map(|(record, state)| {
+        let response = self.decide(now.wall, request).map(|(record, state)| {
             outputs.extend(record.map(|record| CoordinatorOutput::Append(append(record))));
             state
         });
-        outputs.push(CoordinatorOutput::Answer(ticket, answer));
+        outputs.push(CoordinatorOutput::Reply(ticket, response));
     }
 
     fn tick(&mut self, now: ClockReading, outputs: &mut CoordinatorOutputs<Self>) {

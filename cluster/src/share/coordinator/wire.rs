@@ -22,13 +22,13 @@ pub trait ShareStateApi: Request + Send + Sync + 'static {
     /// The request for one share partition.
     type Ask: Clone + Send + Sync + 'static;
     /// The successful result for one share partition.
-    type Answer: Send + 'static;
+    type Reply: Send + 'static;
 
     /// Converts a partition's request to a coordinator operation.
     fn ask(ask: Self::Ask) -> ShareStateOperation;
 
     /// Extracts the result from the state that the coordinator returned.
-    fn answer(state: ShareState) -> Self::Answer;
+    fn respond(state: ShareState) -> Self::Reply;
 
     /// A request for share partitions of one group. Topics are merged if their partitions follow
     /// each other.
@@ -41,14 +41,14 @@ pub trait ShareStateApi: Request + Send + Sync + 'static {
 
     /// The response with the result for each share partition.
     fn response(
-        results: Vec<(SharePartitionKey, Result<Self::Answer, ErrorCode>)>,
+        results: Vec<(SharePartitionKey, Result<Self::Reply, ErrorCode>)>,
     ) -> Self::Response;
 
     /// The results in a response for this group.
     fn results(
         group: &Text,
         response: Self::Response,
-    ) -> Vec<(SharePartitionKey, Result<Self::Answer, ErrorCode>)>;
+    ) -> Vec<(SharePartitionKey, Result<Self::Reply, ErrorCode>)>;
 }
 
 /// Implements [`ShareStateApi`] for a request. The topics of all requests and responses have the
@@ -59,7 +59,7 @@ macro_rules! share_state_api {
             => $response:ident { $topic_result:ident, $result:ident },
         $ask:ty => $answer:ty,
         ask: $to_ask:expr,
-        answer: $to_answer:expr,
+        response: $to_answer:expr,
         write_ask: $write_ask:expr,
         read_ask: $read_ask:expr,
         write_answer: $write_answer:expr,
@@ -67,24 +67,24 @@ macro_rules! share_state_api {
     ) => {
         impl ShareStateApi for $request {
             type Ask = $ask;
-            type Answer = $answer;
+            type Reply = $answer;
 
             fn ask(ask: $ask) -> ShareStateOperation {
                 $to_ask(ask)
             }
 
-            fn answer(state: ShareState) -> $answer {
+            fn respond(state: ShareState) -> $answer {
                 $to_answer(state)
             }
 
             fn of_group(group_id: Text, asks: Vec<(SharePartitionKey, $ask)>) -> Self {
                 let mut topics: Vec<$topic> = Vec::new();
                 for (SharePartitionKey { topic_id, partition, .. }, ask) in asks {
-                    let mut asked: $partition = $write_ask(ask);
-                    asked.partition = partition;
+                    let mut requested: $partition = $write_ask(ask);
+                    requested.partition = partition;
                     match topics.last_mut() {
-                        Some(last) if last.topic_id == topic_id => last.partitions.push(asked),
-                        _ => topics.push($topic { topic_id, partitions: vec![asked] }),
+                        Some(last) if last.topic_id == topic_id => last.partitions.push(requested),
+                        _ => topics.push($topic { topic_id, partitions: vec![requested] }),
                     }
                 }
                 Self { group_id, topics }
@@ -97,11 +97,11 @@ macro_rules! share_state_api {
             fn into_operations(self) -> Vec<(SharePartitionKey, Result<$ask, ErrorCode>)> {
                 let mut asks = Vec::new();
                 for topic in self.topics {
-                    for asked in topic.partitions {
+                    for requested in topic.partitions {
                         let (group, topic_id) = (self.group_id.clone(), topic.topic_id);
-                        let partition = asked.partition;
+                        let partition = requested.partition;
                         let key = SharePartitionKey { group, topic_id, partition };
-                        asks.push((key, $read_ask(asked)));
+                        asks.push((key, $read_ask(requested)));
                     }
                 }
                 asks
@@ -156,7 +156,7 @@ share_state_api!(
     },
     ShareStateStart => (),
     ask: ShareStateOperation::Initialize,
-    answer: drop,
+    response: drop,
     write_ask: |ask: ShareStateStart| InitializeShareGroupStatePartition {
         state_epoch: ask.state_epoch,
         start_offset: ask.start.unwrap_or(Offset::NONE),
@@ -177,7 +177,7 @@ share_state_api!(
         },
     LeaderEpoch => ShareState,
     ask: ShareStateOperation::Read,
-    answer: std::convert::identity,
+    response: std::convert::identity,
     write_ask: |leader_epoch| ReadShareGroupStatePartition { leader_epoch, ..Default::default() },
     read_ask: |wire: ReadShareGroupStatePartition| epoch(wire.leader_epoch.0).map(LeaderEpoch),
     write_answer: |state: ShareState| ReadShareGroupStatePartitionResult {
@@ -206,7 +206,7 @@ share_state_api!(
         },
     ShareStateChange => (),
     ask: ShareStateOperation::Write,
-    answer: drop,
+    response: drop,
     write_ask: |change: ShareStateChange| WriteShareGroupStatePartition {
         state_epoch: change.state_epoch,
         leader_epoch: change.leader_epoch,
@@ -233,7 +233,7 @@ share_state_api!(
         },
     () => (),
     ask: |()| ShareStateOperation::Delete,
-    answer: drop,
+    response: drop,
     write_ask: |()| DeleteShareGroupStatePartition::default(),
     read_ask: |_| Ok(()),
     write_answer: |()| DeleteShareGroupStatePartitionResult::default(),
@@ -248,7 +248,7 @@ share_state_api!(
     },
     LeaderEpoch => ShareStateSummary,
     ask: |_| ShareStateOperation::Summary,
-    answer: |state: ShareState| state.summary(),
+    response: |state: ShareState| state.summary(),
     write_ask: |leader_epoch| ReadShareGroupStateSummaryPartition {
         leader_epoch, ..Default::default()
     },

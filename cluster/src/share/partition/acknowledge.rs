@@ -27,23 +27,23 @@ impl<R: ShareRules> SharePartition<R> {
         acknowledgements: &[Acknowledgement],
         outputs: &mut Vec<ShareOutput>,
     ) {
-        let mut refused = None;
+        let mut rejected = None;
         for acknowledgement in acknowledgements {
             match self.check_acknowledgement(member, acknowledgement) {
                 Err(code) if R::is_all_or_nothing() => {
                     outputs.push(ShareOutput::Acknowledged(id, Err(code)));
                     return;
                 }
-                checked => refused = refused.or(checked.err()),
+                checked => rejected = rejected.or(checked.err()),
             }
         }
         let mut has_changes = false;
         for acknowledgement in acknowledgements {
-            if refused.is_none() || self.check_acknowledgement(member, acknowledgement).is_ok() {
+            if rejected.is_none() || self.check_acknowledgement(member, acknowledgement).is_ok() {
                 has_changes |= self.apply_acknowledgement(now, member, acknowledgement);
             }
         }
-        match refused {
+        match rejected {
             None if has_changes => self.respond_when_written(id),
             None => outputs.push(ShareOutput::Acknowledged(id, Ok(()))),
             Some(code) => outputs.push(ShareOutput::Acknowledged(id, Err(code))),

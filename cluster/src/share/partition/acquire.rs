@@ -63,18 +63,18 @@ impl<R: ShareRules> SharePartition<R> {
         &self,
         now: MonotonicTime,
         upper: Offset,
-        wish: &AcquireRequest,
+        request: &AcquireRequest,
     ) -> Option<ReadRange> {
-        if wish.has_others {
-            let is_for_it = |delivery: &Delivery| !delivery.is_returned_by(&wish.member, now);
+        if request.has_others {
+            let is_for_it = |delivery: &Delivery| !delivery.is_returned_by(&request.member, now);
             let start = self.ranges.find_available(is_for_it).or(self.new_offset());
             if let Some(start) = start.filter(|start| *start < upper) {
-                let offsets = self.range_from(start, upper, wish.max_records);
+                let offsets = self.range_from(start, upper, request.max_records);
                 return Some(ReadRange { offsets, leaves_returned: true });
             }
         }
         let start = self.next_offset(upper)?;
-        let offsets = self.range_from(start, upper, wish.max_records);
+        let offsets = self.range_from(start, upper, request.max_records);
         Some(ReadRange { offsets, leaves_returned: false })
     }
 
@@ -116,14 +116,14 @@ impl<R: ShareRules> SharePartition<R> {
         wanted: &Acquisition,
     ) -> Vec<AcquiredRange> {
         let until = now.plus(self.settings.lock_duration);
-        let lock = RecordLock { member: wanted.wish.member.clone(), until };
+        let lock = RecordLock { member: wanted.request.member.clone(), until };
         let mut acquired = AcquiredRecords::default();
         let mut read_end = wanted.range.offsets.start;
         for batch in &wanted.batches {
             let window_end = self.ranges.end();
             // The batch before may have been delivered in part.
             let can_begin = read_end <= window_end && (batch.first < window_end || self.has_room());
-            if acquired.records >= wanted.wish.max_records || !can_begin {
+            if acquired.records >= wanted.request.max_records || !can_begin {
                 break;
             }
             // Compaction has removed what was between two batches.
@@ -168,7 +168,7 @@ impl<R: ShareRules> SharePartition<R> {
     ) -> bool {
         let span = batch.first..batch.end;
         let leaves = |delivery: &Delivery| {
-            wanted.range.leaves_returned && delivery.is_returned_by(&wanted.wish.member, now)
+            wanted.range.leaves_returned && delivery.is_returned_by(&wanted.request.member, now)
         };
         let is_available = |(span, delivery): (Range<Offset>, &Delivery)| match delivery.phase {
             DeliveryPhase::Available if !leaves(delivery) => Some((span, delivery.count)),
@@ -193,7 +193,7 @@ impl<R: ShareRules> SharePartition<R> {
             }
             let mut most = alone.unwrap_or(MAX_BATCH_RECORDS);
             if wanted.mode == AcquireMode::RecordLimit {
-                most = most.min(wanted.wish.max_records - acquired.records);
+                most = most.min(wanted.request.max_records - acquired.records);
             }
             found = overlap(&found, &(found.start..found.start.plus(most)));
             self.ranges.update(found.clone(), |delivery| {
@@ -205,7 +205,7 @@ impl<R: ShareRules> SharePartition<R> {
             });
             acquired.add(&found, before.saturating_add(1), wanted.batch_size);
             let is_full = wanted.mode == AcquireMode::RecordLimit
-                && acquired.records >= wanted.wish.max_records;
+                && acquired.records >= wanted.request.max_records;
             if alone.is_some() || is_full {
                 return false;
             }

@@ -86,7 +86,7 @@ pub struct ReadRange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquisition {
     /// The member's request.
-    pub wish: AcquireRequest,
+    pub request: AcquireRequest,
     /// The range that was read, from
     /// [`SharePartition::next_range`](super::SharePartition::next_range).
     pub range: ReadRange,

@@ -148,12 +148,12 @@ impl<R: ShareRules> SharePartition<R> {
             && awaited <= number
         {
             self.stored.waiting.pop_front();
-            outputs.push(ShareOutput::Acknowledged(id, result.map_err(answer_for)));
+            outputs.push(ShareOutput::Acknowledged(id, result.map_err(response_code_for)));
         }
         if let Err(code) = result
             && is_final(code)
         {
-            outputs.push(ShareOutput::Retire(answer_for(code)));
+            outputs.push(ShareOutput::Retire(response_code_for(code)));
         }
     }
 
@@ -245,7 +245,7 @@ fn is_final(code: ErrorCode) -> bool {
 }
 
 /// The error that a client gets for an error of the share coordinator.
-fn answer_for(code: ErrorCode) -> ErrorCode {
+fn response_code_for(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE

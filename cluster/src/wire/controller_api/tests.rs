@@ -84,8 +84,8 @@ impl ControllerFixture {
     }
 
     fn register(&mut self, id: i32) -> BrokerEpoch {
-        let answer = self.ask(&application(id).to_request(&"cluster".into()), 4);
-        wire::broker_epoch(&answer).unwrap()
+        let response = self.ask(&application(id).to_request(&"cluster".into()), 4);
+        wire::broker_epoch(&response).unwrap()
     }
 
     fn replay(&mut self, records: &[MetadataRecord]) {
@@ -100,7 +100,7 @@ impl ControllerFixture {
         let now = ClockReading { instant: MonotonicTime(0), wall: Timestamp(0) };
         let decided = request.decide(now, &self.controller, &mut self.sessions);
         self.replay(&decided.records);
-        over_the_wire(&decided.answer, version)
+        over_the_wire(&decided.response, version)
     }
 }
 
@@ -147,12 +147,12 @@ fn a_registration_arrives_unchanged() {
     }
     let mut stage = ControllerFixture::new();
     assert_eq!(stage.epoch(3), BrokerEpoch(11));
-    let refused = stage.ask(&application(8).to_request(&"cluster".into()), 1);
-    assert_eq!(wire::broker_epoch(&refused), Err(ErrorCode::INVALID_REGISTRATION));
+    let rejected = stage.ask(&application(8).to_request(&"cluster".into()), 1);
+    assert_eq!(wire::broker_epoch(&rejected), Err(ErrorCode::INVALID_REGISTRATION));
 }
 
 #[test]
-fn a_heartbeat_and_its_answer_arrive() {
+fn a_heartbeat_and_its_response_arrive() {
     let directories = vec![Uuid::from_u128(1)];
     let sent = BrokerHeartbeat {
         metadata_offset: Offset(4),
@@ -181,13 +181,13 @@ fn a_heartbeat_and_its_answer_arrive() {
             metadata_offset: Offset(8),
             ..BrokerHeartbeat::of(NodeId(1), stage.epoch(1))
         };
-        let answer = HeartbeatAnswer::in_response(&stage.ask(&beat.to_request(), version));
+        let response = HeartbeatAnswer::in_response(&stage.ask(&beat.to_request(), version));
         let expected =
             HeartbeatAnswer { is_caught_up: true, is_fenced: false, should_shut_down: false };
-        assert_eq!(answer, Ok(expected));
+        assert_eq!(response, Ok(expected));
         let beat = BrokerHeartbeat { epoch: BrokerEpoch(99), ..beat };
-        let answer = HeartbeatAnswer::in_response(&stage.ask(&beat.to_request(), version));
-        assert_eq!(answer, Err(ErrorCode::STALE_BROKER_EPOCH));
+        let response = HeartbeatAnswer::in_response(&stage.ask(&beat.to_request(), version));
+        assert_eq!(response, Err(ErrorCode::STALE_BROKER_EPOCH));
     }
 }
 
@@ -208,7 +208,7 @@ fn isr_proposals_and_their_results_arrive() {
         let unknown = IsrChange { partition: PartitionIndex(5), ..good.clone() };
         let request =
             wire::alter_partition_request(NodeId(1), stage.epoch(1), &[good, unknown, bad]);
-        let answer = wire::altered(&stage.ask(&request, version)).unwrap();
+        let response = wire::altered(&stage.ask(&request, version)).unwrap();
         let altered = LeaderAndIsr {
             leader: NodeId(1),
             leader_epoch: LeaderEpoch(0),
@@ -217,7 +217,7 @@ fn isr_proposals_and_their_results_arrive() {
             partition_epoch: 1,
         };
         assert_eq!(
-            answer,
+            response,
             [
                 (TOPIC, PartitionIndex(0), Ok(altered)),
                 (TOPIC, PartitionIndex(5), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
@@ -229,16 +229,16 @@ fn isr_proposals_and_their_results_arrive() {
             &ControllerFixture::new().controller,
             &mut stage.sessions,
         );
-        assert_eq!(wire::altered(&same.answer).unwrap(), answer, "without encoding");
+        assert_eq!(wire::altered(&same.response).unwrap(), response, "without encoding");
         let stale = AlterPartitionRequest { broker_epoch: BrokerEpoch(1), ..request };
-        let answer = wire::altered(&stage.ask(&stale, version));
-        assert_eq!(answer, Err(ErrorCode::STALE_BROKER_EPOCH));
+        let response = wire::altered(&stage.ask(&stale, version));
+        assert_eq!(response, Err(ErrorCode::STALE_BROKER_EPOCH));
     }
 }
 
 /// Versions below 3 have no broker epochs, by which the controller recognizes a restarted replica.
 #[test]
-fn a_restarted_replica_is_refused_where_its_epoch_is_told() {
+fn a_restarted_replica_is_rejected_if_its_epoch_is_sent() {
     let outcome = |version| {
         let mut stage = ControllerFixture::new();
         let replicas = [(NodeId(1), Some(stage.epoch(1))), (NodeId(2), Some(BrokerEpoch(1)))];
@@ -251,8 +251,8 @@ fn a_restarted_replica_is_refused_where_its_epoch_is_told() {
             is_recovering: false,
         };
         let request = wire::alter_partition_request(NodeId(1), stage.epoch(1), &[proposed]);
-        let answer = wire::altered(&stage.ask(&request, version)).unwrap();
-        answer[0].2.as_ref().map(|altered| altered.isr.len()).map_err(|code| *code)
+        let response = wire::altered(&stage.ask(&request, version)).unwrap();
+        response[0].2.as_ref().map(|altered| altered.isr.len()).map_err(|code| *code)
     };
     assert_eq!(outcome(3), Err(ErrorCode::INELIGIBLE_REPLICA));
     assert_eq!(outcome(2), Ok(2));
@@ -331,8 +331,8 @@ fn elections_are_requested_in_every_version() {
         };
         let request =
             ElectLeadersRequest { topic_partitions: Some(vec![named]), ..Default::default() };
-        let answer = stage.ask(&request, version);
-        let [topic] = answer.replica_election_results.as_slice() else { panic!("{answer:?}") };
+        let response = stage.ask(&request, version);
+        let [topic] = response.replica_election_results.as_slice() else { panic!("{response:?}") };
         let codes: Vec<(i32, ErrorCode)> =
             topic.partition_result.iter().map(|it| (it.partition_id.0, it.error_code)).collect();
         let expected =
@@ -366,9 +366,9 @@ fn reassignments_are_requested_and_listed() {
     for version in 0..=1 {
         let mut stage = ControllerFixture::new();
         let mut codes = |request: &AlterPartitionReassignmentsRequest| {
-            let answer = stage.ask(request, version);
+            let response = stage.ask(request, version);
             let codes: Vec<ErrorCode> =
-                answer.responses[0].partitions.iter().map(|it| it.error_code).collect();
+                response.responses[0].partitions.iter().map(|it| it.error_code).collect();
             let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             assert_eq!((codes.len(), codes[0]), (2, unknown));
             codes[1]
@@ -396,8 +396,8 @@ fn reassignments_are_requested_and_listed() {
         assert_eq!(list(&stage, Some(vec![topic("t", 0)])), all);
         assert!(list(&stage, Some(vec![topic("t", 1), topic("u", 0)])).topics.is_empty());
         let mut stage = stage;
-        let answer = stage.ask(&move_to(None, true), version);
-        assert!(answer.responses[0].partitions[1].error_code.is_none());
+        let response = stage.ask(&move_to(None, true), version);
+        assert!(response.responses[0].partitions[1].error_code.is_none());
         assert!(list(&stage, None).topics.is_empty());
     }
 }
@@ -412,13 +412,13 @@ fn directories_of_replicas_arrive() {
     };
     let unknown = DirectoryAssignment { topic_id: Uuid::from_u128(5), ..known };
     let sent = wire::assign_replicas_request(NodeId(1), stage.epoch(1), &[known, unknown]);
-    let answer = wire::directory_assignment_results(&stage.ask(&sent, 0)).unwrap();
-    assert_eq!(answer, [(unknown, ErrorCode::UNKNOWN_TOPIC_ID), (known, ErrorCode::NONE)]);
+    let response = wire::directory_assignment_results(&stage.ask(&sent, 0)).unwrap();
+    assert_eq!(response, [(unknown, ErrorCode::UNKNOWN_TOPIC_ID), (known, ErrorCode::NONE)]);
     let partition = stage.controller.image().partition(TOPIC, PartitionIndex(0)).unwrap();
     assert_eq!(partition.directory_of(NodeId(1)), Some(known.directory));
     let other = wire::assign_replicas_request(NodeId(3), stage.epoch(3), &[known]);
-    let answer = wire::directory_assignment_results(&stage.ask(&other, 0)).unwrap();
-    assert_eq!(answer, [(known, ErrorCode::NOT_LEADER_OR_FOLLOWER)]);
+    let response = wire::directory_assignment_results(&stage.ask(&other, 0)).unwrap();
+    assert_eq!(response, [(known, ErrorCode::NOT_LEADER_OR_FOLLOWER)]);
 }
 
 /// A request to a node that is not the active controller must not appear to succeed.

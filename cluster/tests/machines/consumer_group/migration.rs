@@ -69,7 +69,7 @@ fn send_join(
 ) -> Result<JoinGroupResponse, ErrorCode> {
     let fresh_id = Uuid::from_u128(u128::from(world.now) << 8);
     let caller = GroupRequestContext { version: 5, fresh_id, ..Default::default() };
-    let GroupDecision { records, answer } = world.group.join_classic(
+    let GroupDecision { records, response } = world.group.join_classic(
         world.now(),
         &caller,
         request,
@@ -77,7 +77,7 @@ fn send_join(
         &world.settings,
     );
     world.append(records);
-    answer.map_err(|refused| refused.code)
+    response.map_err(|rejected| rejected.code)
 }
 
 fn sync(
@@ -93,9 +93,9 @@ fn sync(
         protocol_name: Some("range".into()),
         ..Default::default()
     };
-    let answer =
+    let response =
         world.group.sync_classic(world.now(), &request, &world.topics.image, &world.settings);
-    answer.map(|answer| answer.assignment)
+    response.map(|response| response.assignment)
 }
 
 fn beat(world: &mut ConsumerGroupFixture, id: &str, generation_id: i32) -> ErrorCode {
@@ -150,18 +150,18 @@ fn a_classic_group_is_converted_member_by_member() {
     assert_eq!(sync(&mut world, "a", 7), Ok(assignment(&[0, 1])));
 
     // A member joins with the consumer protocol.
-    let answer = world.send(&join("n", &["t"])).unwrap();
-    assert_eq!((answer.member_epoch, assigned(&answer)), (8, Some(vec![])));
+    let response = world.send(&join("n", &["t"])).unwrap();
+    assert_eq!((response.member_epoch, assigned(&response)), (8, Some(vec![])));
     assert_eq!(beat(&mut world, "b", 7), ErrorCode::REBALANCE_IN_PROGRESS);
     // It joins again with its owned partitions, gets fewer, and revokes the others.
-    let answer = send_join(&mut world, &classic_join("b", &[2, 3])).unwrap();
-    assert_eq!(answer.generation_id, 7, "it stays until it has revoked");
-    assert_eq!((answer.leader.as_str(), answer.members.len()), ("", 0), "there is no leader");
-    assert_eq!(answer.protocol_name.as_deref(), Some("range"));
+    let response = send_join(&mut world, &classic_join("b", &[2, 3])).unwrap();
+    assert_eq!(response.generation_id, 7, "it stays until it has revoked");
+    assert_eq!((response.leader.as_str(), response.members.len()), ("", 0), "there is no leader");
+    assert_eq!(response.protocol_name.as_deref(), Some("range"));
     assert_eq!(sync(&mut world, "b", 7), Ok(assignment(&[2])));
     assert_eq!(beat(&mut world, "b", 7), ErrorCode::REBALANCE_IN_PROGRESS);
-    let answer = send_join(&mut world, &classic_join("b", &[2])).unwrap();
-    assert_eq!(answer.generation_id, 8);
+    let response = send_join(&mut world, &classic_join("b", &[2])).unwrap();
+    assert_eq!(response.generation_id, 8);
     assert_eq!(sync(&mut world, "b", 7), Err(ErrorCode::ILLEGAL_GENERATION));
     assert_eq!(sync(&mut world, "b", 8), Ok(assignment(&[2])));
     assert_eq!(beat(&mut world, "b", 8), ErrorCode::NONE);
@@ -170,16 +170,16 @@ fn a_classic_group_is_converted_member_by_member() {
     // The classic members leave, and the other member gets their partitions.
     let leaving =
         ["a", "x", "a"].map(|id| LeaveGroupMember { member_id: id.into(), ..Default::default() });
-    let (records, answers) =
+    let (records, responses) =
         world.group.leave_classic(world.now(), &leaving, &world.topics.image, &world.settings);
     world.append(records);
-    let codes: Vec<ErrorCode> = answers.iter().map(|answer| answer.error_code).collect();
+    let codes: Vec<ErrorCode> = responses.iter().map(|response| response.error_code).collect();
     let unknown = ErrorCode::UNKNOWN_MEMBER_ID;
     assert_eq!(codes, [ErrorCode::NONE, unknown, unknown]);
     world.wait(11 * SECOND);
     assert_eq!(world.group.member_count(), 1, "b was silent for its own session");
-    let answer = world.send(&heartbeat("n", 8)).unwrap();
-    assert_eq!(assigned(&answer), of("t", &[0, 1, 2, 3]));
+    let response = world.send(&heartbeat("n", 8)).unwrap();
+    assert_eq!(assigned(&response), of("t", &[0, 1, 2, 3]));
     assert!(!world.group.wants_downgrade(&world.settings));
 }
 
@@ -237,8 +237,8 @@ fn old_clients_join_new_groups() {
     assert_eq!(named.error_code, ErrorCode::MEMBER_ID_REQUIRED);
     let id = named.member_id.to_string();
     assert!(world.group.member(&id).is_none());
-    let answer = send_join(&mut world, &classic_join(&id, &[])).unwrap();
-    assert_eq!((answer.generation_id, answer.error_code), (3, ErrorCode::NONE));
+    let response = send_join(&mut world, &classic_join(&id, &[])).unwrap();
+    assert_eq!((response.generation_id, response.error_code), (3, ErrorCode::NONE));
     assert_eq!(sync(&mut world, &id, 3), Ok(assignment(&[])), "nothing is free yet");
     assert_eq!(beat(&mut world, &id, 3), ErrorCode::NONE, "joining again would change nothing");
     world.send(&heartbeat("n", 2)).unwrap();
@@ -296,8 +296,8 @@ fn a_static_member_changes_its_protocol_in_a_restart() {
         instance_id: Some("i".into()),
         ..join("n", &["t"])
     };
-    let answer = world.send(&new).unwrap();
-    assert_eq!(assigned(&answer), of("t", &[0, 1]));
+    let response = world.send(&new).unwrap();
+    assert_eq!(assigned(&response), of("t", &[0, 1]));
     assert!(world.group.member(&first).is_none());
     world.now += 1;
     let back = send_join(&mut world, &old).unwrap().member_id.to_string();
@@ -313,7 +313,7 @@ fn sync_static(world: &mut ConsumerGroupFixture, id: &str) -> Result<Bytes, Erro
         group_instance_id: Some("i".into()),
         ..Default::default()
     };
-    let answer =
+    let response =
         world.group.sync_classic(world.now(), &request, &world.topics.image, &world.settings);
-    answer.map(|answer| answer.assignment)
+    response.map(|response| response.assignment)
 }

@@ -21,8 +21,8 @@ fn pair() -> (ConsumerGroupFixture, i32) {
     world.wait(SECOND);
     world.send(&join("b", &["t"])).unwrap();
     world.send(&heartbeat("a", 2)).unwrap();
-    let answer = world.send(&owning("a", 2, &[("t", &[0, 1])])).unwrap();
-    assert_eq!(answer.member_epoch, 3);
+    let response = world.send(&owning("a", 2, &[("t", &[0, 1])])).unwrap();
+    assert_eq!(response.member_epoch, 3);
     assert_eq!(assigned(&world.send(&heartbeat("b", 3)).unwrap()), of("t", &[2, 3]));
     assert_eq!(world.state(), "Stable");
     (world, 3)
@@ -33,10 +33,10 @@ fn pair() -> (ConsumerGroupFixture, i32) {
 fn the_first_member_gets_all_partitions_at_once() {
     let mut world = ConsumerGroupFixture::new(&[("t", 3), ("other", 2)]);
     assert_eq!(code(world.send(&heartbeat("a", 2))), ErrorCode::GROUP_ID_NOT_FOUND);
-    let answer = world.send(&join("a", &["t"])).unwrap();
-    assert_eq!(answer.member_id.as_deref(), Some("a"));
-    assert_eq!(answer.member_epoch, 2);
-    assert_eq!(assigned(&answer), of("t", &[0, 1, 2]));
+    let response = world.send(&join("a", &["t"])).unwrap();
+    assert_eq!(response.member_id.as_deref(), Some("a"));
+    assert_eq!(response.member_epoch, 2);
+    assert_eq!(assigned(&response), of("t", &[0, 1, 2]));
     assert_eq!(world.state(), "Stable");
     let before = world.log.len();
     assert_eq!(assigned(&world.send(&heartbeat("a", 2)).unwrap()), None);
@@ -53,7 +53,7 @@ fn the_first_member_gets_all_partitions_at_once() {
 
 /// Metadata that does not fit in a batch would stop all groups of the coordinator when written.
 #[test]
-fn members_with_too_much_metadata_are_refused() {
+fn members_with_too_much_metadata_are_rejected() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
     world.settings.membership.max_bytes = 2_000;
     let topics: Vec<String> = (0..200).map(|number| format!("topic-{number}")).collect();
@@ -74,8 +74,8 @@ fn members_with_too_much_metadata_are_refused() {
 fn version_0_is_given_an_id() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
     assert_eq!(code(world.send(&join("", &["t"]))), ErrorCode::INVALID_REQUEST);
-    let answer = world.send_as(0, &join("", &["t"])).unwrap();
-    let id = answer.member_id.unwrap();
+    let response = world.send_as(0, &join("", &["t"])).unwrap();
+    let id = response.member_id.unwrap();
     assert_eq!(id.len(), 22);
     world.send_as(0, &heartbeat(&id, 2)).unwrap();
     assert_eq!(code(world.send_as(0, &heartbeat("", 1))), ErrorCode::INVALID_REQUEST);
@@ -93,9 +93,9 @@ fn a_partition_moves_after_it_is_revoked() {
     assert_eq!(world.group.member("b").unwrap().state, MemberState::Unreleased);
     assert_eq!(world.state(), "Reconciling");
 
-    let told = world.send(&heartbeat("a", 2)).unwrap();
-    assert_eq!(told.member_epoch, 2, "it stays in its epoch until it has revoked");
-    assert_eq!(assigned(&told), of("t", &[0, 1]));
+    let reported = world.send(&heartbeat("a", 2)).unwrap();
+    assert_eq!(reported.member_epoch, 2, "it stays in its epoch until it has revoked");
+    assert_eq!(assigned(&reported), of("t", &[0, 1]));
     assert_eq!(world.group.member("a").unwrap().state, MemberState::Unrevoked);
     // A heartbeat without a report does not revoke the partitions, nor does a report that still
     // contains them.
@@ -110,7 +110,7 @@ fn a_partition_moves_after_it_is_revoked() {
 
 /// A member's first request must contain all required fields.
 #[test]
-fn contradictory_requests_are_refused() {
+fn contradictory_requests_are_rejected() {
     let mut world = ConsumerGroupFixture::new(&[("t", 1)]);
     let full = join("a", &["t"]);
     let requests = [
@@ -142,20 +142,20 @@ fn contradictory_requests_are_refused() {
 
 /// A member that missed a rebalance must not keep reading other members' partitions.
 #[test]
-fn another_epoch_is_fenced_unless_an_answer_was_lost() {
+fn another_epoch_is_fenced_unless_a_response_was_lost() {
     let (mut world, epoch) = pair();
     assert_eq!(code(world.send(&heartbeat("a", epoch + 1))), ErrorCode::FENCED_MEMBER_EPOCH);
     assert_eq!(code(world.send(&heartbeat("a", epoch - 1))), ErrorCode::FENCED_MEMBER_EPOCH);
     // It owns only partitions that were assigned to it, and has not received its new epoch.
-    let answer = world.send(&owning("a", epoch - 1, &[("t", &[0, 1])])).unwrap();
-    assert_eq!(answer.member_epoch, epoch);
+    let response = world.send(&owning("a", epoch - 1, &[("t", &[0, 1])])).unwrap();
+    assert_eq!(response.member_epoch, epoch);
     let more = owning("a", epoch - 1, &[("t", &[0, 1, 2])]);
     assert_eq!(code(world.send(&more)), ErrorCode::FENCED_MEMBER_EPOCH);
 }
 
 /// A member that misses several responses in a row is not fenced.
 #[test]
-fn several_answers_may_be_lost() {
+fn several_responses_may_be_lost() {
     let mut world = ConsumerGroupFixture::new(&[("t", 4)]);
     world.send(&join("a", &["t"])).unwrap();
     world.wait(SECOND);
@@ -165,8 +165,8 @@ fn several_answers_may_be_lost() {
     world.send(&join("c", &["t"])).unwrap();
     // It revokes, moves to the next epoch and misses the response, three times.
     for _ in 0..3 {
-        let answer = world.send(&owning("a", 2, &[("t", &[0, 1])])).unwrap();
-        assert_eq!(answer.member_epoch, 4);
+        let response = world.send(&owning("a", 2, &[("t", &[0, 1])])).unwrap();
+        assert_eq!(response.member_epoch, 4);
         world.wait(Duration::from_millis(10));
     }
     world.send(&heartbeat("a", 4)).unwrap();
@@ -176,29 +176,29 @@ fn several_answers_may_be_lost() {
 #[test]
 fn a_member_may_join_again_with_its_id() {
     let (mut world, epoch) = pair();
-    let answer = world.send(&join("a", &["t"])).unwrap();
-    assert_eq!(answer.member_epoch, epoch);
-    assert_eq!(assigned(&answer), of("t", &[0, 1]));
+    let response = world.send(&join("a", &["t"])).unwrap();
+    assert_eq!(response.member_epoch, epoch);
+    assert_eq!(assigned(&response), of("t", &[0, 1]));
     // Also while it has to revoke partitions.
     world.wait(SECOND);
     world.send(&join("c", &["t"])).unwrap();
     world.send(&heartbeat("b", epoch)).unwrap();
     assert_eq!(world.group.member("b").unwrap().state, MemberState::Unrevoked);
-    let answer = world.send(&join("b", &["t"])).unwrap();
-    assert_eq!(answer.member_epoch, epoch + 1, "a joining member owns nothing");
+    let response = world.send(&join("b", &["t"])).unwrap();
+    assert_eq!(response.member_epoch, epoch + 1, "a joining member owns nothing");
 }
 
 #[test]
 fn partitions_of_a_leaving_member_are_free_at_once() {
     let (mut world, _) = pair();
     world.wait(SECOND);
-    let answer = world.send(&heartbeat("a", -1)).unwrap();
-    assert_eq!((answer.member_epoch, answer.member_id.as_deref()), (-1, Some("a")));
+    let response = world.send(&heartbeat("a", -1)).unwrap();
+    assert_eq!((response.member_epoch, response.member_id.as_deref()), (-1, Some("a")));
     assert_eq!(code(world.send(&heartbeat("a", -1))), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(code(world.send(&heartbeat("a", 3))), ErrorCode::UNKNOWN_MEMBER_ID);
-    let answer = world.send(&heartbeat("b", 3)).unwrap();
-    assert_eq!(assigned(&answer), of("t", &[0, 1, 2, 3]));
-    assert_eq!(answer.member_epoch, 4);
+    let response = world.send(&heartbeat("b", 3)).unwrap();
+    assert_eq!(assigned(&response), of("t", &[0, 1, 2, 3]));
+    assert_eq!(response.member_epoch, 4);
     world.send(&heartbeat("b", -1)).unwrap();
     assert_eq!(world.state(), "Empty");
     let tombstones = world.group.tombstones();
@@ -230,8 +230,8 @@ fn a_member_that_does_not_revoke_in_time_is_fenced() {
         let (mut world, epoch) = pair();
         world.wait(SECOND);
         world.send(&join("c", &["t"])).unwrap();
-        let told = world.send(&heartbeat("b", epoch)).unwrap();
-        let kept = assigned(&told).unwrap_or_else(|| of("t", &[2, 3]).unwrap());
+        let reported = world.send(&heartbeat("b", epoch)).unwrap();
+        let kept = assigned(&reported).unwrap_or_else(|| of("t", &[2, 3]).unwrap());
         assert_eq!(kept.len(), 1, "one of two moves to the new member");
         let late = if restarts { 11 } else { 5 };
         world.wait(Duration::from_secs(5));
@@ -268,10 +268,10 @@ fn omitted_fields_stay() {
         subscribed_topic_names: Some(vec!["u".into()]),
         ..heartbeat("a", 2)
     };
-    let answer = world.send(&other).unwrap();
-    assert_eq!((answer.member_epoch, assigned(&answer)), (2, Some(Vec::new())));
-    let answer = world.send(&owning("a", 2, &[])).unwrap();
-    assert_eq!((answer.member_epoch, assigned(&answer)), (3, of("u", &[0, 1])));
+    let response = world.send(&other).unwrap();
+    assert_eq!((response.member_epoch, assigned(&response)), (2, Some(Vec::new())));
+    let response = world.send(&owning("a", 2, &[])).unwrap();
+    assert_eq!((response.member_epoch, assigned(&response)), (3, of("u", &[0, 1])));
 }
 
 /// New partitions are assigned without waiting for a member to join or leave.
@@ -281,8 +281,8 @@ fn changes_of_topics_are_noticed() {
     world.send(&join("a", &["t", "later"])).unwrap();
     world.wait(SECOND);
     world.topics.grow("t", 3);
-    let answer = world.send(&heartbeat("a", 2)).unwrap();
-    assert_eq!((answer.member_epoch, assigned(&answer)), (3, of("t", &[0, 1, 2])));
+    let response = world.send(&heartbeat("a", 2)).unwrap();
+    assert_eq!((response.member_epoch, assigned(&response)), (3, of("t", &[0, 1, 2])));
     world.wait(SECOND);
     world.topics.grow("unrelated", 3);
     assert_eq!(world.send(&heartbeat("a", 3)).unwrap().member_epoch, 3);
@@ -290,12 +290,12 @@ fn changes_of_topics_are_noticed() {
     let records = world.group.metadata_changed(world.now(), &world.topics.image, &world.settings);
     world.append(records);
     assert_eq!(world.group.epoch(), 4, "also without a heartbeat");
-    let answer = world.send(&heartbeat("a", 3)).unwrap();
-    assert_eq!(assigned(&answer).unwrap().len(), 4);
+    let response = world.send(&heartbeat("a", 3)).unwrap();
+    assert_eq!(assigned(&response).unwrap().len(), 4);
     world.wait(SECOND);
     world.topics.remove("t");
-    let answer = world.send(&heartbeat("a", 4)).unwrap();
-    assert_eq!(assigned(&answer), of("later", &[0]));
+    let response = world.send(&heartbeat("a", 4)).unwrap();
+    assert_eq!(assigned(&response), of("later", &[0]));
     assert_eq!(world.send(&owning("a", 4, &[("later", &[0])])).unwrap().member_epoch, 5);
 }
 
@@ -311,8 +311,8 @@ fn expressions_follow_the_topics() {
     };
     assert_eq!(code(world.send(&by("[", 0))), ErrorCode::INVALID_REGULAR_EXPRESSION);
     assert!(!world.group.is_recorded());
-    let answer = world.send(&by("orders-.*", 0)).unwrap();
-    assert_eq!(assigned(&answer), of("orders-1", &[0]));
+    let response = world.send(&by("orders-.*", 0)).unwrap();
+    assert_eq!(assigned(&response), of("orders-1", &[0]));
     assert!(world.group.subscribes("orders-1") && !world.group.subscribes("my-orders-1"));
     world.wait(SECOND);
     world.topics.grow("orders-2", 2);
@@ -326,8 +326,8 @@ fn expressions_follow_the_topics() {
         topic_partitions: Some(Vec::new()),
         ..by("", 2)
     };
-    let answer = world.send(&other).unwrap();
-    assert_eq!(assigned(&answer), of("my-orders-1", &[0]));
+    let response = world.send(&other).unwrap();
+    assert_eq!(assigned(&response), of("my-orders-1", &[0]));
     assert!(!world.group.subscribes("orders-1"));
 }
 
@@ -342,8 +342,8 @@ fn a_static_member_gets_its_partitions_back() {
     world.wait(SECOND);
     world.send(&named("s", 0)).unwrap();
     for (id, owned) in [("a", vec![0, 1]), ("b", vec![2, 3])] {
-        let answer = world.send(&heartbeat(id, 3)).unwrap();
-        let owned = assigned(&answer).map_or(owned, |it| it.iter().map(|it| it.1).collect());
+        let response = world.send(&heartbeat(id, 3)).unwrap();
+        let owned = assigned(&response).map_or(owned, |it| it.iter().map(|it| it.1).collect());
         world.send(&owning(id, 3, &[("t", &owned)])).unwrap();
     }
     let mine = assigned(&world.send(&named("s", 4)).unwrap()).unwrap();
@@ -379,7 +379,7 @@ fn a_static_member_gets_its_partitions_back() {
 }
 
 #[test]
-fn a_full_group_refuses_new_members() {
+fn a_full_group_rejects_new_members() {
     let (mut world, epoch) = pair();
     world.settings.membership.max_size = 2;
     assert_eq!(code(world.send(&join("c", &["t"]))), ErrorCode::GROUP_MAX_SIZE_REACHED);
@@ -475,9 +475,9 @@ fn most_members_choose_the_assignor() {
 /// A decision whose records were not written must have no effect. Otherwise a new partition could
 /// be missed, or the group could wait for a member that never joined.
 #[test]
-fn a_refused_append_leaves_nothing_behind() {
+fn a_rejected_append_leaves_nothing_behind() {
     let mut world = ConsumerGroupFixture::new(&[("t", 2)]);
-    world.refuse(&join("a", &["t"]));
+    world.reject(&join("a", &["t"]));
     assert!(!world.group.is_recorded());
     world.wait(60 * SECOND);
     assert_eq!(world.group.deadline(), None);
@@ -485,12 +485,12 @@ fn a_refused_append_leaves_nothing_behind() {
     world.send(&join("a", &["t"])).unwrap();
     world.wait(SECOND);
     world.topics.grow("t", 3);
-    world.refuse(&heartbeat("a", 2));
-    world.refuse(&join("b", &["t"]));
+    world.reject(&heartbeat("a", 2));
+    world.reject(&join("b", &["t"]));
     assert_eq!((world.group.epoch(), world.group.member_count()), (2, 1));
     world.wait(SECOND);
-    let answer = world.send(&heartbeat("a", 2)).unwrap();
-    assert_eq!((answer.member_epoch, assigned(&answer)), (3, of("t", &[0, 1, 2])));
+    let response = world.send(&heartbeat("a", 2)).unwrap();
+    assert_eq!((response.member_epoch, assigned(&response)), (3, of("t", &[0, 1, 2])));
     world.wait(60 * SECOND);
     assert_eq!((world.state(), world.group.deadline()), ("Empty", None));
 }
@@ -554,7 +554,7 @@ struct TestConsumer {
 
 impl TestConsumer {
     fn join(world: &mut ConsumerGroupFixture, id: &str) -> Self {
-        let answer = world.send(&join(id, &["t"])).unwrap();
+        let response = world.send(&join(id, &["t"])).unwrap();
         let number = world.group.member_count() as u64;
         let mut consumer = Self {
             id: id.into(),
@@ -564,19 +564,19 @@ impl TestConsumer {
             has_news: false,
             next_at: 0,
         };
-        consumer.hear(world.now, &answer);
+        consumer.receive(world.now, &response);
         consumer
     }
 
-    fn hear(
+    fn receive(
         &mut self,
         now: u64,
-        answer: &milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse,
+        response: &milena_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse,
     ) {
-        self.epoch = answer.member_epoch;
-        self.next_at = now + answer.heartbeat_interval_ms as u64;
+        self.epoch = response.member_epoch;
+        self.next_at = now + response.heartbeat_interval_ms as u64;
         self.has_news = false;
-        if let Some(assigned) = assigned(answer) {
+        if let Some(assigned) = assigned(response) {
             self.owned = assigned.iter().map(|(_, index)| *index).collect();
             self.has_news = true;
             // Revoking partitions and committing takes a moment.
@@ -590,8 +590,8 @@ impl TestConsumer {
         } else {
             heartbeat(&self.id, self.epoch)
         };
-        let answer = world.send(&request).unwrap();
-        self.hear(world.now, &answer);
+        let response = world.send(&request).unwrap();
+        self.receive(world.now, &response);
     }
 }
 

@@ -86,15 +86,15 @@ impl<R: ConsumerGroupRules> ConsumerGroupFixture<R> {
             fresh_id: Uuid::from_u128(u128::from(self.now) + 77),
             ..Default::default()
         };
-        let GroupDecision { records, answer } =
+        let GroupDecision { records, response } =
             self.group.heartbeat(self.now(), &caller, request, &self.topics.image, &self.settings);
-        assert!(answer.is_ok() || records.is_empty(), "a refused request has records");
+        assert!(response.is_ok() || records.is_empty(), "a refused request has records");
         self.append(records);
-        answer
+        response
     }
 
     /// Decides on a request whose records are then lost.
-    pub fn refuse(&mut self, request: &ConsumerGroupHeartbeatRequest) {
+    pub fn reject(&mut self, request: &ConsumerGroupHeartbeatRequest) {
         let caller = GroupRequestContext { version: 1, ..Default::default() };
         let (now, topics) = (self.now(), &self.topics.image);
         let decision = self.group.heartbeat(now, &caller, request, topics, &self.settings);
@@ -173,8 +173,8 @@ pub fn owning(id: &str, epoch: i32, owned: &[(&str, &[i32])]) -> ConsumerGroupHe
 }
 
 /// Returns the assignment in a response, if there is one.
-pub fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<AssignedPartition>> {
-    let each = answer.assignment.as_ref()?.topic_partitions.iter();
+pub fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<Vec<AssignedPartition>> {
+    let each = response.assignment.as_ref()?.topic_partitions.iter();
     Some(
         each.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, index.0)))
             .collect(),
@@ -187,6 +187,6 @@ pub fn of(name: &str, partitions: &[i32]) -> Option<Vec<AssignedPartition>> {
 }
 
 /// Returns the error code of a rejected request.
-pub fn code<A: std::fmt::Debug>(answer: Result<A, GroupError>) -> ErrorCode {
-    answer.unwrap_err().code
+pub fn code<A: std::fmt::Debug>(response: Result<A, GroupError>) -> ErrorCode {
+    response.unwrap_err().code
 }

@@ -95,7 +95,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             ..Default::default()
         };
         let caller = GroupRequestContext { version: 5, ..Default::default() };
-        let GroupDecision { records, answer } = self.group.join_classic(
+        let GroupDecision { records, response } = self.group.join_classic(
             self.now(),
             &caller,
             &request,
@@ -103,7 +103,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             &self.settings,
         );
         self.meet("classic joined");
-        self.trace(|| format!("{} joins with {:?} -> {answer:?}", request.member_id, request));
+        self.trace(|| format!("{} joins with {:?} -> {response:?}", request.member_id, request));
         self.append(records)?;
         let (now, is_lost) = (self.now, self.goes_wrong(80));
         if is_lost {
@@ -111,11 +111,11 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             return Ok(());
         }
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(refused) => return self.handle_classic_error(at, refused.code),
+        let response = match response {
+            Ok(response) => response,
+            Err(error) => return self.handle_classic_error(at, error.code),
         };
-        consumer.epoch = answer.generation_id;
+        consumer.epoch = response.generation_id;
         consumer.classic = Some(ClassicStep::Sync);
         consumer.next_at = now + 1;
         Ok(())
@@ -129,10 +129,10 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             member_id: consumer.id.as_str().into(),
             ..Default::default()
         };
-        let answer =
+        let response =
             self.group.sync_classic(self.now(), &request, &self.topics.image, &self.settings);
         self.trace(|| {
-            format!("{} syncs {} -> {answer:?}", request.member_id, request.generation_id)
+            format!("{} syncs {} -> {response:?}", request.member_id, request.generation_id)
         });
         let is_lost = self.goes_wrong(80);
         let takes = if self.goes_wrong(50) { self.rng.below(9000) } else { self.rng.below(200) };
@@ -140,16 +140,16 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             self.misses_classic(at);
             return Ok(());
         }
-        match answer {
-            Ok(answer) => {
-                let told = assignment(&answer.assignment, &self.topics.image);
+        match response {
+            Ok(response) => {
+                let reported = assignment(&response.assignment, &self.topics.image);
                 let now = self.now;
                 let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
-                consumer.told = told;
+                consumer.reported = reported;
                 consumer.classic = Some(ClassicStep::Heartbeat);
                 consumer.next_at = now + HEARTBEAT_INTERVAL_MS;
-                if consumer.owned.is_subset(&consumer.told) {
-                    consumer.owned.clone_from(&consumer.told);
+                if consumer.owned.is_subset(&consumer.reported) {
+                    consumer.owned.clone_from(&consumer.reported);
                 } else {
                     consumer.revokes_until = Some(now + takes);
                     consumer.next_at = now + takes.min(1000);
@@ -194,7 +194,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             }
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION => {
                 consumer.owned.clear();
-                consumer.told.clear();
+                consumer.reported.clear();
                 consumer.revokes_until = None;
                 consumer.is_stuck = false;
                 consumer.classic = Some(ClassicStep::Join);

@@ -15,7 +15,7 @@ use crate::consumer_group_sim::classic::ClassicStep;
 pub type ConsumedPartition = (Uuid, i32);
 
 /// How long a client waits for a response.
-pub const PATIENCE_MS: u64 = 1000;
+pub const TIMEOUT_MS: u64 = 1000;
 /// How long it waits before it retries after a retriable error.
 const BACKOFF_MS: u64 = 500;
 pub const REBALANCE_TIMEOUT_MS: i32 = 8000;
@@ -30,7 +30,7 @@ pub struct SimulatedConsumer {
     /// The partitions that it reads now.
     pub owned: BTreeSet<ConsumedPartition>,
     /// Its last assignment.
-    pub told: BTreeSet<ConsumedPartition>,
+    pub reported: BTreeSet<ConsumedPartition>,
     /// When it finishes revoking partitions.
     pub revokes_until: Option<u64>,
     /// Whether its owned partitions have changed since its last report.
@@ -61,7 +61,7 @@ impl SimulatedConsumer {
             expression: None,
             epoch: 0,
             owned: BTreeSet::new(),
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
             revokes_until: None,
             has_news: false,
             says_all: true,
@@ -79,7 +79,7 @@ impl SimulatedConsumer {
     pub fn work(&mut self, now: u64) {
         if self.revokes_until.is_some_and(|until| until <= now) && !self.is_stuck {
             self.revokes_until = None;
-            self.owned.clone_from(&self.told);
+            self.owned.clone_from(&self.reported);
             self.has_news = true;
         }
     }
@@ -118,22 +118,22 @@ impl SimulatedConsumer {
     /// Handles a lost response.
     pub fn misses(&mut self, now: u64) {
         self.says_all = true;
-        self.next_at = now + PATIENCE_MS;
+        self.next_at = now + TIMEOUT_MS;
     }
 
-    pub fn hears(&mut self, now: u64, answer: &ConsumerGroupHeartbeatResponse, takes: u64) {
-        self.epoch = answer.member_epoch;
+    pub fn hears(&mut self, now: u64, response: &ConsumerGroupHeartbeatResponse, takes: u64) {
+        self.epoch = response.member_epoch;
         (self.says_all, self.has_news, self.resubscribes) = (false, false, false);
-        self.next_at = now + u64::try_from(answer.heartbeat_interval_ms).unwrap();
-        let Some(assignment) = &answer.assignment else { return };
+        self.next_at = now + u64::try_from(response.heartbeat_interval_ms).unwrap();
+        let Some(assignment) = &response.assignment else { return };
         let topics = assignment.topic_partitions.iter();
-        self.told = topics
+        self.reported = topics
             .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, index.0)))
             .collect();
-        if self.owned.is_subset(&self.told) {
+        if self.owned.is_subset(&self.reported) {
             self.revokes_until = None;
-            self.has_news = self.owned != self.told;
-            self.owned.clone_from(&self.told);
+            self.has_news = self.owned != self.reported;
+            self.owned.clone_from(&self.reported);
             self.next_at = now + 1;
         } else if self.revokes_until.is_none() {
             self.revokes_until = Some(now + takes);
@@ -163,7 +163,7 @@ impl SimulatedConsumer {
     fn begins_again(&mut self) {
         self.epoch = 0;
         self.owned.clear();
-        self.told.clear();
+        self.reported.clear();
         self.revokes_until = None;
         // It was stuck while revoking, which is over now.
         self.is_stuck = false;

@@ -20,7 +20,7 @@ use milena_seeds::Rng;
 
 use crate::consumer_group_sim::classic::ClassicStep;
 use crate::consumer_group_sim::consumer::{
-    ConsumedPartition, PATIENCE_MS, REBALANCE_TIMEOUT_MS, SimulatedConsumer,
+    ConsumedPartition, REBALANCE_TIMEOUT_MS, SimulatedConsumer, TIMEOUT_MS,
 };
 use crate::consumer_topics::Topics;
 use crate::simulation::Report;
@@ -235,7 +235,8 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             instance_id: consumer.instance_id.as_deref().map(Into::into),
             ..Default::default()
         };
-        if self.group.is_recorded() && self.decide(&request).is_ok_and(|answer| answer.is_ok()) {
+        if self.group.is_recorded() && self.decide(&request).is_ok_and(|response| response.is_ok())
+        {
             self.meet(if member_epoch == -2 { "left for a while" } else { "left" });
         }
     }
@@ -285,7 +286,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     ) -> Result<HeartbeatResult, String> {
         let caller =
             GroupRequestContext { version: 1, fresh_id: Uuid::from_u128(5), ..Default::default() };
-        let GroupDecision { records, answer } =
+        let GroupDecision { records, response } =
             self.group.heartbeat(self.now(), &caller, request, &self.topics.image, &self.settings);
         if self.goes_wrong(30) && !records.is_empty() {
             // The records are not committed, so no response is sent.
@@ -296,11 +297,11 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         }
         if self.goes_wrong(20) && !records.is_empty() {
             self.meet("append refused");
-            let refused = GroupError { code: ErrorCode::NOT_COORDINATOR, message: String::new() };
-            return Ok(Err(refused));
+            let rejected = GroupError { code: ErrorCode::NOT_COORDINATOR, message: String::new() };
+            return Ok(Err(rejected));
         }
         self.append(records)?;
-        Ok(answer)
+        Ok(response)
     }
 
     fn beat(&mut self, at: usize) -> Result<(), String> {
@@ -319,7 +320,7 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
             self.consumers.iter_mut().skip(at).take(1).for_each(|it| it.misses(now));
             return Ok(());
         }
-        let answer = self.decide(&request)?;
+        let response = self.decide(&request)?;
         if self.goes_wrong(50) {
             // A client that gets no response sends a full request next, so only the response to the
             // first copy may be used.
@@ -330,28 +331,28 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
         let is_slow = self.goes_wrong(50);
         let takes = if is_slow { self.rng.below(9000) } else { self.rng.below(200) };
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
-        let goes_on = match &answer {
+        let goes_on = match &response {
             _ if is_lost => {
                 consumer.misses(now);
                 true
             }
-            Ok(answer) => {
-                consumer.hears(now, answer, takes);
+            Ok(response) => {
+                consumer.hears(now, response, takes);
                 true
             }
-            Err(refused) if refused.code == ErrorCode::NOT_COORDINATOR => {
+            Err(error) if error.code == ErrorCode::NOT_COORDINATOR => {
                 consumer.misses(now);
                 true
             }
-            Err(refused) => consumer.is_refused(now, refused.code),
+            Err(error) => consumer.is_refused(now, error.code),
         };
         let id = consumer.id.clone();
-        self.trace(|| format!("{id} {} -> {answer:?}", request.member_epoch));
-        match answer {
+        self.trace(|| format!("{id} {} -> {response:?}", request.member_epoch));
+        match response {
             _ if is_lost => self.meet("answer lost"),
-            Err(refused) if refused.code == ErrorCode::FENCED_MEMBER_EPOCH => self.meet("fenced"),
-            Err(refused) if refused.code == ErrorCode::UNKNOWN_MEMBER_ID => self.meet("forgotten"),
-            Err(refused) if refused.code == ErrorCode::UNRELEASED_INSTANCE_ID => {
+            Err(error) if error.code == ErrorCode::FENCED_MEMBER_EPOCH => self.meet("fenced"),
+            Err(error) if error.code == ErrorCode::UNKNOWN_MEMBER_ID => self.meet("forgotten"),
+            Err(error) if error.code == ErrorCode::UNRELEASED_INSTANCE_ID => {
                 self.meet("name taken");
             }
             _ => {}
@@ -448,4 +449,4 @@ impl<R: ConsumerGroupRules> ConsumerGroupSimulation<R> {
     }
 }
 
-const _: () = assert!(PATIENCE_MS < 45_000, "a waiting consumer keeps its session");
+const _: () = assert!(TIMEOUT_MS < 45_000, "a waiting consumer keeps its session");

@@ -207,10 +207,10 @@ impl ControllerInvariants {
         let Some(acknowledged) = self.acknowledged.get(&key) else { return Ok(()) };
         for id in after.isr.iter().chain(&after.elr) {
             let Some(host) = change.hosts.get(id) else { continue };
-            let is_untold = host.lost_before.is_some() || !host.failed.is_empty();
+            let is_unreported = host.lost_before.is_some() || !host.failed.is_empty();
             let records = host.logs.get(&key).map(|log| &log.records[..]).unwrap_or_default();
             let has_all = records.starts_with(acknowledged);
-            let is_excused = self.unclean.contains(&key) || is_untold;
+            let is_excused = self.unclean.contains(&key) || is_unreported;
             ensure(is_excused || has_all, || {
                 format!(
                     "{id} is among {:?} and {:?}, but lacks what was acknowledged",

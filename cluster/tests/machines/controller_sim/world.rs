@@ -58,7 +58,7 @@ pub struct ControllerSimulation<B> {
     mail: Vec<(u64, NodeId, ControllerMessage)>,
     checks: ControllerInvariants,
     /// For each registered broker, the last time that there was no reason to fence it.
-    heard: BTreeMap<NodeId, (BrokerEpoch, MonotonicTime)>,
+    received: BTreeMap<NodeId, (BrokerEpoch, MonotonicTime)>,
     /// Brokers whose processes were reported as gone.
     gone: BTreeSet<NodeId>,
     topics: u64,
@@ -91,7 +91,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             hosts,
             mail: Vec::new(),
             checks: ControllerInvariants::default(),
-            heard: BTreeMap::new(),
+            received: BTreeMap::new(),
             gone: BTreeSet::new(),
             topics: 0,
             records: 0,
@@ -147,7 +147,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             (30, Self::propose),
             (15, Self::follow),
             (4, Self::place),
-            (2, Self::ask_producer_ids),
+            (2, Self::request_producer_ids),
             (20, Self::start),
             (4, Self::create_topic),
             (1, Self::delete_topic),

@@ -54,7 +54,7 @@ impl CoordinatorBug {
     }
 
     /// Returns the error code that a member gets instead of this one.
-    pub fn told(self, code: ErrorCode) -> ErrorCode {
+    pub fn reported(self, code: ErrorCode) -> ErrorCode {
         let is_hidden = match self {
             Self::NoGenerationFence => code == ErrorCode::ILLEGAL_GENERATION,
             Self::NoRejoinRequest => code == ErrorCode::REBALANCE_IN_PROGRESS,

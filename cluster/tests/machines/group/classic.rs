@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_cluster::group::{Answer, GroupRequest, GroupRequestContext, GroupSettings};
+use milena_cluster::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
 use milena_protocol::api::sync_group::SyncGroupRequest;
 use milena_protocol::error_code::ErrorCode;
 
@@ -17,9 +17,9 @@ fn a_new_member_gets_its_id_first() {
     let mut world = CoordinatorFixture::new();
     let mut member = JoiningMember::new();
     let ticket = world.send_join(&member);
-    let told = world.joined(ticket).unwrap();
-    assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED);
-    member.id = told.member_id.to_string();
+    let reported = world.joined(ticket).unwrap();
+    assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
+    member.id = reported.member_id.to_string();
     assert!(member.id.starts_with("client-"), "{}", member.id);
     let ticket = world.send_join(&member);
     let joined = world.joined(ticket).unwrap();
@@ -34,7 +34,7 @@ fn a_new_member_gets_its_id_first() {
 /// A member id is longer than the client id that it starts with, and neither a response nor a
 /// record can hold more than 32,767 bytes. Such a request must not crash the broker.
 #[test]
-fn an_id_that_is_too_long_is_refused() {
+fn an_id_that_is_too_long_is_rejected() {
     let uuid_bytes = 37;
     let name = |bytes: usize| "n".repeat(bytes - uuid_bytes);
     for version in [3, 9] {
@@ -54,13 +54,13 @@ fn an_id_that_is_too_long_is_refused() {
 
 /// Accepting an unknown member id would bring back members of a deleted group.
 #[test]
-fn an_unknown_id_is_refused() {
+fn an_unknown_id_is_rejected() {
     let mut world = CoordinatorFixture::new();
-    let stranger = JoiningMember { id: "stranger".into(), ..JoiningMember::new() };
-    let ticket = world.send_join(&stranger);
+    let outsider = JoiningMember { id: "stranger".into(), ..JoiningMember::new() };
+    let ticket = world.send_join(&outsider);
     assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_MEMBER_ID);
     world.stable(1);
-    let ticket = world.send_join(&stranger);
+    let ticket = world.send_join(&outsider);
     assert_eq!(world.joined(ticket).unwrap().error_code, ErrorCode::UNKNOWN_MEMBER_ID);
 }
 
@@ -111,8 +111,8 @@ fn heartbeats_announce_a_rebalance() {
     assert!(world.joined(ticket).is_none());
     assert_eq!(world.heartbeat(id, generation), ErrorCode::REBALANCE_IN_PROGRESS);
     let ticket = world.send_sync(id, generation, &[]);
-    let refused = world.synced(ticket).unwrap().error_code;
-    assert_eq!(refused, ErrorCode::REBALANCE_IN_PROGRESS);
+    let rejected = world.synced(ticket).unwrap().error_code;
+    assert_eq!(rejected, ErrorCode::REBALANCE_IN_PROGRESS);
 }
 
 #[test]
@@ -209,9 +209,9 @@ fn a_returning_static_member_keeps_its_place() {
     // ignored.
     let older = JoiningMember { version: 8, ..JoiningMember::named("one") };
     let ticket = world.send_join(&older);
-    let told = world.joined(ticket).unwrap();
-    assert_eq!(told.leader.as_str(), new);
-    assert!(told.members.is_empty());
+    let reported = world.joined(ticket).unwrap();
+    assert_eq!(reported.leader.as_str(), new);
+    assert!(reported.members.is_empty());
 }
 
 /// Java clients include their generation in the metadata, which must not cause a rebalance on each
@@ -252,7 +252,7 @@ fn a_sync_names_its_protocol() {
             ..Default::default()
         };
         match world.ask(GroupRequest::Sync(caller, request)) {
-            Answer::Sync(answer) => answer.error_code,
+            Reply::Sync(response) => response.error_code,
             other => panic!("{other:?}"),
         }
     };
@@ -327,13 +327,13 @@ fn protocols_are_few_and_count_once() {
     assert_eq!(world.joined(second).unwrap().protocol_name.as_deref(), Some("p7"));
     // A member without a common protocol is rejected, however often it lists one.
     let ticket = world.send_join(&JoiningMember { protocols: vec!["other".into(); 2], ..old() });
-    let refused = world.joined(ticket).unwrap().error_code;
-    assert_eq!(refused, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    let rejected = world.joined(ticket).unwrap().error_code;
+    assert_eq!(rejected, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
 }
 
 /// A group that does not fit in a record must not stop the coordinator's other groups.
 #[test]
-fn a_group_that_is_too_large_is_refused_alone() {
+fn a_group_that_is_too_large_is_rejected_alone() {
     let mut world = CoordinatorFixture::with(GroupSettings {
         max_group_bytes: 10_000,
         initial_rebalance_delay: Duration::ZERO,
@@ -366,7 +366,7 @@ fn a_group_that_is_too_large_is_refused_alone() {
 /// A client resends its request after a broken connection. The first request must not wait for
 /// ever.
 #[test]
-fn an_older_request_of_a_member_is_answered() {
+fn an_older_request_of_a_member_gets_a_response() {
     let mut world = CoordinatorFixture::new();
     let (members, _) = world.stable(2);
     let first = world.send_join(&members[0]);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::coordinator::record;
 use milena_cluster::group::consumer::{self, GroupMigrationPolicy};
-use milena_cluster::group::{Answer, GroupRequest, GroupRequestContext, GroupSettings};
+use milena_cluster::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatTopicPartitions,
@@ -99,15 +99,15 @@ pub fn join(id: &str) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-pub fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<i32>> {
-    let topics = &answer.assignment.as_ref()?.topic_partitions;
+pub fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<Vec<i32>> {
+    let topics = &response.assignment.as_ref()?.topic_partitions;
     Some(topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.0).collect())
 }
 
 /// Returns the type and state of the group in ListGroups.
 pub fn listed(world: &mut CoordinatorFixture) -> String {
     match world.ask(GroupRequest::List { states: Vec::new(), types: Vec::new() }) {
-        Answer::List(groups) => {
+        Reply::List(groups) => {
             let each = groups.iter().map(|it| format!("{} {}", it.group_type, it.group_state));
             each.collect::<Vec<_>>().join(", ")
         }
@@ -117,11 +117,11 @@ pub fn listed(world: &mut CoordinatorFixture) -> String {
 
 fn sync(world: &mut CoordinatorFixture, id: &str, generation: i32) -> Result<Vec<i32>, ErrorCode> {
     let ticket = world.send_sync(id, generation, &[]);
-    let answer = world.synced(ticket).expect("a consumer group answers at once");
-    if answer.error_code.is_none() {
-        Ok(partitions(&answer.assignment))
+    let response = world.synced(ticket).expect("a consumer group answers at once");
+    if response.error_code.is_none() {
+        Ok(partitions(&response.assignment))
     } else {
-        Err(answer.error_code)
+        Err(response.error_code)
     }
 }
 
@@ -147,7 +147,7 @@ fn commit(world: &mut CoordinatorFixture, id: &str, generation: i32) -> ErrorCod
         GroupRequestContext { version: 8, ..Default::default() },
         request,
     )) {
-        Answer::Commit(topics) => topics[0].1[0].1,
+        Reply::Commit(topics) => topics[0].1[0].1,
         other => panic!("{other:?}"),
     }
 }
@@ -164,10 +164,10 @@ fn fetch(world: &mut CoordinatorFixture, id: &str, epoch: i32) -> Result<i64, Er
         }]),
     };
     match world.ask(GroupRequest::Fetch(group, false)) {
-        Answer::Fetch(group) if group.error_code.is_none() => {
+        Reply::Fetch(group) if group.error_code.is_none() => {
             Ok(group.topics[0].partitions[0].committed_offset.0)
         }
-        Answer::Fetch(group) => Err(group.error_code),
+        Reply::Fetch(group) => Err(group.error_code),
         other => panic!("{other:?}"),
     }
 }
@@ -176,9 +176,9 @@ fn fetch(world: &mut CoordinatorFixture, id: &str, epoch: i32) -> Result<i64, Er
 fn mixed(world: &mut CoordinatorFixture) -> (Vec<JoiningMember>, i32) {
     let (members, generation) = pair(world);
     assert_eq!(listed(world), "classic Stable");
-    let answer = world.beat(join("new"));
-    assert_eq!((answer.error_code, answer.member_epoch), (NONE, generation + 1));
-    (members, answer.member_epoch)
+    let response = world.beat(join("new"));
+    assert_eq!((response.error_code, response.member_epoch), (NONE, generation + 1));
+    (members, response.member_epoch)
 }
 
 /// A rolling restart to the consumer protocol must proceed without giving a partition two owners,
@@ -200,8 +200,8 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
         assert_eq!(commit(&mut world, &members[0].id, generation), NONE);
         let mut owned = Vec::new();
         for (member, had) in members.iter_mut().zip([[0, 1], [2, 3]]) {
-            let told = world.heartbeat(&member.id, generation);
-            assert_eq!(told, ErrorCode::REBALANCE_IN_PROGRESS);
+            let reported = world.heartbeat(&member.id, generation);
+            assert_eq!(reported, ErrorCode::REBALANCE_IN_PROGRESS);
             member.metadata = owning(&had);
             let ticket = world.send_join(member);
             let joined = world.joined(ticket).expect("the answer comes at once");
@@ -210,8 +210,8 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
             let mine = sync(&mut world, &member.id, joined.generation_id).unwrap();
             assert!(mine.iter().all(|index| had.contains(index)), "{mine:?}");
             if joined.generation_id < epoch {
-                let told = world.heartbeat(&member.id, joined.generation_id);
-                assert_eq!(told, ErrorCode::REBALANCE_IN_PROGRESS, "it has revoked some");
+                let reported = world.heartbeat(&member.id, joined.generation_id);
+                assert_eq!(reported, ErrorCode::REBALANCE_IN_PROGRESS, "it has revoked some");
                 member.metadata = owning(&mine);
                 let ticket = world.send_join(member);
                 assert_eq!(world.joined(ticket).unwrap().generation_id, epoch);
@@ -220,8 +220,8 @@ fn a_group_with_members_is_converted_to_the_consumer_protocol() {
             owned.extend(mine);
         }
         crash(&mut world);
-        let answer = world.beat(request("new", epoch));
-        owned.extend(assigned(&answer).unwrap());
+        let response = world.beat(request("new", epoch));
+        owned.extend(assigned(&response).unwrap());
         owned.sort_unstable();
         assert_eq!(owned, [0, 1, 2, 3], "each has one reader");
         assert_eq!(listed(&mut world), "consumer Stable");
@@ -330,9 +330,9 @@ fn a_classic_member_joins_a_consumer_group() {
     world.pass(1_000);
     let mut old = JoiningMember { metadata: owning(&[]), ..JoiningMember::new() };
     let ticket = world.send_join(&old);
-    let told = world.joined(ticket).unwrap();
-    assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED);
-    old.id = told.member_id.to_string();
+    let reported = world.joined(ticket).unwrap();
+    assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
+    old.id = reported.member_id.to_string();
     let ticket = world.send_join(&old);
     let joined = world.joined(ticket).unwrap();
     assert_eq!((joined.error_code, joined.generation_id), (NONE, epoch + 1));
@@ -366,8 +366,8 @@ fn a_classic_member_joins_a_consumer_group() {
     // Clients that are not consumers, and unknown members, are rejected.
     let connect = JoiningMember { protocol_type: "connect", version: 3, ..JoiningMember::new() };
     let ticket = world.send_join(&connect);
-    let refused = world.joined(ticket).unwrap().error_code;
-    assert_eq!(refused, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    let rejected = world.joined(ticket).unwrap().error_code;
+    assert_eq!(rejected, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(world.heartbeat("new", epoch), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(sync(&mut world, "who", 1), Err(ErrorCode::UNKNOWN_MEMBER_ID));
     assert_eq!(world.leave("who"), ErrorCode::UNKNOWN_MEMBER_ID);
@@ -386,8 +386,8 @@ fn the_policy_can_keep_the_protocols_apart() {
     assert_eq!(world.beat(join("new")).error_code, NONE);
     let written = world.written();
     let ticket = world.send_join(&JoiningMember { version: 3, ..JoiningMember::new() });
-    let refused = world.joined(ticket).unwrap().error_code;
-    assert_eq!(refused, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    let rejected = world.joined(ticket).unwrap().error_code;
+    assert_eq!(rejected, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(world.written(), written);
 }
 
@@ -417,8 +417,8 @@ fn a_group_is_converted_back_after_its_last_consumer_member_has_left() {
             world.crash();
             assert_eq!(listed(&mut world), "classic PreparingRebalance");
         }
-        let told = world.heartbeat(&members[0].id, epoch - 1);
-        assert_eq!(told, ErrorCode::ILLEGAL_GENERATION, "they join again");
+        let reported = world.heartbeat(&members[0].id, epoch - 1);
+        assert_eq!(reported, ErrorCode::ILLEGAL_GENERATION, "they join again");
         members.iter_mut().for_each(|member| member.metadata = owning(&[]));
         let tickets: Vec<RequestTicket> =
             members.iter().map(|member| world.send_join(member)).collect();

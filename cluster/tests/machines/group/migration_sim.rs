@@ -50,7 +50,7 @@ struct MigratingClient {
     /// The partitions that it reads.
     owned: BTreeSet<i32>,
     /// The last time it learned that it is in the group.
-    heard_at: u64,
+    last_contact_at: u64,
     /// Members of the consumer protocol generate their own ids.
     incarnation: u32,
 }
@@ -62,7 +62,7 @@ impl MigratingClient {
             joiner: JoiningMember { metadata: owning(&[]), version: 5, ..JoiningMember::new() },
             phase: MigrationPhase::Out,
             owned: BTreeSet::new(),
-            heard_at: 0,
+            last_contact_at: 0,
             incarnation: 0,
         }
     }
@@ -130,12 +130,12 @@ impl MigrationSimulation {
             }
             MigrationPhase::Joining(ticket) => match world.joined(ticket) {
                 None => client.phase = MigrationPhase::Joining(ticket),
-                Some(answer) if answer.error_code.is_none() => {
-                    client.joiner.id = answer.member_id.to_string();
-                    let ids = answer.members.iter().map(|member| member.member_id.to_string());
-                    client.phase = MigrationPhase::Joined(answer.generation_id, ids.collect());
+                Some(response) if response.error_code.is_none() => {
+                    client.joiner.id = response.member_id.to_string();
+                    let ids = response.members.iter().map(|member| member.member_id.to_string());
+                    client.phase = MigrationPhase::Joined(response.generation_id, ids.collect());
                 }
-                Some(answer) => after(client, index, answer.error_code, &answer.member_id),
+                Some(response) => after(client, index, response.error_code, &response.member_id),
             },
             MigrationPhase::Joined(generation, ids) => {
                 let count = ids.len();
@@ -148,24 +148,24 @@ impl MigrationSimulation {
             }
             MigrationPhase::Syncing(ticket, generation) => match world.synced(ticket) {
                 None => client.phase = MigrationPhase::Syncing(ticket, generation),
-                Some(answer) if answer.error_code.is_none() => {
+                Some(response) if response.error_code.is_none() => {
                     client.phase = MigrationPhase::In(generation);
                     // The response may be stale; only a heartbeat shows that it is still a member.
                     let code = world.heartbeat(&client.joiner.id, generation);
                     if code.is_none() {
-                        client.owned = partitions(&answer.assignment).into_iter().collect();
-                        client.heard_at = now;
+                        client.owned = partitions(&response.assignment).into_iter().collect();
+                        client.last_contact_at = now;
                     } else {
                         after(client, index, code, "");
                     }
                 }
-                Some(answer) => after(client, index, answer.error_code, ""),
+                Some(response) => after(client, index, response.error_code, ""),
             },
             MigrationPhase::In(generation) => {
                 let code = world.heartbeat(&client.joiner.id, generation);
                 if code.is_none() {
                     client.phase = MigrationPhase::In(generation);
-                    client.heard_at = now;
+                    client.last_contact_at = now;
                 } else {
                     after(client, index, code, "");
                 }
@@ -189,12 +189,12 @@ impl MigrationSimulation {
     fn act_new(&mut self, index: usize) {
         let request = self.asks(index);
         let (world, client) = (&mut self.world, &mut self.clients[index]);
-        let answer = world.beat(request);
-        match answer.error_code {
+        let response = world.beat(request);
+        match response.error_code {
             ErrorCode::NONE => {
-                client.phase = MigrationPhase::In(answer.member_epoch);
-                client.heard_at = world.now().instant.0;
-                if let Some(assigned) = assigned(&answer) {
+                client.phase = MigrationPhase::In(response.member_epoch);
+                client.last_contact_at = world.now().instant.0;
+                if let Some(assigned) = assigned(&response) {
                     client.owned = assigned.into_iter().collect();
                 }
             }
@@ -202,7 +202,7 @@ impl MigrationSimulation {
             ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_MEMBER_EPOCH
             | ErrorCode::GROUP_ID_NOT_FOUND => client.start_over(index),
-            other => panic!("{other}: {:?}", answer.error_message),
+            other => panic!("{other}: {:?}", response.error_message),
         }
     }
 
@@ -213,7 +213,7 @@ impl MigrationSimulation {
     }
 
     /// Drops the in-flight responses, which are lost with the connections.
-    fn lose_answers(&mut self) {
+    fn lose_responses(&mut self) {
         for client in &mut self.clients {
             if matches!(client.phase, MigrationPhase::Joining(_) | MigrationPhase::Syncing(..)) {
                 client.phase = MigrationPhase::Out;
@@ -225,7 +225,7 @@ impl MigrationSimulation {
     fn forget(&mut self, ms: u64) {
         let at = self.world.now().instant.0 + ms;
         for (index, client) in self.clients.iter_mut().enumerate() {
-            if at >= client.heard_at + SESSION_MS as u64 && !client.owned.is_empty() {
+            if at >= client.last_contact_at + SESSION_MS as u64 && !client.owned.is_empty() {
                 client.start_over(index);
             }
         }
@@ -253,7 +253,7 @@ impl MigrationSimulation {
                 0 => self.pass(rng.below(SESSION_MS as u64 * 2)),
                 1 => {
                     self.world.crash();
-                    self.lose_answers();
+                    self.lose_responses();
                 }
                 // It dies, and a new one starts.
                 2 => self.clients[index].start_over(index),
@@ -270,13 +270,13 @@ impl MigrationSimulation {
                     let request = self.asks(index);
                     let request = self.world.beating(request);
                     self.world.send_with_failing_appends(request);
-                    self.lose_answers();
+                    self.lose_responses();
                 }
                 7 => {
                     let ms = rng.below(SESSION_MS as u64);
                     self.forget(ms);
                     self.world.pass_with_failing_appends(ms);
-                    self.lose_answers();
+                    self.lose_responses();
                 }
                 _ => {
                     self.pass(rng.below(500));

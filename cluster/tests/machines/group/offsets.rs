@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::coordinator::ProducerIdentity;
-use milena_cluster::group::{Answer, GroupRequest, GroupRequestContext, GroupSettings};
+use milena_cluster::group::{GroupRequest, GroupRequestContext, GroupSettings, Reply};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -48,7 +48,7 @@ fn commit_of(offset: i64, member: &str, generation: i32) -> OffsetCommitRequest 
 fn commit(world: &mut CoordinatorFixture, request: OffsetCommitRequest, version: i16) -> ErrorCode {
     let caller = GroupRequestContext { version, ..Default::default() };
     match world.ask(GroupRequest::Commit(caller, request)) {
-        Answer::Commit(topics) => topics[0].1[0].1,
+        Reply::Commit(topics) => topics[0].1[0].1,
         other => panic!("{other:?}"),
     }
 }
@@ -82,7 +82,7 @@ fn commit_in_transaction_as(
     };
     let caller = GroupRequestContext { version, ..Default::default() };
     match world.ask(GroupRequest::CommitInTransaction(caller, request)) {
-        Answer::Commit(topics) => topics[0].1[0].1,
+        Reply::Commit(topics) => topics[0].1[0].1,
         other => panic!("{other:?}"),
     }
 }
@@ -98,7 +98,7 @@ fn fetch(world: &mut CoordinatorFixture, waits: bool, topic_id: u128) -> (i64, E
         ..Default::default()
     };
     match world.ask(GroupRequest::Fetch(group, waits)) {
-        Answer::Fetch(group) => {
+        Reply::Fetch(group) => {
             assert_eq!(group.error_code, NONE);
             let found = &group.topics[0].partitions[0];
             (found.committed_offset.0, found.error_code)
@@ -299,13 +299,13 @@ fn offsets_of_subscribed_topics_cannot_be_deleted() {
         }],
     };
     let mut deleted = || match world.ask(GroupRequest::DeleteOffsets(delete())) {
-        Answer::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
+        Reply::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
         other => panic!("{other:?}"),
     };
     assert_eq!(deleted(), ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
     world.leave(&members[0].id);
     let mut deleted = || match world.ask(GroupRequest::DeleteOffsets(delete())) {
-        Answer::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
+        Reply::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
         other => panic!("{other:?}"),
     };
     assert_eq!(deleted(), NONE);
@@ -352,7 +352,7 @@ fn offsets_of_a_topic_deleted_before_the_start_are_deleted() {
     let mut all = || {
         let group = OffsetFetchRequestGroup { group_id: GROUP.into(), ..Default::default() };
         match world.ask(GroupRequest::Fetch(group, false)) {
-            Answer::Fetch(group) => group.topics.iter().map(|t| t.name.to_string()).collect(),
+            Reply::Fetch(group) => group.topics.iter().map(|t| t.name.to_string()).collect(),
             other => panic!("{other:?}"),
         }
     };

@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
-use milena_cluster::group::{Answer, GroupRequest, GroupRequestContext};
+use milena_cluster::group::{GroupRequest, GroupRequestContext, Reply};
 use milena_protocol::api::describe_groups::DescribeGroupsGroup;
 use milena_protocol::error_code::ErrorCode;
 
@@ -9,7 +9,7 @@ use super::world::{CoordinatorFixture, GROUP, reads};
 fn describe(world: &mut CoordinatorFixture, version: i16) -> DescribeGroupsGroup {
     let caller = GroupRequestContext { version, ..Default::default() };
     match world.ask(GroupRequest::Describe(caller, GROUP.into())) {
-        Answer::Describe(group) => group,
+        Reply::Describe(group) => group,
         other => panic!("{other:?}"),
     }
 }
@@ -17,11 +17,11 @@ fn describe(world: &mut CoordinatorFixture, version: i16) -> DescribeGroupsGroup
 fn list(world: &mut CoordinatorFixture, states: &[&str], types: &[&str]) -> Vec<String> {
     let texts = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
     match world.ask(GroupRequest::List { states: texts(states), types: texts(types) }) {
-        Answer::List(groups) => {
-            let shown = |group: &milena_protocol::api::list_groups::ListGroupsGroup| {
+        Reply::List(groups) => {
+            let displayed = |group: &milena_protocol::api::list_groups::ListGroupsGroup| {
                 format!("{} {} {}", group.group_id, group.group_state, group.group_type)
             };
-            groups.iter().map(shown).collect()
+            groups.iter().map(displayed).collect()
         }
         other => panic!("{other:?}"),
     }
@@ -29,7 +29,7 @@ fn list(world: &mut CoordinatorFixture, states: &[&str], types: &[&str]) -> Vec<
 
 fn delete(world: &mut CoordinatorFixture) -> ErrorCode {
     match world.ask(GroupRequest::Delete(GROUP.into())) {
-        Answer::Delete(result) => result.error_code,
+        Reply::Delete(result) => result.error_code,
         other => panic!("{other:?}"),
     }
 }
@@ -58,9 +58,9 @@ fn a_group_is_described() {
 fn lists_are_filtered_by_state_and_type() {
     let mut world = CoordinatorFixture::new();
     world.stable(1);
-    let shown = [format!("{GROUP} Stable classic")];
-    assert_eq!(list(&mut world, &[], &[]), shown);
-    assert_eq!(list(&mut world, &["stable"], &["Classic"]), shown);
+    let displayed = [format!("{GROUP} Stable classic")];
+    assert_eq!(list(&mut world, &[], &[]), displayed);
+    assert_eq!(list(&mut world, &["stable"], &["Classic"]), displayed);
     assert!(list(&mut world, &["Empty"], &[]).is_empty());
     assert!(list(&mut world, &[], &["consumer"]).is_empty());
 }
@@ -79,7 +79,7 @@ fn only_groups_without_members_are_deleted() {
     assert!(list(&mut world, &[], &[]).is_empty());
     // A group id may be empty, as for clients that do not set one.
     match world.ask(GroupRequest::Delete("".into())) {
-        Answer::Delete(result) => assert_eq!(result.error_code, ErrorCode::GROUP_ID_NOT_FOUND),
+        Reply::Delete(result) => assert_eq!(result.error_code, ErrorCode::GROUP_ID_NOT_FOUND),
         other => panic!("{other:?}"),
     }
 }

@@ -1,7 +1,7 @@
 //! The paged list of all committed offsets.
 
 use milena_cluster::group::{
-    Answer, GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext,
+    GroupProgress, GroupProgressPage, GroupRequest, GroupRequestContext, Reply,
 };
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -34,12 +34,12 @@ fn page(
     max_rows: usize,
 ) -> GroupProgressPage {
     match world.ask(GroupRequest::Progress { behind, max_rows }) {
-        Answer::Progress(page) => page,
+        Reply::Progress(page) => page,
         other => panic!("{other:?}"),
     }
 }
 
-fn shown(row: &GroupProgress) -> String {
+fn display(row: &GroupProgress) -> String {
     let committed = row.committed.as_ref().map(|position| {
         format!(" {}-{} at {}", position.topic, position.partition, position.offset)
     });
@@ -64,7 +64,7 @@ fn all_pages_together_are_complete() {
         loop {
             let page = page(&mut world, behind, max_rows);
             assert!(page.rows.len() <= max_rows);
-            rows.extend(page.rows.iter().map(shown));
+            rows.extend(page.rows.iter().map(display));
             assert_eq!(rows.len() + page.left, expected.len(), "{max_rows}");
             if page.left == 0 {
                 break;

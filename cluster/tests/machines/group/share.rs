@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::group::{
-    Answer, GroupRequest, GroupRequestContext, GroupSettings, ShareStatesChange, ShareStatesEffect,
+    GroupRequest, GroupRequestContext, GroupSettings, Reply, ShareStatesChange, ShareStatesEffect,
     ShareStatesReport,
 };
 use milena_protocol::api::alter_share_group_offsets::{
@@ -44,8 +44,8 @@ pub fn share_join(id: &str, topics: &[&str]) -> ShareGroupHeartbeatRequest {
 }
 
 /// Returns the assignment in a response, if there is one.
-pub fn told(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<(Uuid, i32)>> {
-    let topics = answer.assignment.as_ref()?.topic_partitions.iter();
+pub fn reported(response: &ShareGroupHeartbeatResponse) -> Option<Vec<(Uuid, i32)>> {
+    let topics = response.assignment.as_ref()?.topic_partitions.iter();
     Some(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, index.0))).collect())
 }
 
@@ -71,16 +71,16 @@ impl CoordinatorFixture {
         self.send(GroupRequest::ShareHeartbeat(caller, request))
     }
 
-    pub fn share_answer(&mut self, ticket: RequestTicket) -> Option<ShareGroupHeartbeatResponse> {
-        match self.answer(ticket)? {
-            Answer::ShareHeartbeat(answer) => Some(answer),
+    pub fn share_response(&mut self, ticket: RequestTicket) -> Option<ShareGroupHeartbeatResponse> {
+        match self.respond(ticket)? {
+            Reply::ShareHeartbeat(response) => Some(response),
             other => panic!("{other:?}"),
         }
     }
 
     fn share(&mut self, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
         let ticket = self.send_share(request);
-        self.share_answer(ticket).expect("an answer at once")
+        self.share_response(ticket).expect("an answer at once")
     }
 
     /// Takes the only requested state change.
@@ -104,7 +104,7 @@ impl CoordinatorFixture {
             self.effect();
             self.report(&[]);
         }
-        self.share_answer(ticket).expect("an answer")
+        self.share_response(ticket).expect("an answer")
     }
 
     fn delete_share(&mut self) -> RequestTicket {
@@ -112,8 +112,8 @@ impl CoordinatorFixture {
     }
 
     fn deleted(&mut self, ticket: RequestTicket) -> Option<ErrorCode> {
-        match self.answer(ticket)? {
-            Answer::Delete(result) => Some(result.error_code),
+        match self.respond(ticket)? {
+            Reply::Delete(result) => Some(result.error_code),
             other => panic!("{other:?}"),
         }
     }
@@ -135,8 +135,8 @@ impl CoordinatorFixture {
     }
 
     fn altered(&mut self, ticket: RequestTicket) -> Option<AlterShareGroupOffsetsResponse> {
-        match self.answer(ticket)? {
-            Answer::AlterShareOffsets(answer) => Some(answer),
+        match self.respond(ticket)? {
+            Reply::AlterShareOffsets(response) => Some(response),
             other => panic!("{other:?}"),
         }
     }
@@ -153,8 +153,8 @@ impl CoordinatorFixture {
         &mut self,
         ticket: RequestTicket,
     ) -> Option<DeleteShareGroupOffsetsResponse> {
-        match self.answer(ticket)? {
-            Answer::DeleteShareOffsets(answer) => Some(answer),
+        match self.respond(ticket)? {
+            Reply::DeleteShareOffsets(response) => Some(response),
             other => panic!("{other:?}"),
         }
     }
@@ -162,7 +162,7 @@ impl CoordinatorFixture {
     /// Returns the number of partitions that have an offset.
     fn known_partitions(&mut self) -> usize {
         match self.ask(GroupRequest::SharePartitions(GROUP.into())) {
-            Answer::SharePartitions(known) => known.0.iter().map(|(_, it)| it.len()).sum(),
+            Reply::SharePartitions(known) => known.0.iter().map(|(_, it)| it.len()).sum(),
             other => panic!("{other:?}"),
         }
     }
@@ -170,10 +170,10 @@ impl CoordinatorFixture {
 
 /// The assignment must not come a heartbeat late, nor before the partitions have a state.
 #[test]
-fn a_member_gets_its_partitions_with_the_first_answer() {
+fn a_member_gets_its_partitions_with_the_first_response() {
     let mut world = group(&[("t", 3), ("other", 1)]);
     let ticket = world.send_share(share_join("a", &["t", "absent"]));
-    assert!(world.share_answer(ticket).is_none(), "an answer before the partitions have a state");
+    assert!(world.share_response(ticket).is_none(), "an answer before the partitions have a state");
     let effect = world.effect();
     let expected = of("t", &[0, 1, 2]).unwrap();
     let expected = expected
@@ -181,36 +181,36 @@ fn a_member_gets_its_partitions_with_the_first_answer() {
         .map(|(topic, index)| (TopicIdPartition::new(topic, PartitionIndex(index)), None));
     assert_eq!(starts(&effect), expected.collect());
     world.report(&[]);
-    let answer = world.share_answer(ticket).unwrap();
-    assert_eq!((answer.error_code, answer.member_epoch), (ErrorCode::NONE, 2));
-    assert_eq!(answer.member_id.as_deref(), Some("a"));
-    assert_eq!(told(&answer), of("t", &[0, 1, 2]));
+    let response = world.share_response(ticket).unwrap();
+    assert_eq!((response.error_code, response.member_epoch), (ErrorCode::NONE, 2));
+    assert_eq!(response.member_id.as_deref(), Some("a"));
+    assert_eq!(reported(&response), of("t", &[0, 1, 2]));
     // Nothing changes from now on.
     let written = world.written();
     let next = world.share(share_heartbeat("a", 2));
-    assert_eq!((next.member_epoch, told(&next)), (2, None));
+    assert_eq!((next.member_epoch, reported(&next)), (2, None));
     assert_eq!(world.written(), written);
     // A full request gets a full response.
     let full = ShareGroupHeartbeatRequest { member_epoch: 2, ..share_join("a", &["t", "absent"]) };
-    assert_eq!(told(&world.share(full)), of("t", &[0, 1, 2]));
+    assert_eq!(reported(&world.share(full)), of("t", &[0, 1, 2]));
 }
 
 /// A topic that already has a state in the group is assigned immediately and not initialised again.
 #[test]
 fn members_share_what_has_a_state() {
     let mut world = group(&[("t", 2)]);
-    assert_eq!(told(&world.share_joined("a", &["t"])), of("t", &[0, 1]));
+    assert_eq!(reported(&world.share_joined("a", &["t"])), of("t", &[0, 1]));
     world.pass(2_000);
-    let answer = world.share(share_join("b", &["t"]));
-    assert_eq!(told(&answer).unwrap().len(), 1);
-    assert_eq!(answer.member_epoch, 3);
+    let response = world.share(share_join("b", &["t"]));
+    assert_eq!(reported(&response).unwrap().len(), 1);
+    assert_eq!(response.member_epoch, 3);
     // There is no revocation: the other one moves on with its next heartbeat.
     let moved = world.share(share_heartbeat("a", 2));
-    assert_eq!((moved.member_epoch, told(&moved).unwrap().len()), (3, 1));
-    assert_ne!(told(&moved), told(&answer));
+    assert_eq!((moved.member_epoch, reported(&moved).unwrap().len()), (3, 1));
+    assert_ne!(reported(&moved), reported(&response));
     // More members than partitions: each still has one.
     world.pass(2_000);
-    assert_eq!(told(&world.share(share_join("c", &["t"]))).unwrap().len(), 1);
+    assert_eq!(reported(&world.share(share_join("c", &["t"]))).unwrap().len(), 1);
 }
 
 /// Rejects heartbeats of removed members and incomplete join requests.
@@ -227,9 +227,9 @@ fn heartbeats_are_checked_in_kafkas_order() {
         ShareGroupHeartbeatRequest { rack_id: Some("".into()), ..full.clone() },
         ShareGroupHeartbeatRequest { subscribed_topic_names: Some(Vec::new()), ..full.clone() },
     ] {
-        let answer = world.share(request.clone());
-        assert_eq!(answer.error_code, ErrorCode::INVALID_REQUEST, "{request:?}");
-        assert!(answer.error_message.is_some());
+        let response = world.share(request.clone());
+        assert_eq!(response.error_code, ErrorCode::INVALID_REQUEST, "{request:?}");
+        assert!(response.error_message.is_some());
     }
     for epoch in [1, -1] {
         let code = world.share(share_heartbeat("a", epoch)).error_code;
@@ -251,8 +251,8 @@ fn a_full_group_takes_no_more_members() {
     settings.share.membership.max_size = 1;
     let mut world = CoordinatorFixture::with_topics(settings, &[("t", 1)]);
     world.share_joined("a", &["t"]);
-    let refused = world.share(share_join("b", &["t"]));
-    assert_eq!(refused.error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
+    let rejected = world.share(share_join("b", &["t"]));
+    assert_eq!(rejected.error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
     assert_eq!(world.share(share_heartbeat("a", 2)).error_code, ErrorCode::NONE);
 }
 
@@ -264,8 +264,8 @@ fn only_the_previous_epoch_is_accepted_again() {
     for (id, epoch) in [("b", 3), ("c", 4)] {
         world.pass(2_000);
         world.share(share_join(id, &["t"]));
-        let answer = world.share(share_heartbeat("a", epoch - 1));
-        assert_eq!(answer.member_epoch, epoch);
+        let response = world.share(share_heartbeat("a", epoch - 1));
+        assert_eq!(response.member_epoch, epoch);
     }
     // The last response was lost, several times.
     for _ in 0..3 {
@@ -284,27 +284,27 @@ fn new_partitions_are_read_from_their_first_record() {
     let mut topics = Topics::new(&[("t", 1)]);
     topics.grow("t", 3);
     world.topics = Arc::new(topics.image.clone());
-    let answer = world.share(share_heartbeat("a", 2));
-    assert!(answer.heartbeat_interval_ms <= 100, "{answer:?}");
+    let response = world.share(share_heartbeat("a", 2));
+    assert!(response.heartbeat_interval_ms <= 100, "{response:?}");
     let topic = incarnation("t", 0);
     let new =
         [1, 2].map(|index| (TopicIdPartition::new(topic, PartitionIndex(index)), Some(Offset(0))));
     assert_eq!(starts(&world.effect()), BTreeMap::from(new));
     world.report(&[]);
     world.pass(100);
-    let answer = world.share(share_heartbeat("a", 2));
-    assert_eq!(told(&answer), of("t", &[0, 1, 2]));
+    let response = world.share(share_heartbeat("a", 2));
+    assert_eq!(reported(&response), of("t", &[0, 1, 2]));
     // A new topic of the same name is another topic.
     topics.remove("t");
     topics.grow("t", 1);
     world.topics = Arc::new(topics.image.clone());
-    world.share(share_heartbeat("a", answer.member_epoch));
+    world.share(share_heartbeat("a", response.member_epoch));
     let again = TopicIdPartition::new(incarnation("t", 1), PartitionIndex(0));
     assert_eq!(starts(&world.effect()), BTreeMap::from([(again, None)]));
     world.report(&[]);
     world.pass(100);
-    let answer = world.share(share_heartbeat("a", answer.member_epoch));
-    assert_eq!(told(&answer), Some(vec![(incarnation("t", 1), 0)]));
+    let response = world.share(share_heartbeat("a", response.member_epoch));
+    assert_eq!(reported(&response), Some(vec![(incarnation("t", 1), 0)]));
     world.ask(GroupRequest::TopicsDeleted(vec!["t".into()]));
     assert_eq!(world.known_partitions(), 1, "the deleted topic is still known");
 }
@@ -318,30 +318,30 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     let effect = world.effect();
     let place = *starts(&effect).keys().next().unwrap();
     world.report(&[(place, ErrorCode::COORDINATOR_NOT_AVAILABLE)]);
-    let answer = world.share_answer(ticket).unwrap();
-    assert_eq!((answer.error_code, told(&answer)), (ErrorCode::NONE, Some(Vec::new())));
-    assert!(answer.heartbeat_interval_ms <= 100, "{answer:?}");
-    world.share(share_heartbeat("a", answer.member_epoch));
+    let response = world.share_response(ticket).unwrap();
+    assert_eq!((response.error_code, reported(&response)), (ErrorCode::NONE, Some(Vec::new())));
+    assert!(response.heartbeat_interval_ms <= 100, "{response:?}");
+    world.share(share_heartbeat("a", response.member_epoch));
     assert!(world.effects.is_empty(), "it is tried again without a pause");
     world.pass(1_000);
-    world.share(share_heartbeat("a", answer.member_epoch));
+    world.share(share_heartbeat("a", response.member_epoch));
     assert_eq!(starts(&world.effect()), BTreeMap::from([(place, None)]));
     world.report(&[]);
     world.pass(100);
-    let next = world.share(share_heartbeat("a", answer.member_epoch));
-    assert_eq!(told(&next), of("t", &[0]));
+    let next = world.share(share_heartbeat("a", response.member_epoch));
+    assert_eq!(reported(&next), of("t", &[0]));
 
     // Without any report, it gets a response after a timeout.
     let mut world = group(&[("t", 1)]);
     let ticket = world.send_share(share_join("a", &["t"]));
     world.pass(4_999);
-    assert!(world.share_answer(ticket).is_none());
+    assert!(world.share_response(ticket).is_none());
     world.pass(1);
-    let answer = world.share_answer(ticket).unwrap();
-    assert_eq!(told(&answer), Some(Vec::new()));
+    let response = world.share_response(ticket).unwrap();
+    assert_eq!(reported(&response), Some(Vec::new()));
     world.report(&[]);
     world.pass(100);
-    assert_eq!(told(&world.share(share_heartbeat("a", answer.member_epoch))), of("t", &[0]));
+    assert_eq!(reported(&world.share(share_heartbeat("a", response.member_epoch))), of("t", &[0]));
 }
 
 /// A failover at the wrong moment must not leave partitions without a state.
@@ -354,20 +354,20 @@ fn another_coordinator_creates_what_is_missing() {
     let ticket = world.send_share(share_join("a", &["t"]));
     assert_eq!(starts(&world.effect()).len(), 1);
     world.report(&[]);
-    assert_eq!(told(&world.share_answer(ticket).unwrap()), of("t", &[0]));
+    assert_eq!(reported(&world.share_response(ticket).unwrap()), of("t", &[0]));
     world.crash();
-    let answer = world.share(share_heartbeat("a", 2));
-    assert_eq!((answer.error_code, answer.member_epoch), (ErrorCode::NONE, 2));
+    let response = world.share(share_heartbeat("a", 2));
+    assert_eq!((response.error_code, response.member_epoch), (ErrorCode::NONE, 2));
     assert!(world.effects.is_empty());
 }
 
 /// A group whose first record cannot be written must still accept members later.
 #[test]
-fn a_refused_record_does_not_block_the_group() {
+fn a_rejected_record_does_not_block_the_group() {
     let mut world = group(&[("t", 1)]);
     assert!(world.send_with_failing_appends(join_request("a")).is_none());
     assert!(world.effects.is_empty(), "a state was created for a record that does not exist");
-    assert_eq!(told(&world.share_joined("a", &["t"])), of("t", &[0]));
+    assert_eq!(reported(&world.share_joined("a", &["t"])), of("t", &[0]));
 }
 
 fn join_request(id: &str) -> GroupRequest {
@@ -381,10 +381,10 @@ fn a_silent_member_is_removed() {
     world.pass(2_000);
     world.share(share_join("b", &["t"]));
     world.pass(42_000);
-    assert_eq!(told(&world.share(share_heartbeat("b", 3))), None);
+    assert_eq!(reported(&world.share(share_heartbeat("b", 3))), None);
     world.pass(2_000);
     assert_eq!(world.share(share_heartbeat("a", 2)).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
-    assert_eq!(told(&world.share(share_heartbeat("b", 3))), of("t", &[0, 1]));
+    assert_eq!(reported(&world.share(share_heartbeat("b", 3))), of("t", &[0, 1]));
     // A new coordinator gives each member a whole session, and tries again if it cannot write.
     world.pass(44_000);
     world.crash();
@@ -462,8 +462,8 @@ fn a_deserted_group_expires_if_a_limit_is_set() {
 fn groups_of_other_types_stay_what_they_are() {
     let mut world = CoordinatorFixture::new();
     world.stable(1);
-    let refused = world.share(share_join("a", &["t"]));
-    assert_eq!(refused.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    let rejected = world.share(share_join("a", &["t"]));
+    assert_eq!(rejected.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
 
     let mut world = group(&[("t", 1)]);
     world.share_joined("a", &["t"]);
@@ -478,8 +478,8 @@ fn groups_of_other_types_stay_what_they_are() {
         ..Default::default()
     };
     let commit = GroupRequest::Commit(GroupRequestContext::default(), commit);
-    let Answer::Commit(answer) = world.ask(commit) else { panic!("no commit") };
-    assert_eq!(answer[0].1[0].1, ErrorCode::GROUP_ID_NOT_FOUND);
+    let Reply::Commit(response) = world.ask(commit) else { panic!("no commit") };
+    assert_eq!(response[0].1[0].1, ErrorCode::GROUP_ID_NOT_FOUND);
     let joining = world.send_join(&super::world::JoiningMember::new());
     let joined = world.joined(joining).unwrap();
     assert_eq!(joined.error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
@@ -510,9 +510,9 @@ fn offsets_are_set_while_nobody_reads() {
     let expected = BTreeMap::from([(place, Some(Offset(7))), (other, None)]);
     assert_eq!((state_epoch, starts), (2, expected));
     world.report(&[]);
-    let codes = |answer: AlterShareGroupOffsetsResponse| -> Vec<ErrorCode> {
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        answer.responses[0].partitions.iter().map(|it| it.error_code).collect()
+    let codes = |response: AlterShareGroupOffsetsResponse| -> Vec<ErrorCode> {
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        response.responses[0].partitions.iter().map(|it| it.error_code).collect()
     };
     let expected =
         [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::INVALID_REQUEST];
@@ -523,10 +523,10 @@ fn offsets_are_set_while_nobody_reads() {
     let effect = world.effect();
     assert!(matches!(effect.change, ShareStatesChange::Create { state_epoch: 3, .. }));
     world.report(&[(place, ErrorCode::COORDINATOR_NOT_AVAILABLE)]);
-    let answer = world.altered(ticket).unwrap();
-    assert_eq!(codes(answer), [ErrorCode::COORDINATOR_NOT_AVAILABLE]);
+    let response = world.altered(ticket).unwrap();
+    assert_eq!(codes(response), [ErrorCode::COORDINATOR_NOT_AVAILABLE]);
     assert_eq!(world.known_partitions(), 2, "it keeps the offset that it had");
-    assert_eq!(told(&world.share(share_join("a", &["t"]))), of("t", &[0, 1]));
+    assert_eq!(reported(&world.share(share_join("a", &["t"]))), of("t", &[0, 1]));
     let ticket = world.alter("t", &[(0, 1)]);
     assert_eq!(world.altered(ticket).unwrap().error_code, ErrorCode::NON_EMPTY_GROUP);
 }
@@ -536,19 +536,19 @@ fn offsets_are_set_while_nobody_reads() {
 fn offsets_of_topics_are_deleted() {
     let mut world = group(&[("t", 2), ("u", 1)]);
     let ticket = world.delete_share_offsets(&["t"]);
-    let answer = world.offsets_deleted(ticket).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    let response = world.offsets_deleted(ticket).unwrap();
+    assert_eq!(response.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     world.share_joined("a", &["t", "u"]);
     let ticket = world.delete_share_offsets(&["t"]);
-    let answer = world.offsets_deleted(ticket).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::NON_EMPTY_GROUP);
+    let response = world.offsets_deleted(ticket).unwrap();
+    assert_eq!(response.error_code, ErrorCode::NON_EMPTY_GROUP);
     world.share(share_heartbeat("a", -1));
     let ticket = world.delete_share_offsets(&["t", "t", "absent"]);
     let ShareStatesChange::Delete(deleted) = world.effect().change else { panic!("no deletion") };
     assert_eq!(deleted.len(), 2);
     world.report(&[]);
-    let answer = world.offsets_deleted(ticket).unwrap();
-    let codes: Vec<ErrorCode> = answer.responses.iter().map(|topic| topic.error_code).collect();
+    let response = world.offsets_deleted(ticket).unwrap();
+    let codes: Vec<ErrorCode> = response.responses.iter().map(|topic| topic.error_code).collect();
     assert_eq!(codes, [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
     assert_eq!(world.known_partitions(), 1);
     // The group starts the topic from scratch, according to its settings.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use milena_cluster::coordinator::RequestTicket;
 use milena_cluster::group::{
-    Answer, GroupRequest, GroupSettings, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
+    GroupRequest, GroupSettings, Reply, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
 use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatResponse;
 use milena_protocol::error_code::ErrorCode;
@@ -18,7 +18,7 @@ use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 use milena_seeds::Rng;
 
-use super::share::{share_heartbeat, share_join, told};
+use super::share::{reported, share_heartbeat, share_join};
 use super::world::{CoordinatorFixture, GROUP};
 use crate::consumer_topics::Topics;
 use crate::simulation::{self, Outcome, Report, quietly};
@@ -27,7 +27,7 @@ const SEEDS: u64 = 100;
 const BAD_STEPS: usize = 150;
 const MAX_MEMBERS: usize = 6;
 /// How long a client waits for a response.
-const PATIENCE_MS: u64 = 3_000;
+const TIMEOUT_MS: u64 = 3_000;
 /// The time allowed for recovery: a session timeout plus a few heartbeats.
 const HEALING_MS: u64 = 90_000;
 const SUBSCRIPTIONS: [&[&str]; 4] = [&["t"], &["t", "u"], &["u"], &["u", "v"]];
@@ -41,7 +41,7 @@ struct ShareConsumer {
     /// Whether its next request names its topics, although it does not join.
     says_all: bool,
     /// Its in-flight request, and the deadline for it.
-    asked: Option<(RequestTicket, u64)>,
+    requested: Option<(RequestTicket, u64)>,
 }
 
 struct ShareGroupSimulation {
@@ -130,7 +130,7 @@ impl ShareGroupSimulation {
                     read: BTreeSet::new(),
                     next_at: self.now(),
                     says_all: false,
-                    asked: None,
+                    requested: None,
                 });
             }
             4 if at < self.consumers.len() => {
@@ -148,7 +148,7 @@ impl ShareGroupSimulation {
                 self.world.crash();
                 for consumer in &mut self.consumers {
                     // Its response may have been lost with the connection.
-                    consumer.says_all |= consumer.asked.take().is_some();
+                    consumer.says_all |= consumer.requested.take().is_some();
                 }
                 // The requested changes may still be applied, without any report.
                 for (_, effect) in std::mem::take(&mut self.under_way) {
@@ -212,7 +212,7 @@ impl ShareGroupSimulation {
     fn step(&mut self) -> Result<(), String> {
         self.report.steps += 1;
         let done_at = self.under_way.iter().map(|(at, _)| *at).min().unwrap_or(u64::MAX);
-        let beats = self.consumers.iter().map(|consumer| match consumer.asked {
+        let beats = self.consumers.iter().map(|consumer| match consumer.requested {
             Some((_, until)) => until.min(self.now() + 10),
             None => consumer.next_at,
         });
@@ -224,7 +224,7 @@ impl ShareGroupSimulation {
         if done_at <= beats_at {
             return self.finish_change(done_at);
         }
-        match self.consumers.get(who).map(|consumer| consumer.asked) {
+        match self.consumers.get(who).map(|consumer| consumer.requested) {
             Some(Some((ticket, until))) => self.look(who, ticket, until),
             Some(None) => {
                 self.beat(who);
@@ -251,7 +251,7 @@ impl ShareGroupSimulation {
         if self.goes_wrong(30) {
             self.meet("append refused");
             self.world.send_with_failing_appends(report);
-        } else if self.world.ask(report) != Answer::ShareStatesChanged {
+        } else if self.world.ask(report) != Reply::ShareStatesChanged {
             return Err("a report has another answer".into());
         }
         self.collect();
@@ -262,7 +262,7 @@ impl ShareGroupSimulation {
         let (now, is_lost) = (self.now(), self.goes_wrong(60));
         let Some(consumer) = self.consumers.get_mut(at) else { return };
         if is_lost {
-            consumer.next_at = now + PATIENCE_MS;
+            consumer.next_at = now + TIMEOUT_MS;
             consumer.says_all = true;
             return self.meet("request lost");
         }
@@ -274,40 +274,40 @@ impl ShareGroupSimulation {
         }
         let ticket = self.world.send_share(request);
         if let Some(consumer) = self.consumers.get_mut(at) {
-            consumer.asked = Some((ticket, now + PATIENCE_MS));
+            consumer.requested = Some((ticket, now + TIMEOUT_MS));
         }
         self.collect();
     }
 
     fn look(&mut self, at: usize, ticket: RequestTicket, until: u64) -> Result<(), String> {
         let (now, is_lost) = (self.now(), self.goes_wrong(60));
-        let answer = self.world.share_answer(ticket);
+        let response = self.world.share_response(ticket);
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
-        match answer {
+        match response {
             None if until > now => return Ok(()),
             None => {
-                (consumer.asked, consumer.says_all) = (None, true);
+                (consumer.requested, consumer.says_all) = (None, true);
                 consumer.next_at = now;
                 self.meet("gave up");
             }
             Some(_) if is_lost => {
-                (consumer.asked, consumer.says_all) = (None, true);
-                consumer.next_at = now + PATIENCE_MS;
+                (consumer.requested, consumer.says_all) = (None, true);
+                consumer.next_at = now + TIMEOUT_MS;
                 self.meet("answer lost");
             }
-            Some(answer) => {
-                consumer.asked = None;
-                self.hear(at, &answer)?;
+            Some(response) => {
+                consumer.requested = None;
+                self.receive(at, &response)?;
             }
         }
         Ok(())
     }
 
-    fn hear(&mut self, at: usize, answer: &ShareGroupHeartbeatResponse) -> Result<(), String> {
+    fn receive(&mut self, at: usize, response: &ShareGroupHeartbeatResponse) -> Result<(), String> {
         let now = self.now();
         let Some(consumer) = self.consumers.get_mut(at) else { return Ok(()) };
-        let code = answer.error_code;
-        let line = format!("{} {} -> {answer:?}", consumer.id, consumer.epoch);
+        let code = response.error_code;
+        let line = format!("{} {} -> {response:?}", consumer.id, consumer.epoch);
         if !code.is_none() {
             consumer.epoch = 0;
             consumer.read.clear();
@@ -320,12 +320,12 @@ impl ShareGroupSimulation {
             });
             return Ok(());
         }
-        if answer.member_epoch < consumer.epoch {
+        if response.member_epoch < consumer.epoch {
             return Err(format!("the epoch of {} decreased", consumer.id));
         }
-        consumer.epoch = answer.member_epoch;
-        consumer.next_at = now + u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0).max(1);
-        if let Some(read) = told(answer) {
+        consumer.epoch = response.member_epoch;
+        consumer.next_at = now + u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(1);
+        if let Some(read) = reported(response) {
             consumer.read = read.into_iter().collect();
             if !consumer.read.is_subset(&self.states) {
                 return Err(format!("{} reads a partition without a state", consumer.id));

@@ -97,16 +97,16 @@ impl ClassicGroupSimulation {
             }
             MemberPhase::Joining(ticket) => match world.joined(ticket) {
                 None => client.phase = MemberPhase::Joining(ticket),
-                Some(answer) if answer.error_code.is_none() => {
-                    client.joiner.id = answer.member_id.to_string();
+                Some(response) if response.error_code.is_none() => {
+                    client.joiner.id = response.member_id.to_string();
                     // Other members may have seen a later generation, but not this one.
-                    assert!(answer.generation_id >= client.newest, "the generation decreased");
-                    client.newest = answer.generation_id;
-                    self.newest = self.newest.max(answer.generation_id);
-                    let ids = answer.members.iter().map(|member| member.member_id.to_string());
-                    client.phase = MemberPhase::Joined(answer.generation_id, ids.collect());
+                    assert!(response.generation_id >= client.newest, "the generation decreased");
+                    client.newest = response.generation_id;
+                    self.newest = self.newest.max(response.generation_id);
+                    let ids = response.members.iter().map(|member| member.member_id.to_string());
+                    client.phase = MemberPhase::Joined(response.generation_id, ids.collect());
                 }
-                Some(answer) => after(client, answer.error_code, answer.member_id.as_str()),
+                Some(response) => after(client, response.error_code, response.member_id.as_str()),
             },
             MemberPhase::Joined(generation, ids) => {
                 let parts: Vec<(String, String)> =
@@ -117,12 +117,12 @@ impl ClassicGroupSimulation {
             }
             MemberPhase::Syncing(ticket, generation) => match world.synced(ticket) {
                 None => client.phase = MemberPhase::Syncing(ticket, generation),
-                Some(answer) if answer.error_code.is_none() => {
-                    let part = String::from_utf8(answer.assignment.to_vec()).unwrap();
+                Some(response) if response.error_code.is_none() => {
+                    let part = String::from_utf8(response.assignment.to_vec()).unwrap();
                     self.own(index, generation, part);
                     self.clients[index].phase = MemberPhase::Stable(generation);
                 }
-                Some(answer) => after(client, answer.error_code, ""),
+                Some(response) => after(client, response.error_code, ""),
             },
             MemberPhase::Stable(generation) => {
                 let code = world.heartbeat(&client.joiner.id, generation);

@@ -10,7 +10,7 @@ use milena_cluster::coordinator::{
     ReplayedRecord, RequestTicket,
 };
 use milena_cluster::group::{
-    Answer, GroupCoordinator, GroupEffect, GroupRequest, GroupRequestContext, GroupSettings,
+    GroupCoordinator, GroupEffect, GroupRequest, GroupRequestContext, GroupSettings, Reply,
     ShareStatesEffect,
 };
 use milena_cluster::metadata::image::MetadataImage;
@@ -53,7 +53,7 @@ pub struct CoordinatorFixture {
     log: Vec<LoggedEntry>,
     now_ms: u64,
     next: u64,
-    answers: BTreeMap<RequestTicket, Answer>,
+    responses: BTreeMap<RequestTicket, Reply>,
     /// Share state changes that have not been applied yet.
     pub effects: Vec<ShareStatesEffect>,
     /// Whether appends fail.
@@ -86,7 +86,7 @@ impl CoordinatorFixture {
             log: Vec::new(),
             now_ms: BEGIN_MS,
             next: 0,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             effects: Vec::new(),
             appends_fail: false,
             bug: CoordinatorBug::None,
@@ -116,7 +116,7 @@ impl CoordinatorFixture {
         let (mut outputs, now) = (Vec::new(), self.now());
         self.coordinator.on_metadata_update(&self.topics);
         step(&mut self.coordinator, now, &mut outputs);
-        let mut is_refused = false;
+        let mut is_rejected = false;
         for output in outputs {
             match output {
                 CoordinatorOutput::Append(append) if self.appends_fail => {
@@ -124,10 +124,10 @@ impl CoordinatorFixture {
                         self.appends_fail = false;
                         return self.crash();
                     }
-                    is_refused = true;
+                    is_rejected = true;
                 }
                 // The driver responds with the error instead.
-                CoordinatorOutput::Answer(..) if is_refused => {}
+                CoordinatorOutput::Reply(..) if is_rejected => {}
                 CoordinatorOutput::Append(append) => {
                     for record in append.records {
                         let offset = Offset(self.log.len() as i64);
@@ -137,10 +137,10 @@ impl CoordinatorFixture {
                         }
                     }
                 }
-                CoordinatorOutput::Answer(ticket, answer) => {
-                    assert!(self.answers.insert(ticket, answer).is_none(), "one answer each");
+                CoordinatorOutput::Reply(ticket, response) => {
+                    assert!(self.responses.insert(ticket, response).is_none(), "one answer each");
                 }
-                CoordinatorOutput::Effect(_) if is_refused => {}
+                CoordinatorOutput::Effect(_) if is_rejected => {}
                 CoordinatorOutput::Effect(GroupEffect::ChangeShareStates(effect)) => {
                     self.effects.push(effect);
                 }
@@ -158,23 +158,23 @@ impl CoordinatorFixture {
     }
 
     /// Takes the response to a request, if there is one.
-    pub fn answer(&mut self, ticket: RequestTicket) -> Option<Answer> {
-        self.answers.remove(&ticket)
+    pub fn respond(&mut self, ticket: RequestTicket) -> Option<Reply> {
+        self.responses.remove(&ticket)
     }
 
     /// Sends a request that gets an immediate response.
-    pub fn ask(&mut self, request: GroupRequest) -> Answer {
+    pub fn ask(&mut self, request: GroupRequest) -> Reply {
         let ticket = self.send(request);
-        self.answer(ticket).expect("an answer at once")
+        self.respond(ticket).expect("an answer at once")
     }
 
     /// Sends a request while appends fail. Responses that depend on the append are not sent, and
     /// the coordinator is rebuilt if necessary.
-    pub fn send_with_failing_appends(&mut self, request: GroupRequest) -> Option<Answer> {
+    pub fn send_with_failing_appends(&mut self, request: GroupRequest) -> Option<Reply> {
         self.appends_fail = true;
         let ticket = self.send(request);
         self.appends_fail = false;
-        self.answer(ticket)
+        self.respond(ticket)
     }
 
     /// Lets time pass while appends fail.
@@ -275,8 +275,8 @@ impl CoordinatorFixture {
     }
 
     pub fn joined(&mut self, ticket: RequestTicket) -> Option<JoinGroupResponse> {
-        match self.answer(ticket)? {
-            Answer::Join(response) => Some(response),
+        match self.respond(ticket)? {
+            Reply::Join(response) => Some(response),
             other => panic!("{other:?}"),
         }
     }
@@ -313,8 +313,8 @@ impl CoordinatorFixture {
     }
 
     pub fn synced(&mut self, ticket: RequestTicket) -> Option<SyncGroupResponse> {
-        match self.answer(ticket)? {
-            Answer::Sync(response) => Some(response),
+        match self.respond(ticket)? {
+            Reply::Sync(response) => Some(response),
             other => panic!("{other:?}"),
         }
     }
@@ -327,7 +327,7 @@ impl CoordinatorFixture {
             group_instance_id: None,
         };
         match self.ask(GroupRequest::Heartbeat(request)) {
-            Answer::Heartbeat(response) => self.bug.told(response.error_code),
+            Reply::Heartbeat(response) => self.bug.reported(response.error_code),
             other => panic!("{other:?}"),
         }
     }
@@ -340,7 +340,7 @@ impl CoordinatorFixture {
             ..Default::default()
         };
         match self.ask(GroupRequest::Leave(request)) {
-            Answer::Leave(response) => response.members[0].error_code,
+            Reply::Leave(response) => response.members[0].error_code,
             other => panic!("{other:?}"),
         }
     }
@@ -352,7 +352,7 @@ impl CoordinatorFixture {
     ) -> ConsumerGroupHeartbeatResponse {
         let request = self.beating(request);
         match self.ask(request) {
-            Answer::ConsumerHeartbeat(response) => response,
+            Reply::ConsumerHeartbeat(response) => response,
             other => panic!("{other:?}"),
         }
     }
@@ -378,16 +378,16 @@ impl CoordinatorFixture {
         let mut members: Vec<JoiningMember> = (0..count).map(|_| JoiningMember::new()).collect();
         for member in &mut members {
             let ticket = self.send_join(member);
-            let told = self.joined(ticket).unwrap();
-            assert_eq!(told.error_code, ErrorCode::MEMBER_ID_REQUIRED);
-            member.id = told.member_id.to_string();
+            let reported = self.joined(ticket).unwrap();
+            assert_eq!(reported.error_code, ErrorCode::MEMBER_ID_REQUIRED);
+            member.id = reported.member_id.to_string();
         }
         let tickets: Vec<RequestTicket> =
             members.iter().map(|member| self.send_join(member)).collect();
-        let answers: Vec<JoinGroupResponse> =
+        let responses: Vec<JoinGroupResponse> =
             tickets.into_iter().map(|ticket| self.joined(ticket).unwrap()).collect();
-        let generation = answers[0].generation_id;
-        let leader = answers[0].leader.to_string();
+        let generation = responses[0].generation_id;
+        let leader = responses[0].leader.to_string();
         members.sort_by_key(|member| member.id != leader);
         let part =
             |(place, member): (usize, &JoiningMember)| (member.id.clone(), part(place, &member.id));
@@ -396,10 +396,10 @@ impl CoordinatorFixture {
             let parts = parts.iter().map(|(id, part)| (id.as_str(), part.clone()));
             let ticket = self.send_parts(&member.id, generation, parts.collect());
             let is_leader = member.id == leader;
-            assert_eq!(self.answers.contains_key(&ticket), is_leader, "the leader assigns");
-            self.answer(ticket);
+            assert_eq!(self.responses.contains_key(&ticket), is_leader, "the leader assigns");
+            self.respond(ticket);
         }
-        self.answers.clear();
+        self.responses.clear();
         (members, generation)
     }
 }
@@ -410,7 +410,7 @@ impl Default for CoordinatorFixture {
     }
 }
 
-type FixtureOutputs = Vec<CoordinatorOutput<Answer, GroupEffect>>;
+type FixtureOutputs = Vec<CoordinatorOutput<Reply, GroupEffect>>;
 
 fn replay(
     coordinator: &mut GroupCoordinator,

@@ -78,7 +78,7 @@ impl Node {
 
     /// Appends records without a decision, such as the first ones of a cluster.
     pub fn append(&mut self, records: Vec<MetadataRecord>) {
-        self.decide(|_| ControllerDecision { records, answer: () });
+        self.decide(|_| ControllerDecision { records, response: () });
     }
 
     /// Checks that the machines, the log and the image are consistent.

@@ -85,7 +85,7 @@ impl QuorumRules for OverlappingVoterChange {
 pub enum NoCorrelation {}
 
 impl QuorumRules for NoCorrelation {
-    fn is_answer(_: CorrelationId, _: CorrelationId) -> bool {
+    fn is_response(_: CorrelationId, _: CorrelationId) -> bool {
         true
     }
 }

@@ -29,7 +29,7 @@ use crate::simulation::Report;
 /// More ticks of a node than this in one millisecond are a busy loop.
 const SPINNING: u32 = 100;
 /// A run with more inputs than this is considered not to converge.
-const RESTLESS: u64 = 100_000;
+const MAX_STEPS_WITHOUT_SETTLING: u64 = 100_000;
 /// The time in milliseconds in which everything has to recover after the faults.
 const HEALING: u64 = 8_000;
 /// The longest delay of a late message or a slow sync in milliseconds.
@@ -54,9 +54,9 @@ struct Node<R> {
 /// A request that a node is handling.
 struct Call {
     /// The node that sent it; none for a client.
-    asker: Option<NodeId>,
+    requester: Option<NodeId>,
     /// The id under which the sender knows the receiver.
-    asked_as: NodeId,
+    requested_as: NodeId,
     correlation: CorrelationId,
     /// The vote that it requested, unless it is a pre-vote.
     vote: Option<(LeaderEpoch, ReplicaKey)>,
@@ -66,7 +66,7 @@ enum Event {
     Deliver {
         to: NodeId,
         from: Option<NodeId>,
-        asked_as: NodeId,
+        requested_as: NodeId,
         envelope: QuorumEnvelope,
     },
     /// A connection broke, and the peer may have stopped.
@@ -206,7 +206,7 @@ impl<R: QuorumRules> World<R> {
         let end = self.plan.length + HEALING;
         while self.now < end {
             self.advance()?;
-            if self.report.steps > RESTLESS {
+            if self.report.steps > MAX_STEPS_WITHOUT_SETTLING {
                 return Err("the messages multiply".into());
             }
         }
@@ -256,8 +256,8 @@ impl<R: QuorumRules> World<R> {
 
     fn happen(&mut self, event: Event) -> Result<(), Violation> {
         match event {
-            Event::Deliver { to, from, asked_as, envelope } => {
-                self.deliver(to, from, asked_as, envelope)
+            Event::Deliver { to, from, requested_as, envelope } => {
+                self.deliver(to, from, requested_as, envelope)
             }
             Event::Broken { node, peer, correlation, is_gone } => {
                 self.step(node, QuorumInput::Unanswered(peer, correlation))?;

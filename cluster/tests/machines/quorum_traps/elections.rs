@@ -16,11 +16,11 @@ use super::fixture::{MemberFixture, batches, follower, key, log, restored, state
 #[test]
 fn votes_of_others_do_not_lead_back_to_a_dead_leader() {
     let (mut member, _) = follower();
-    let asked = votes(&member.wait(Duration::from_millis(2400)));
+    let requested = votes(&member.wait(Duration::from_millis(2400)));
     assert_eq!(member.role(), "prospective");
-    assert_eq!(asked.iter().map(|(to, _)| to.0).collect::<Vec<_>>(), [1, 3]);
-    let refused = ResponseBody::Vote { granted: false };
-    let outputs = member.answer(&asked[1], 5, 1, ErrorCode::NONE, refused);
+    assert_eq!(requested.iter().map(|(to, _)| to.0).collect::<Vec<_>>(), [1, 3]);
+    let rejected = ResponseBody::Vote { granted: false };
+    let outputs = member.respond(&requested[1], 5, 1, ErrorCode::NONE, rejected);
     assert!(outputs.is_empty());
     assert_eq!(member.role(), "prospective", "one of three refusals decides nothing");
 }
@@ -28,24 +28,24 @@ fn votes_of_others_do_not_lead_back_to_a_dead_leader() {
 /// The first voter to lose the leader may be rejected by one that has not noticed yet and has a
 /// shorter log. Without a retry, no leader would be elected until the pre-vote times out.
 #[test]
-fn a_refused_pre_vote_is_repeated_before_the_next_ranks_election() {
+fn a_rejected_pre_vote_is_repeated_before_the_next_ranks_election() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
     member.step(QuorumInput::Gone(NodeId(1)));
     let slot = QuorumTimeouts::default().slot();
-    let mut asked = votes(&member.wait(slot * 3));
-    asked.retain(|(to, _)| *to == NodeId(3));
+    let mut requested = votes(&member.wait(slot * 3));
+    requested.retain(|(to, _)| *to == NodeId(3));
     assert_eq!(member.role(), "prospective");
     let no = || ResponseBody::Vote { granted: false };
-    assert!(member.answer(asked.last().unwrap(), 5, 1, ErrorCode::NONE, no()).is_empty());
+    assert!(member.respond(requested.last().unwrap(), 5, 1, ErrorCode::NONE, no()).is_empty());
     let mut again = votes(&member.wait(slot * 3 / 4));
     again.retain(|(to, _)| *to == NodeId(3));
     assert_eq!(again.len(), 1, "it is asked again, once so far");
     let yes = ResponseBody::Vote { granted: true };
-    let mut asked = votes(&member.answer(&again[0], 5, -1, ErrorCode::NONE, yes));
+    let mut requested = votes(&member.respond(&again[0], 5, -1, ErrorCode::NONE, yes));
     assert_eq!(member.role(), "candidate");
-    asked.retain(|(to, _)| *to == NodeId(3));
-    member.answer(&asked[0], 6, -1, ErrorCode::NONE, no());
+    requested.retain(|(to, _)| *to == NodeId(3));
+    member.respond(&requested[0], 6, -1, ErrorCode::NONE, no());
     let mut again = votes(&member.wait(slot * 3 / 4));
     again.retain(|(to, _)| *to == NodeId(3));
     assert!(again.is_empty(), "a vote is final and not requested again");
@@ -58,37 +58,37 @@ fn pre_vote_of_five() -> (MemberFixture, Vec<(NodeId, CorrelationId)>) {
     let mut member = MemberFixture::new(found);
     member.step(QuorumInput::Tick);
     member.step(QuorumInput::Gone(NodeId(1)));
-    let asked = votes(&member.wait(QuorumTimeouts::default().slot() * 5));
-    (member, asked)
+    let requested = votes(&member.wait(QuorumTimeouts::default().slot() * 5));
+    (member, requested)
 }
 
 /// Voters that lose the leader briefly, one after another, must not depose a leader that a majority
 /// can always reach.
 #[test]
 fn a_pre_vote_needs_a_majority_that_misses_the_leader_at_the_same_time() {
-    let (mut member, mut asked) = pre_vote_of_five();
+    let (mut member, mut requested) = pre_vote_of_five();
     for missing in [3, 4] {
         for voter in [3, 4] {
-            let ask = *asked.iter().rfind(|(to, _)| to.0 == voter).expect("all are asked");
+            let ask = *requested.iter().rfind(|(to, _)| to.0 == voter).expect("all are asked");
             let said = ResponseBody::Vote { granted: voter == missing };
-            member.answer(&ask, 5, 1, ErrorCode::NONE, said);
+            member.respond(&ask, 5, 1, ErrorCode::NONE, said);
             assert_eq!(member.role(), "prospective", "{missing} alone misses the leader");
         }
-        asked = votes(&member.wait(QuorumTimeouts::default().slot() * 3 / 4));
+        requested = votes(&member.wait(QuorumTimeouts::default().slot() * 3 / 4));
     }
 }
 
 /// An election must succeed even if responses take longer than the interval between two pre-votes.
 #[test]
 fn a_pre_vote_succeeds_on_a_slow_network() {
-    let (mut member, asked) = pre_vote_of_five();
+    let (mut member, requested) = pre_vote_of_five();
     let slot = QuorumTimeouts::default().slot();
     for (voter, later) in [(3, slot), (4, slot * 3 / 4)] {
         member.wait(later);
         assert_eq!(member.role(), "prospective", "before {voter} answers");
-        let ask = *asked.iter().rfind(|(to, _)| to.0 == voter).expect("all are asked");
+        let ask = *requested.iter().rfind(|(to, _)| to.0 == voter).expect("all are asked");
         let yes = ResponseBody::Vote { granted: true };
-        member.answer(&ask, 5, 1, ErrorCode::NONE, yes);
+        member.respond(&ask, 5, 1, ErrorCode::NONE, yes);
     }
     assert_eq!(member.role(), "candidate");
 }
@@ -100,17 +100,17 @@ fn a_split_vote_beside_a_dead_voter_is_over_at_once() {
     let (mut member, _) = follower();
     member.step(QuorumInput::Gone(NodeId(1)));
     let slot = QuorumTimeouts::default().slot();
-    let asked = votes(&member.wait(slot * 3));
-    let other = |asked: &[(NodeId, CorrelationId)], id: i32| {
-        *asked.iter().rfind(|(to, _)| *to == NodeId(id)).unwrap()
+    let requested = votes(&member.wait(slot * 3));
+    let other = |requested: &[(NodeId, CorrelationId)], id: i32| {
+        *requested.iter().rfind(|(to, _)| *to == NodeId(id)).unwrap()
     };
     let (yes, no) = (ResponseBody::Vote { granted: true }, ResponseBody::Vote { granted: false });
-    let asked = votes(&member.answer(&other(&asked, 3), 5, -1, ErrorCode::NONE, yes));
+    let requested = votes(&member.respond(&other(&requested, 3), 5, -1, ErrorCode::NONE, yes));
     assert_eq!(member.role(), "candidate");
-    let (node, correlation) = other(&asked, 1);
+    let (node, correlation) = other(&requested, 1);
     member.step(QuorumInput::Unanswered(node, correlation));
     assert_eq!(member.role(), "candidate", "the other one may still vote for it");
-    member.answer(&other(&asked, 3), 6, -1, ErrorCode::NONE, no);
+    member.respond(&other(&requested, 3), 6, -1, ErrorCode::NONE, no);
     assert_eq!(member.role(), "unattached");
     member.wait(slot * 3);
     assert_eq!(member.role(), "prospective", "it starts another election");
@@ -132,7 +132,7 @@ fn only_voters_of_a_new_cluster_start_elections_at_once() {
 
 /// Otherwise, a voter could vote twice in an epoch after a restart.
 #[test]
-fn a_vote_is_durable_before_the_answer() {
+fn a_vote_is_durable_before_the_response() {
     let mut member =
         MemberFixture::new(RestoredMember { log: log(5, 10), ..restored(2, &[1, 2, 3]) });
     let ask = |candidate: i32, end: i64| {
@@ -172,7 +172,7 @@ fn a_vote_is_durable_before_the_answer() {
 #[test]
 fn a_pre_vote_changes_nothing() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
     let pre_vote = QuorumRequest::Vote(VoteRequest {
         voter: key(2),
         candidate: key(3),

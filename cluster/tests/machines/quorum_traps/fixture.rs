@@ -103,7 +103,7 @@ impl MemberFixture {
         self.step(QuorumInput::Receive(QuorumEnvelope { peer: NodeId(from), correlation, message }))
     }
 
-    pub fn answer(
+    pub fn respond(
         &mut self,
         sent: &(NodeId, CorrelationId),
         epoch: i32,
@@ -140,13 +140,14 @@ impl MemberFixture {
         let mut outputs = self.wait(Duration::from_secs(4));
         for is_real in [false, true] {
             let sent = votes(&outputs);
-            let asked: Vec<_> = sent.iter().filter(|(to, _)| by.contains(&to.0)).copied().collect();
-            assert!(!asked.is_empty(), "no vote was requested, real: {is_real}");
+            let requested: Vec<_> =
+                sent.iter().filter(|(to, _)| by.contains(&to.0)).copied().collect();
+            assert!(!requested.is_empty(), "no vote was requested, real: {is_real}");
             let epoch = self.machine.epoch().0;
             outputs = Vec::new();
-            for sent in asked.iter().rev().take(by.len()) {
+            for sent in requested.iter().rev().take(by.len()) {
                 let granted = ResponseBody::Vote { granted: true };
-                outputs.extend(self.answer(sent, epoch, -1, ErrorCode::NONE, granted));
+                outputs.extend(self.respond(sent, epoch, -1, ErrorCode::NONE, granted));
             }
         }
         assert_eq!(self.role(), "leader");

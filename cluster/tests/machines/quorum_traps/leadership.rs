@@ -16,7 +16,7 @@ use super::fixture::{MemberFixture, batches, fetches, follower, key, log, restor
 #[test]
 fn a_follower_does_not_count_its_own_stall_as_silence_of_the_leader() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
     member.now += 10_000;
     member.step(QuorumInput::Stalled);
     let timeout = QuorumTimeouts::default().fetch_timeout;
@@ -42,18 +42,18 @@ fn a_leader_does_not_count_its_own_stall_as_silence_of_the_voters() {
 fn an_observer_looks_for_a_new_leader() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
     let mut member = MemberFixture::new(found);
-    let asked = fetches(&member.step(QuorumInput::Tick))[0];
-    let refused = ResponseBody::Fetch(QuorumFetchResult::Nothing);
+    let requested = fetches(&member.step(QuorumInput::Tick))[0];
+    let rejected = ResponseBody::Fetch(QuorumFetchResult::Nothing);
     let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    let outputs = member.answer(&asked, 5, 1, not_leader, refused.clone());
+    let outputs = member.respond(&requested, 5, 1, not_leader, rejected.clone());
     assert_eq!(fetches(&outputs)[0].0, NodeId(1), "it follows the leader that it was told of");
     // The leader never responds.
-    let asked: Vec<i32> =
+    let requested: Vec<i32> =
         fetches(&member.wait(Duration::from_secs(6))).iter().map(|(to, _)| to.0).collect();
-    assert!(asked.contains(&2) && asked.contains(&3), "asked {asked:?}");
+    assert!(requested.contains(&2) && requested.contains(&3), "asked {requested:?}");
     let now = fetches(&member.wait(Duration::from_secs(1)));
     let last = now.last().copied().expect("it keeps asking");
-    let outputs = member.answer(&last, 6, 3, ErrorCode::FENCED_LEADER_EPOCH, refused);
+    let outputs = member.respond(&last, 6, 3, ErrorCode::FENCED_LEADER_EPOCH, rejected);
     assert_eq!(member.machine.leader(), Some(NodeId(3)));
     assert_eq!(fetches(&outputs)[0].0, NodeId(3));
 }
@@ -64,10 +64,10 @@ fn an_observer_looks_for_a_new_leader() {
 fn a_restarted_leader_looks_for_the_new_one() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(1, &[1, 2, 3]) };
     let mut member = MemberFixture::new(found);
-    let asked = fetches(&member.step(QuorumInput::Tick))[0];
-    assert_eq!((member.role(), asked.0), ("resigned", NodeId(2)));
-    let refused = ResponseBody::Fetch(QuorumFetchResult::Nothing);
-    let outputs = member.answer(&asked, 6, 3, ErrorCode::FENCED_LEADER_EPOCH, refused);
+    let requested = fetches(&member.step(QuorumInput::Tick))[0];
+    assert_eq!((member.role(), requested.0), ("resigned", NodeId(2)));
+    let rejected = ResponseBody::Fetch(QuorumFetchResult::Nothing);
+    let outputs = member.respond(&requested, 6, 3, ErrorCode::FENCED_LEADER_EPOCH, rejected);
     assert_eq!(member.role(), "follower");
     assert_eq!(fetches(&outputs)[0].0, NodeId(3));
 }

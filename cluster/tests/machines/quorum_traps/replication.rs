@@ -17,13 +17,13 @@ use super::fixture::{
 
 /// A duplicate of an old response must not truncate committed records.
 #[test]
-fn a_stale_answer_truncates_nothing() {
+fn a_stale_response_truncates_nothing() {
     let (mut member, first) = follower();
     let diverging = ResponseBody::Fetch(QuorumFetchResult::Diverging {
         epoch: LeaderEpoch(4),
         end_offset: Offset(6),
     });
-    let taken = member.answer(&first, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 12, 5)]));
+    let taken = member.respond(&first, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 12, 5)]));
     assert!(
         matches!(taken[..], [QuorumOutput::Commit(Offset(4)), QuorumOutput::AppendReplicated(_)])
             || matches!(
@@ -32,10 +32,10 @@ fn a_stale_answer_truncates_nothing() {
             )
     );
     let second = fetches(&member.flush())[0];
-    assert!(member.answer(&first, 5, 1, ErrorCode::NONE, diverging.clone()).is_empty());
+    assert!(member.respond(&first, 5, 1, ErrorCode::NONE, diverging.clone()).is_empty());
     assert_eq!(member.machine.log_end_offset(), Offset(12));
     let other_peer = (NodeId(3), second.1);
-    assert!(member.answer(&other_peer, 5, 1, ErrorCode::NONE, diverging).is_empty());
+    assert!(member.respond(&other_peer, 5, 1, ErrorCode::NONE, diverging).is_empty());
 }
 
 /// A fetch that probes for a leader must not count unsynced records as replicated, since a power
@@ -44,11 +44,11 @@ fn a_stale_answer_truncates_nothing() {
 fn a_fetch_never_claims_unsynced_records() {
     let found = RestoredMember { state: state(5, 1), log: log(5, 10), ..restored(9, &[1, 2, 3]) };
     let mut member = MemberFixture::new(found);
-    let asked = fetches(&member.step(QuorumInput::Tick))[0];
+    let requested = fetches(&member.step(QuorumInput::Tick))[0];
     let nothing = ResponseBody::Fetch(QuorumFetchResult::Nothing);
-    let outputs = member.answer(&asked, 5, 1, ErrorCode::NOT_LEADER_OR_FOLLOWER, nothing);
+    let outputs = member.respond(&requested, 5, 1, ErrorCode::NOT_LEADER_OR_FOLLOWER, nothing);
     let fetch = fetches(&outputs)[0];
-    let outputs = member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 12, 5)]));
+    let outputs = member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 12, 5)]));
     assert!(fetches(&outputs).is_empty(), "not before the sync");
     let outputs = member.wait(Duration::from_secs(10));
     assert!(!fetches(&outputs).is_empty());
@@ -68,7 +68,7 @@ fn a_fetch_never_claims_unsynced_records() {
 #[should_panic(expected = "a snapshot above the high watermark")]
 fn no_snapshot_ends_above_the_high_watermark() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(12, vec![batch(10, 12, 5)]));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(12, vec![batch(10, 12, 5)]));
     assert_eq!(member.machine.high_watermark(), Some(Offset(10)), "the rest is not synced");
     let snapshot = SnapshotId { end_offset: Offset(12), epoch: LeaderEpoch(5) };
     member.step(QuorumInput::SnapshotTaken { newest: snapshot, base: Some(snapshot) });
@@ -95,7 +95,7 @@ fn a_replica_that_lags_a_little_is_served_from_the_log() {
 #[test]
 fn a_sync_from_before_a_truncation_does_not_count_after_it() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 14, 5)]));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(4, vec![batch(10, 14, 5)]));
     let before = member.machine.log().generation();
     let begin = BeginQuorumEpochRequest {
         voter: key(2),
@@ -109,10 +109,10 @@ fn a_sync_from_before_a_truncation_does_not_count_after_it() {
         epoch: LeaderEpoch(5),
         end_offset: Offset(8),
     });
-    let outputs = member.answer(&fetch, 6, 3, ErrorCode::NONE, diverging);
+    let outputs = member.respond(&fetch, 6, 3, ErrorCode::NONE, diverging);
     assert!(outputs.contains(&QuorumOutput::Truncate(Offset(8), LogGeneration(before.0 + 1))));
     let fetch = fetches(&outputs)[0];
-    member.answer(&fetch, 6, 3, ErrorCode::NONE, batches(4, vec![batch(8, 14, 6)]));
+    member.respond(&fetch, 6, 3, ErrorCode::NONE, batches(4, vec![batch(8, 14, 6)]));
     let outputs = member.step(QuorumInput::Flushed(before, Offset(14)));
     assert!(fetches(&outputs).is_empty());
     assert_eq!(member.machine.log().flushed(), Offset(8));
@@ -140,17 +140,17 @@ fn a_snapshot_replaces_a_log_that_is_too_short() {
     let (mut member, fetch) = follower();
     let snapshot = SnapshotId { end_offset: Offset(50), epoch: LeaderEpoch(5) };
     let needed = ResponseBody::Fetch(QuorumFetchResult::Snapshot(snapshot));
-    let outputs = member.answer(&fetch, 5, 1, ErrorCode::NONE, needed);
+    let outputs = member.respond(&fetch, 5, 1, ErrorCode::NONE, needed);
     let is_piece = |request: &QuorumRequest| matches!(request, QuorumRequest::FetchSnapshot(_));
     let mut piece = sent(&outputs, is_piece)[0];
     let body = |position: u64, bytes: &'static [u8]| {
         let bytes = Bytes::from_static(bytes);
         ResponseBody::FetchSnapshot(SnapshotChunk { snapshot, size: 7, position, bytes })
     };
-    let outputs = member.answer(&piece, 5, 1, ErrorCode::NONE, body(0, b"snap"));
+    let outputs = member.respond(&piece, 5, 1, ErrorCode::NONE, body(0, b"snap"));
     assert!(matches!(outputs[0], QuorumOutput::WriteSnapshot(_, 0, _)));
     piece = sent(&outputs, is_piece)[0];
-    let outputs = member.answer(&piece, 5, 1, ErrorCode::NONE, body(4, b"hot"));
+    let outputs = member.respond(&piece, 5, 1, ErrorCode::NONE, body(4, b"hot"));
     assert!(matches!(outputs[0], QuorumOutput::WriteSnapshot(_, 4, _)));
     assert_eq!(outputs[1], QuorumOutput::InstallSnapshot(snapshot));
     let membership = QuorumMembership { kraft_version: 1, voters: voters(&[1, 2]) };

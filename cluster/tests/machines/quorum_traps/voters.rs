@@ -32,20 +32,20 @@ fn errors(outputs: &[QuorumOutput]) -> Vec<ErrorCode> {
 #[test]
 fn a_removed_voter_becomes_an_observer() {
     let (mut member, _) = follower();
-    let asked = votes(&member.wait(Duration::from_millis(2400)));
+    let requested = votes(&member.wait(Duration::from_millis(2400)));
     assert_eq!(member.role(), "prospective");
-    let refused = ResponseBody::Vote { granted: false };
-    let outputs = member.answer(&asked[1], 6, 3, ErrorCode::FENCED_LEADER_EPOCH, refused);
+    let rejected = ResponseBody::Vote { granted: false };
+    let outputs = member.respond(&requested[1], 6, 3, ErrorCode::FENCED_LEADER_EPOCH, rejected);
     assert_eq!((member.role(), member.machine.leader()), ("follower", Some(NodeId(3))));
     let fetch = fetches(&outputs)[0];
     let removal = ReplicatedBatch {
         control: vec![(Offset(10), MembershipRecord::Voters(voters(&[1, 3])))],
         ..batch(10, 11, 6)
     };
-    member.answer(&fetch, 6, 3, ErrorCode::NONE, batches(10, vec![removal]));
+    member.respond(&fetch, 6, 3, ErrorCode::NONE, batches(10, vec![removal]));
     let fetch = fetches(&member.flush())[0];
     assert_eq!(member.role(), "follower", "its removal may still be reverted");
-    member.answer(&fetch, 6, 3, ErrorCode::NONE, batches(11, Vec::new()));
+    member.respond(&fetch, 6, 3, ErrorCode::NONE, batches(11, Vec::new()));
     assert_eq!(member.role(), "observer");
     member.wait(Duration::from_secs(30));
     assert_eq!(member.role(), "observer");
@@ -63,7 +63,7 @@ fn a_restarted_follower_still_reaches_a_leader_that_removes_itself() {
         control: vec![(Offset(10), MembershipRecord::Voters(voters(&[2, 3])))],
         ..batch(10, 11, 5)
     };
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, vec![removal]));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(10, vec![removal]));
     assert_eq!(member.machine.endpoints(NodeId(1)), [endpoint]);
 }
 
@@ -170,7 +170,7 @@ fn configured_voters_move_into_the_log() {
 #[test]
 fn a_voter_reports_its_new_endpoint() {
     let (mut member, fetch) = follower();
-    member.answer(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
+    member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(10, Vec::new()));
     let moved = Voter {
         endpoints: vec![QuorumEndpoint { name: "C".into(), host: "new".into(), port: 9093 }],
         ..Voter::bare(key(2))

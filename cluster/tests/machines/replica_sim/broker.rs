@@ -26,7 +26,7 @@ pub struct BrokerDisk {
     /// The incarnation id of a registration that got no response, and the boot in which it was
     /// sent. The next process registers with the same id: a process that never learned its epoch
     /// has done nothing in it, and a new registration would remove the broker from the ISR.
-    pub unanswered: Option<(Uuid, u64)>,
+    pub pending: Option<(Uuid, u64)>,
     /// Whether the log is marked as incomplete.
     pub is_marked: bool,
 }
@@ -105,16 +105,16 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
 
     /// Persists and returns the incarnation id for the next registration.
     fn next_incarnation(&mut self) -> Uuid {
-        let known = self.disk.unanswered.filter(|(_, boot)| *boot == self.disk.boot);
+        let known = self.disk.pending.filter(|(_, boot)| *boot == self.disk.boot);
         let id = known.map_or_else(|| incarnation(self.id, self.run), |(id, _)| id);
-        self.disk.unanswered = Some((id, self.disk.boot));
+        self.disk.pending = Some((id, self.disk.boot));
         id
     }
 
     /// Records a registration in the loss witness, so that no later process repeats the request.
     pub fn note_registration(&mut self, epoch: BrokerEpoch) {
         self.disk.witness = Some((epoch, self.disk.boot));
-        self.disk.unanswered = None;
+        self.disk.pending = None;
     }
 
     /// Returns the epoch of the previous registration if no records were lost since.

@@ -22,12 +22,12 @@ pub struct ReplicaInvariants {
     /// consumers. They include all that acks=all has acknowledged.
     pub shown: Vec<SimulatedRecord>,
     /// The last leader epoch that added to them.
-    shown_in: LeaderEpoch,
+    displayed_in: LeaderEpoch,
     /// The epoch of the last unclean leader. Checks for earlier leaders no longer apply.
     unclean: LeaderEpoch,
     promises: bool,
     /// The number of records lost in unclean elections, which are all marked.
-    pub told_losses: usize,
+    pub reported_losses: usize,
 }
 
 impl ReplicaInvariants {
@@ -35,10 +35,10 @@ impl ReplicaInvariants {
         Self {
             leaders: BTreeMap::new(),
             shown: Vec::new(),
-            shown_in: LeaderEpoch::NONE,
+            displayed_in: LeaderEpoch::NONE,
             unclean: LeaderEpoch::NONE,
             promises,
-            told_losses: 0,
+            reported_losses: 0,
         }
     }
 
@@ -65,9 +65,9 @@ impl ReplicaInvariants {
     pub fn elected_unclean(&mut self, epoch: LeaderEpoch, log: &SimulatedLog) {
         self.unclean = self.unclean.max(epoch);
         let common = log.common(&self.shown);
-        self.told_losses += self.shown.len() - common;
+        self.reported_losses += self.shown.len() - common;
         self.shown.truncate(common);
-        self.shown_in = self.shown_in.min(epoch);
+        self.displayed_in = self.displayed_in.min(epoch);
     }
 
     /// A leader of the latest epochs has all visible records.
@@ -77,7 +77,7 @@ impl ReplicaInvariants {
         epoch: LeaderEpoch,
         log: &SimulatedLog,
     ) -> Result<(), Violation> {
-        let is_old = epoch < self.shown_in || epoch < self.unclean;
+        let is_old = epoch < self.displayed_in || epoch < self.unclean;
         ensure(is_old || log.starts_with(&self.shown), || {
             let lacks = log.common(&self.shown);
             format!("{id} leads epoch {epoch} without the acknowledged record at {lacks}")
@@ -103,14 +103,18 @@ impl ReplicaInvariants {
         })?;
         if below.len() > self.shown.len() {
             self.shown = below.to_vec();
-            self.shown_in = self.shown_in.max(epoch);
+            self.displayed_in = self.displayed_in.max(epoch);
         }
         Ok(())
     }
 
     /// Checks that a follower exposes only records that a leader has exposed (KIP-392).
-    pub fn follower_shows(&self, id: NodeId, shown: &[SimulatedRecord]) -> Result<(), Violation> {
-        ensure(self.had_unclean() || self.shown.starts_with(shown), || {
+    pub fn follower_shows(
+        &self,
+        id: NodeId,
+        displayed: &[SimulatedRecord],
+    ) -> Result<(), Violation> {
+        ensure(self.had_unclean() || self.shown.starts_with(displayed), || {
             format!("{id} follows and shows what no leader has acknowledged")
         })
     }

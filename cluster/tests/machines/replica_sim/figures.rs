@@ -72,7 +72,7 @@ pub fn earlier_incarnation<R: ReplicaRules>() -> Result<(), Violation> {
         is_recovering: false,
     };
     let proposal = ProposalId { leader_epoch: EPOCH, attempt: 1 };
-    leader.step(now, LeaderInput::Answered { proposal, answer: Ok(decided) }, &mut outputs);
+    leader.step(now, LeaderInput::Answered { proposal, response: Ok(decided) }, &mut outputs);
     leader.step(now, fetched(2, 9), &mut outputs);
     let known = leader.high_watermark();
     ensure(known == Offset(7), || format!("{known} is acknowledged, and the follower has seven"))

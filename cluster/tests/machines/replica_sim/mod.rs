@@ -105,8 +105,8 @@ fn found_damaged<R: ReplicaRules>(name: &str, bug: Bug) -> bool {
     simulation::finds("REPLICA", name, run_damaged::<R>(bug))
 }
 
-fn scripted(name: &str, figure: impl Fn(u64) -> Result<(), String>) -> bool {
-    script::finds("REPLICA", name, figure)
+fn scripted(name: &str, metric: impl Fn(u64) -> Result<(), String>) -> bool {
+    script::finds("REPLICA", name, metric)
 }
 
 #[test]
@@ -179,8 +179,8 @@ fn a_late_fetch_of_an_earlier_incarnation_acknowledges_nothing() {
 #[test]
 fn the_last_replica_standing_waits_for_a_complete_one() {
     for seed in 0..20 {
-        let figure = || figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::None);
-        assert_eq!(quietly(figure), Ok(()), "seed {seed}");
+        let metric = || figures::last_replica_standing::<KafkaReplicaRules>(seed, true, Bug::None);
+        assert_eq!(quietly(metric), Ok(()), "seed {seed}");
     }
 }
 

@@ -34,7 +34,7 @@ pub struct SimulatedController {
     /// Used for controlled shutdowns. The simulation itself decides which brokers are silent.
     sessions: BrokerSessions,
     /// The last heartbeat of each broker.
-    pub heard_at: BTreeMap<NodeId, u64>,
+    pub last_contact_at: BTreeMap<NodeId, u64>,
     /// The previous leader, for the bug that reuses its epoch.
     last_leader: NodeId,
 }
@@ -44,14 +44,14 @@ impl SimulatedController {
     pub fn new(plan: &ReplicaFaultPlan, bug: Bug) -> Self {
         let machine = Controller::new(NodeId(100), StaticValues::new(), MetadataImage::default());
         let sessions = BrokerSessions::begin(NOW, machine.session_timeout(), machine.image());
-        let (heard_at, last_leader) = (BTreeMap::new(), NodeId::NONE);
-        let mut register = Self { machine, bug, sessions, heard_at, last_leader };
+        let (last_contact_at, last_leader) = (BTreeMap::new(), NodeId::NONE);
+        let mut register = Self { machine, bug, sessions, last_contact_at, last_leader };
         let records = if plan.has_eligible {
             bootstrap(&StaticValues::new())
         } else {
             crate::beginning::without_eligible()
         };
-        register.decide(|_| ControllerDecision { records, answer: () });
+        register.decide(|_| ControllerDecision { records, response: () });
         for id in 1..=plan.brokers {
             let first = incarnation(NodeId(id), 1);
             register.register(NodeId(id), first, None).expect("the first registration is accepted");
@@ -87,7 +87,7 @@ impl SimulatedController {
         &mut self,
         decide: impl FnOnce(&Controller) -> ControllerDecision<A>,
     ) -> (A, bool) {
-        let ControllerDecision { records, answer } = decide(&self.machine);
+        let ControllerDecision { records, response } = decide(&self.machine);
         for record in &records {
             self.replay(record);
         }
@@ -95,11 +95,11 @@ impl SimulatedController {
             self.elect_any_replica();
         }
         self.sessions.update_from_image(NOW, self.machine.image());
-        (answer, !records.is_empty())
+        (response, !records.is_empty())
     }
 
     /// Handles a heartbeat; returns the same as [`SimulatedController::decide`].
-    pub fn hear(
+    pub fn receive(
         &mut self,
         beat: &BrokerHeartbeat,
     ) -> (Result<HeartbeatAnswer, ControllerError>, bool) {
@@ -179,14 +179,14 @@ impl SimulatedController {
         self.sessions.expire(id);
         let sessions = self.sessions.clone();
         let keeps_place = self.bug == Bug::LossyRestartKept;
-        let (answer, _) = self.decide(|machine| {
+        let (response, _) = self.decide(|machine| {
             let mut decision = machine.admit_broker(NOW, &application, &sessions);
             if keeps_place {
                 decision.records.truncate(1);
             }
             decision
         });
-        answer
+        response
     }
 }
 

@@ -29,7 +29,7 @@ use crate::replica_sim::register::SimulatedController;
 use crate::simulation::Report;
 
 /// How long a follower waits for a fetch response, in milliseconds.
-const PATIENCE: u64 = 150;
+const TIMEOUT: u64 = 150;
 /// The interval of ticks and heartbeats in milliseconds.
 const TICK: u64 = 25;
 const HEARTBEAT: u64 = 30;
@@ -108,7 +108,7 @@ enum ReplicaMessage {
     },
     Altered {
         proposal: ProposalId,
-        answer: Result<LeaderAndIsr, ErrorCode>,
+        response: Result<LeaderAndIsr, ErrorCode>,
     },
     Metadata(Arc<MetadataImage>),
     Fetch {
@@ -119,7 +119,7 @@ enum ReplicaMessage {
     Fetched {
         serial: u64,
         epoch: LeaderEpoch,
-        answer: ReplicaFetchResult,
+        response: ReplicaFetchResult,
         records: Vec<SimulatedRecord>,
     },
 }
@@ -187,10 +187,10 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         for id in self.ids() {
             self.start(id);
             let epoch = self.register.epoch_of(id);
-            self.register.heard_at.insert(id, 0);
+            self.register.last_contact_at.insert(id, 0);
             let broker = self.broker(id);
             broker.disk.witness = epoch.map(|epoch| (epoch, 0));
-            broker.disk.unanswered = None;
+            broker.disk.pending = None;
             broker.process.as_mut().expect("it was just started").epoch = epoch;
             self.at(
                 1,
@@ -209,7 +209,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     }
 
     pub fn report(mut self) -> Report {
-        if self.checks.told_losses > 0 {
+        if self.checks.reported_losses > 0 {
             self.met("loss told");
         }
         Report { millis: self.now, ..self.report }
@@ -270,10 +270,10 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             ReplicaEvent::GiveUp { id, run, proposal } => {
                 if self.awake(id, run, ReplicaEvent::GiveUp { id, run, proposal }).is_some() {
-                    let answer = Err(ErrorCode::REQUEST_TIMED_OUT);
+                    let response = Err(ErrorCode::REQUEST_TIMED_OUT);
                     self.lead(
                         id,
-                        milena_cluster::replica::LeaderInput::Answered { proposal, answer },
+                        milena_cluster::replica::LeaderInput::Answered { proposal, response },
                     )?;
                 }
             }
@@ -345,15 +345,18 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         match message {
             ReplicaMessage::Registered { epoch } => self.registered(to, epoch),
             ReplicaMessage::Metadata(image) => self.learn(to, image)?,
-            ReplicaMessage::Altered { proposal, answer } => {
-                let answer = answer.map(leader::decided);
-                self.lead(to, milena_cluster::replica::LeaderInput::Answered { proposal, answer })?;
+            ReplicaMessage::Altered { proposal, response } => {
+                let response = response.map(leader::decided);
+                self.lead(
+                    to,
+                    milena_cluster::replica::LeaderInput::Answered { proposal, response },
+                )?;
             }
             ReplicaMessage::Fetch { serial, fetch, last_epoch } => {
                 self.serve(from, to, serial, fetch, last_epoch)?;
             }
-            ReplicaMessage::Fetched { serial, epoch, answer, records } => {
-                self.fetched(to, serial, epoch, answer, records)?;
+            ReplicaMessage::Fetched { serial, epoch, response, records } => {
+                self.fetched(to, serial, epoch, response, records)?;
             }
             ReplicaMessage::Register { .. }
             | ReplicaMessage::Heartbeat { .. }
@@ -448,7 +451,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             format!("not all replicas are in sync: {partition:?}")
         })?;
         ensure(partition.leader_recovery_state == 0, || "it has not recovered".to_owned())?;
-        let shown = &self.checks.shown;
+        let displayed = &self.checks.shown;
         for broker in self.brokers.values() {
             let process = broker.process.as_ref().ok_or("a broker does not run")?;
             let known = match &process.role {
@@ -456,7 +459,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                 PartitionRole::Follower { machine, .. } => machine.high_watermark(),
                 PartitionRole::Idle => return Err(format!("{} is idle", broker.id)),
             };
-            ensure(broker.disk.log.records == *shown, || {
+            ensure(broker.disk.log.records == *displayed, || {
                 format!("{} has other records than were acknowledged", broker.id)
             })?;
             ensure(!broker.disk.is_marked, || format!("{} stays incomplete", broker.id))?;

@@ -198,7 +198,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             self.trace(|| format!("  {output:?}"));
             match output {
                 ShareOutput::Acquired(ranges) => acquired = ranges,
-                ShareOutput::Acknowledged(id, result) => self.answered(id, result)?,
+                ShareOutput::Acknowledged(id, result) => self.on_response(id, result)?,
                 ShareOutput::Write(change) => {
                     if self.write.replace(change).is_some() {
                         return Err("two writes at a time".to_owned());
@@ -220,7 +220,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             true => AcquireMode::RecordLimit,
             false => AcquireMode::BatchOptimized,
         };
-        let wish = AcquireRequest {
+        let request = AcquireRequest {
             member: name(member),
             has_others: self.rng.chance(700),
             max_records: self.rng.within(1, 30) as i64,
@@ -228,14 +228,14 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         let batch_size = self.rng.within(1, 30) as i64;
         let mut before = None;
         let (now, upper) = (MonotonicTime(self.now), Offset(self.log.end));
-        while let Some(range) = self.machine.next_range(now, upper, &wish) {
+        while let Some(range) = self.machine.next_range(now, upper, &request) {
             let from = range.offsets.start;
             if before.replace(from) == Some(from) {
                 return Err(format!("a read from {from} leads nowhere"));
             }
             let most = self.rng.within(1, 8) as usize;
             let wanted = Acquisition {
-                wish: wish.clone(),
+                request: request.clone(),
                 batches: self.log.read(range.offsets.clone(), most),
                 range,
                 batch_size,
@@ -277,7 +277,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         };
         let is_returned = |offset: &i64| self.model.is_returned_by(now, member, *offset);
         let is_for_it = |offset: &i64| is_available(offset) && !is_returned(offset);
-        let for_others = wanted.wish.has_others;
+        let for_others = wanted.request.has_others;
         let end = self.machine.end().0;
         let lowest = (0..end).find(is_for_it).filter(|_| for_others);
         let lowest = lowest.or_else(|| (0..end).find(is_available));
@@ -307,8 +307,8 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
             }
         }
         let counted = if wanted.mode == AcquireMode::RecordLimit { total - 1 } else { before_last };
-        if counted >= wanted.wish.max_records {
-            return Err(format!("{total} records instead of {}", wanted.wish.max_records));
+        if counted >= wanted.request.max_records {
+            return Err(format!("{total} records instead of {}", wanted.request.max_records));
         }
         let (open, archiving) = self.model.unfinished(&self.log, self.machine.end().0);
         let unfinished = open.max(archiving);
@@ -450,9 +450,9 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
                 return Err(ErrorCode::INVALID_REQUEST);
             }
             let mut open = span.start.max(self.machine.start()).0..span.end.0;
-            let is_renewal_refused =
+            let is_renewal_rejected =
                 *kind == AcknowledgeType::Renew && !self.model.settings.may_renew;
-            if is_renewal_refused || !open.all(|at| self.model.holds(member, at)) {
+            if is_renewal_rejected || !open.all(|at| self.model.holds(member, at)) {
                 return Err(ErrorCode::INVALID_RECORD_STATE);
             }
         }
@@ -460,7 +460,7 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
     }
 
     /// Checks that whatever is confirmed to a member has been stored.
-    fn answered(
+    fn on_response(
         &mut self,
         AcknowledgeId(id): AcknowledgeId,
         result: Result<(), ErrorCode>,
@@ -512,19 +512,19 @@ impl<R: ShareRules> SharePartitionSimulation<R> {
         }
     }
 
-    fn finish_write(&mut self, is_stored: bool, is_told: bool) -> Result<(), String> {
+    fn finish_write(&mut self, is_stored: bool, is_notified: bool) -> Result<(), String> {
         let Some(change) = self.write.take() else { return Ok(()) };
         if is_stored {
             self.store.write(&change);
         }
-        self.meet(match (is_stored, is_told) {
+        self.meet(match (is_stored, is_notified) {
             (_, true) => "stored",
             (true, false) => "write lost",
             (false, false) => "write failed",
         });
-        let result = if is_told { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) };
+        let result = if is_notified { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) };
         self.step(ShareInput::Written(result), |world| {
-            world.model.written(world.now, is_told);
+            world.model.written(world.now, is_notified);
             world.note_spent();
         })?;
         self.check_start()

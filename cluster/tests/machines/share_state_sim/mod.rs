@@ -102,7 +102,7 @@ fn ranges_reach_to_the_last_offset() {
 
 /// A replaced leader, or a group from before a reset, must not change the new state.
 #[test]
-fn older_leaders_and_older_groups_are_refused() {
+fn older_leaders_and_older_groups_are_rejected() {
     let mut world = ShareStateSimulation::new(0, false);
     let key = key(0);
     let start = |state_epoch, start| {

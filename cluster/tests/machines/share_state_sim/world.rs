@@ -267,11 +267,11 @@ impl ShareStateSimulation {
         &mut self,
         outputs: Vec<CoordinatorOutput<Result<ShareState, ErrorCode>, ShareCoordinatorEffect>>,
     ) -> Option<Result<ShareState, ErrorCode>> {
-        let (mut answered, mut refused) = (None, None);
+        let (mut responded, mut rejected) = (None, None);
         for output in outputs {
             match output {
                 CoordinatorOutput::Append(_) if self.is_read_only => {
-                    refused = Some(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+                    rejected = Some(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
                 }
                 CoordinatorOutput::Append(append) => {
                     for record in append.records {
@@ -280,8 +280,8 @@ impl ShareStateSimulation {
                         self.log.push_back(record);
                     }
                 }
-                CoordinatorOutput::Answer(_, answer) => {
-                    answered = Some(refused.clone().unwrap_or(answer))
+                CoordinatorOutput::Reply(_, response) => {
+                    responded = Some(rejected.clone().unwrap_or(response))
                 }
                 CoordinatorOutput::Effect(ShareCoordinatorEffect::DeleteRecordsBefore(offset)) => {
                     assert!(offset <= self.log_end());
@@ -294,7 +294,7 @@ impl ShareStateSimulation {
                 }
             }
         }
-        answered
+        responded
     }
 
     fn log_end(&self) -> Offset {

@@ -10,8 +10,8 @@ use crate::transaction::node::{BEGIN, FIRST, ID, TIMEOUT_MS, TransactionFixture,
 
 fn describe(node: &mut TransactionFixture, id: &str) -> DescribeTransactionsTransaction {
     let ticket = node.request(TransactionRequest::Describe(id.into()));
-    match node.answers.remove(&ticket) {
-        Some(TransactionResponse::Describe(answer)) => answer,
+    match node.responses.remove(&ticket) {
+        Some(TransactionResponse::Describe(response)) => response,
         other => panic!("{other:?}"),
     }
 }
@@ -22,11 +22,15 @@ fn list(
 ) -> ListTransactionsResponse {
     let filter = TransactionIdFilter::take_from(&mut request);
     let ticket = node.request(TransactionRequest::List(request));
-    match node.answers.remove(&ticket) {
-        Some(TransactionResponse::List(answer)) => match filter.apply(answer.transaction_states) {
-            Ok(transaction_states) => ListTransactionsResponse { transaction_states, ..answer },
-            Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
-        },
+    match node.responses.remove(&ticket) {
+        Some(TransactionResponse::List(response)) => {
+            match filter.apply(response.transaction_states) {
+                Ok(transaction_states) => {
+                    ListTransactionsResponse { transaction_states, ..response }
+                }
+                Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
+            }
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -38,24 +42,27 @@ fn a_transaction_shows_its_state_and_its_partitions() {
     assert_eq!(describe(&mut node, ID).error_code, ErrorCode::TRANSACTIONAL_ID_NOT_FOUND);
     assert_eq!(describe(&mut node, "").error_code, ErrorCode::INVALID_REQUEST);
     let holder = node.begin();
-    let shown = describe(&mut node, ID);
-    assert_eq!((&*shown.transaction_state, shown.transaction_start_time_ms.0), ("Empty", -1));
+    let displayed = describe(&mut node, ID);
+    assert_eq!(
+        (&*displayed.transaction_state, displayed.transaction_start_time_ms.0),
+        ("Empty", -1)
+    );
     node.now += 5;
     node.immediate_response(5, add(holder, &[0, 2])).unwrap_err();
-    let shown = describe(&mut node, ID);
-    assert_eq!(&*shown.transaction_state, "Ongoing");
-    assert_eq!(shown.transaction_start_time_ms.0, (BEGIN + 5) as i64);
-    assert_eq!(shown.transaction_timeout_ms, TIMEOUT_MS);
-    assert_eq!((shown.producer_id, shown.producer_epoch), (holder.id, holder.epoch));
-    assert_eq!(shown.topics.len(), 1);
-    assert_eq!(shown.topics[0].partitions.len(), 2);
+    let displayed = describe(&mut node, ID);
+    assert_eq!(&*displayed.transaction_state, "Ongoing");
+    assert_eq!(displayed.transaction_start_time_ms.0, (BEGIN + 5) as i64);
+    assert_eq!(displayed.transaction_timeout_ms, TIMEOUT_MS);
+    assert_eq!((displayed.producer_id, displayed.producer_epoch), (holder.id, holder.epoch));
+    assert_eq!(displayed.topics.len(), 1);
+    assert_eq!(displayed.topics[0].partitions.len(), 2);
     node.immediate_response(5, end(holder, false)).unwrap();
     let mut one = node.markers[0].clone();
     one.partitions.pop_first();
     node.report(&one, milena_cluster::transaction::MarkerOutcome::Written);
-    let shown = describe(&mut node, ID);
-    assert_eq!(&*shown.transaction_state, "PrepareAbort");
-    assert_eq!(shown.topics[0].partitions.len(), 1);
+    let displayed = describe(&mut node, ID);
+    assert_eq!(&*displayed.transaction_state, "PrepareAbort");
+    assert_eq!(displayed.topics[0].partitions.len(), 1);
 }
 
 /// Also checks that unknown filters are reported.
@@ -91,8 +98,8 @@ fn a_list_is_filtered() {
     assert_eq!(matching("a|txn-1").transaction_states.len(), 1);
     assert_eq!(matching("(").error_code, ErrorCode::INVALID_REGULAR_EXPRESSION);
     assert_eq!(matching("txn-1)|(.*").error_code, ErrorCode::INVALID_REGULAR_EXPRESSION);
-    let answer = list(&mut node, filters(&["Open", "Ongoing"], &[], -1));
-    assert_eq!(answer.unknown_state_filters, ["Open"]);
-    assert_eq!(answer.transaction_states[0].transaction_state, "Ongoing");
-    assert_eq!(answer.transaction_states[0].transactional_id, *ID);
+    let response = list(&mut node, filters(&["Open", "Ongoing"], &[], -1));
+    assert_eq!(response.unknown_state_filters, ["Open"]);
+    assert_eq!(response.transaction_states[0].transaction_state, "Ongoing");
+    assert_eq!(response.transaction_states[0].transactional_id, *ID);
 }

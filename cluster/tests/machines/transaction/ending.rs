@@ -17,7 +17,7 @@ const FENCED: ProducerResult = Err(ErrorCode::PRODUCER_FENCED);
 
 /// A producer gets its response once the decision is in the log, without waiting for the markers.
 #[test]
-fn the_answer_follows_the_decision_and_precedes_the_markers() {
+fn the_response_follows_the_decision_and_precedes_the_markers() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
@@ -35,7 +35,7 @@ fn the_answer_follows_the_decision_and_precedes_the_markers() {
 
 /// An older client cannot learn of an epoch change, and its retry must succeed.
 #[test]
-fn version_1_keeps_the_epoch_and_repeats_the_answer() {
+fn version_1_keeps_the_epoch_and_repeats_the_response() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     assert_eq!(node.immediate_response(4, end(holder, true)), WRONG_STATE);
@@ -59,8 +59,8 @@ fn version_1_keeps_the_epoch_and_repeats_the_answer() {
     let other = end(producer(FIRST, 7), false);
     assert_eq!(node.immediate_response(4, other.clone()), FENCED);
     assert_eq!(node.immediate_response(1, other), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
-    let stranger = node.immediate_response(4, end(producer(9, 0), true));
-    assert_eq!(stranger, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
+    let outsider = node.immediate_response(4, end(producer(9, 0), true));
+    assert_eq!(outsider, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
 }
 
 /// Builds a node whose producer (epoch 5) has just ended a transaction, or has had none.
@@ -85,7 +85,7 @@ fn ended(is_commit: Option<bool>) -> TransactionFixture {
 
 /// A retry must not end the next transaction, nor the next EndTxn count as a retry.
 #[test]
-fn version_2_tells_a_retry_from_the_next_end_by_the_epoch() {
+fn version_2_distinguishes_a_retry_from_the_next_end_by_the_epoch() {
     let (retry, current) = (producer(FIRST, 4), producer(FIRST, 5));
     let (same, raised) = (Ok(producer(FIRST, 5)), Ok(producer(FIRST, 6)));
     let table = [
@@ -93,12 +93,12 @@ fn version_2_tells_a_retry_from_the_next_end_by_the_epoch() {
         (Some(false), [same, raised, WRONG_STATE, WRONG_STATE]),
         (Some(true), [WRONG_STATE, raised, same, WRONG_STATE]),
     ];
-    for (before, answers) in table {
+    for (before, responses) in table {
         let asks = [end(retry, false), end(current, false), end(retry, true), end(current, true)];
-        for (ask, answer) in asks.into_iter().zip(answers) {
+        for (ask, response) in asks.into_iter().zip(responses) {
             let mut node = ended(before);
-            assert_eq!(node.immediate_response(5, ask.clone()), answer, "{before:?} {ask:?}");
-            let is_empty_abort = answer == raised;
+            assert_eq!(node.immediate_response(5, ask.clone()), response, "{before:?} {ask:?}");
+            let is_empty_abort = response == raised;
             let state = before.map_or(TransactionState::Empty, TransactionState::complete);
             let after = if is_empty_abort { TransactionState::CompleteAbort } else { state };
             assert_eq!(node.state(), after);
@@ -136,7 +136,7 @@ fn the_last_epochs_transaction_ends_with_another_id() {
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));
     assert_eq!(node.immediate_response(5, end(holder, true)), Ok(next));
     let early = node.ask(5, add(next, &[1]));
-    assert_eq!(node.answered(early), None);
+    assert_eq!(node.on_response(early), None);
     assert_eq!(node.immediate_response(5, add(holder, &[1])), FENCED);
     node.restart();
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));

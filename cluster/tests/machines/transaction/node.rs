@@ -31,7 +31,7 @@ pub const ID: &str = "txn-1";
 pub const FIRST: i64 = 4000;
 /// The wall-clock time at which a test starts.
 pub const BEGIN: u64 = 1_700_000_000_000;
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 pub const TIMEOUT_MS: i32 = 60_000;
 
 /// A coordinator with its log and its pending outputs.
@@ -44,7 +44,7 @@ pub struct TransactionFixture {
     pub epoch: i32,
     /// Whether appends are rejected.
     pub is_read_only: bool,
-    pub answers: BTreeMap<RequestTicket, TransactionResponse>,
+    pub responses: BTreeMap<RequestTicket, TransactionResponse>,
     /// Markers that were requested and are not reported yet.
     pub markers: Vec<TransactionMarkers>,
     /// The number of appended batches.
@@ -66,7 +66,7 @@ impl TransactionFixture {
             now: 0,
             epoch: 0,
             is_read_only: false,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             markers: Vec::new(),
             appends: 0,
             tickets: 0,
@@ -105,10 +105,10 @@ impl TransactionFixture {
     }
 
     fn execute(&mut self, outputs: CoordinatorOutputs<TransactionCoordinator>) {
-        let mut is_refused = false;
+        let mut is_rejected = false;
         for output in outputs {
             match output {
-                CoordinatorOutput::Append(_) if self.is_read_only => is_refused = true,
+                CoordinatorOutput::Append(_) if self.is_read_only => is_rejected = true,
                 CoordinatorOutput::Append(append) => {
                     self.appends += 1;
                     for record in append.records {
@@ -116,15 +116,15 @@ impl TransactionFixture {
                         self.replay(self.log.len() - 1);
                     }
                 }
-                CoordinatorOutput::Answer(ticket, answer) if !is_refused => {
-                    assert_eq!(self.answers.insert(ticket, answer), None, "{ticket:?}");
+                CoordinatorOutput::Reply(ticket, response) if !is_rejected => {
+                    assert_eq!(self.responses.insert(ticket, response), None, "{ticket:?}");
                 }
                 CoordinatorOutput::Effect(TransactionEffect::WriteMarkers(markers))
-                    if !is_refused =>
+                    if !is_rejected =>
                 {
                     self.markers.push(markers);
                 }
-                CoordinatorOutput::Answer(..) | CoordinatorOutput::Effect(_) => {}
+                CoordinatorOutput::Reply(..) | CoordinatorOutput::Effect(_) => {}
             }
         }
         self.machine.check_invariants();
@@ -160,32 +160,33 @@ impl TransactionFixture {
 
     /// Sends a request, and again with a producer id if one is needed. The response may come later.
     pub fn ask(&mut self, version: i16, ask: ProducerRequest) -> RequestTicket {
-        let asked = DeferrableRequest { version, max_wait: PATIENCE, fresh_producer_id: None, ask };
-        let ticket = self.request(TransactionRequest::Ask(asked.clone()));
-        if self.answers.get(&ticket) != Some(&TransactionResponse::NeedsProducerId) {
+        let requested =
+            DeferrableRequest { version, max_wait: TIMEOUT, fresh_producer_id: None, ask };
+        let ticket = self.request(TransactionRequest::Ask(requested.clone()));
+        if self.responses.get(&ticket) != Some(&TransactionResponse::NeedsProducerId) {
             return ticket;
         }
         let fresh_producer_id = Some(ProducerId(self.producer_ids));
         self.producer_ids += 1;
-        self.request(TransactionRequest::Ask(DeferrableRequest { fresh_producer_id, ..asked }))
+        self.request(TransactionRequest::Ask(DeferrableRequest { fresh_producer_id, ..requested }))
     }
 
     /// Summarises the response to a request as the producer or the error code.
-    pub fn answered(&self, ticket: RequestTicket) -> Option<ProducerResult> {
-        Some(match self.answers.get(&ticket)? {
-            TransactionResponse::InitProducerId(answer) => {
-                told(answer.error_code, answer.producer_id, answer.producer_epoch)
+    pub fn on_response(&self, ticket: RequestTicket) -> Option<ProducerResult> {
+        Some(match self.responses.get(&ticket)? {
+            TransactionResponse::InitProducerId(response) => {
+                reported(response.error_code, response.producer_id, response.producer_epoch)
             }
-            TransactionResponse::EndTransaction(answer) => {
-                told(answer.error_code, answer.producer_id, answer.producer_epoch)
+            TransactionResponse::EndTransaction(response) => {
+                reported(response.error_code, response.producer_id, response.producer_epoch)
             }
-            TransactionResponse::AddOffsets(answer) => Err(answer.error_code),
-            TransactionResponse::AddPartitions(answer) => {
-                let results = answer.topic_results.iter();
+            TransactionResponse::AddOffsets(response) => Err(response.error_code),
+            TransactionResponse::AddPartitions(response) => {
+                let results = response.topic_results.iter();
                 let all = results.flat_map(|topic| &topic.results_by_partition);
                 let codes: BTreeSet<ErrorCode> =
                     all.map(|partition| partition.partition_error_code).collect();
-                assert_eq!(codes.len(), 1, "{answer:?}");
+                assert_eq!(codes.len(), 1, "{response:?}");
                 Err(*codes.first().unwrap())
             }
             other => panic!("{other:?} has no short form"),
@@ -194,7 +195,7 @@ impl TransactionFixture {
 
     pub fn immediate_response(&mut self, version: i16, ask: ProducerRequest) -> ProducerResult {
         let ticket = self.ask(version, ask);
-        self.answered(ticket).expect("the answer comes at once")
+        self.on_response(ticket).expect("the answer comes at once")
     }
 
     pub fn known(&self) -> &TransactionMetadata {
@@ -235,7 +236,7 @@ impl TransactionFixture {
 /// A producer, or the error code of a response without one.
 pub type ProducerResult = Result<ProducerIdentity, ErrorCode>;
 
-fn told(code: ErrorCode, id: ProducerId, epoch: ProducerEpoch) -> ProducerResult {
+fn reported(code: ErrorCode, id: ProducerId, epoch: ProducerEpoch) -> ProducerResult {
     if code == ErrorCode::NONE { Ok(ProducerIdentity { id, epoch }) } else { Err(code) }
 }
 

@@ -15,8 +15,8 @@ fn only_the_holder_adds_partitions() {
     assert_eq!(unknown, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
     node.begin();
     let holder = node.begin();
-    let stranger = node.immediate_response(3, add(producer(9, 1), &[0]));
-    assert_eq!(stranger, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
+    let outsider = node.immediate_response(3, add(producer(9, 1), &[0]));
+    assert_eq!(outsider, Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
     for epoch in [0, 2, i16::MAX] {
         let other = add(producer(FIRST, epoch), &[0]);
         assert_eq!(node.immediate_response(2, other.clone()), Err(ErrorCode::PRODUCER_FENCED));

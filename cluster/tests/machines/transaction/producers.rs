@@ -7,7 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::ProducerId;
 
 use crate::transaction::node::{
-    FIRST, ID, PATIENCE, TransactionFixture, add, end, init, init_with, producer,
+    FIRST, ID, TIMEOUT, TransactionFixture, add, end, init, init_with, producer,
 };
 
 #[test]
@@ -26,24 +26,24 @@ fn every_producer_has_an_epoch_of_its_own() {
 #[test]
 fn a_producer_id_is_requested_only_if_needed() {
     let mut node = TransactionFixture::new();
-    let asked = |fresh: Option<i64>| DeferrableRequest {
+    let requested = |fresh: Option<i64>| DeferrableRequest {
         version: 5,
-        max_wait: PATIENCE,
+        max_wait: TIMEOUT,
         fresh_producer_id: fresh.map(ProducerId),
         ask: init(None),
     };
-    let ticket = node.request(TransactionRequest::Ask(asked(None)));
-    assert_eq!(node.answers[&ticket], TransactionResponse::NeedsProducerId);
+    let ticket = node.request(TransactionRequest::Ask(requested(None)));
+    assert_eq!(node.responses[&ticket], TransactionResponse::NeedsProducerId);
     assert!(node.machine.transaction(ID).is_none() && node.log.is_empty());
-    let ticket = node.request(TransactionRequest::Ask(asked(Some(77))));
-    assert_eq!(node.answered(ticket), Some(Ok(producer(77, 0))));
-    let ticket = node.request(TransactionRequest::Ask(asked(Some(78))));
-    assert_eq!(node.answered(ticket), Some(Ok(producer(77, 1))));
+    let ticket = node.request(TransactionRequest::Ask(requested(Some(77))));
+    assert_eq!(node.on_response(ticket), Some(Ok(producer(77, 0))));
+    let ticket = node.request(TransactionRequest::Ask(requested(Some(78))));
+    assert_eq!(node.on_response(ticket), Some(Ok(producer(77, 1))));
 }
 
 /// Includes timeouts that would let a transaction stay open for ever.
 #[test]
-fn invalid_requests_are_refused() {
+fn invalid_requests_are_rejected() {
     let mut node = TransactionFixture::new();
     let timeout = Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
     assert_eq!(node.immediate_response(5, init_with(None, 0)), timeout);
@@ -101,7 +101,7 @@ fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
     let first = node.begin();
     node.open(first, 0);
     let second = node.ask(5, init(None));
-    assert_eq!(node.answered(second), None);
+    assert_eq!(node.on_response(second), None);
     assert_eq!(node.state(), TransactionState::PrepareAbort);
     assert_eq!(node.markers.len(), 1);
     let markers = node.markers[0].clone();
@@ -110,7 +110,7 @@ fn an_open_transaction_is_aborted_before_the_next_producer_starts() {
     let late = node.immediate_response(5, add(first, &[1]));
     assert_eq!(late, Err(ErrorCode::PRODUCER_FENCED));
     node.write_markers();
-    assert_eq!(node.answered(second), Some(Ok(producer(FIRST, 2))));
+    assert_eq!(node.on_response(second), Some(Ok(producer(FIRST, 2))));
     assert_eq!(node.state(), TransactionState::Empty);
     assert_eq!(node.immediate_response(5, end(first, true)), Err(ErrorCode::PRODUCER_FENCED));
 }
@@ -121,10 +121,10 @@ fn a_producer_may_abort_its_transaction_by_initializing_again() {
     let mut node = TransactionFixture::new();
     let first = node.begin();
     node.open(first, 0);
-    let anew = node.ask(5, init(Some(first)));
-    assert_eq!(node.answered(anew), None);
+    let again = node.ask(5, init(Some(first)));
+    assert_eq!(node.on_response(again), None);
     node.write_markers();
-    let next = node.answered(anew).unwrap().unwrap();
+    let next = node.on_response(again).unwrap().unwrap();
     assert_eq!(next, producer(FIRST, 1));
     node.open(next, 0);
 }

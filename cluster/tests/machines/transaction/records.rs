@@ -128,7 +128,7 @@ fn a_log_of_kafka_is_continued() {
     assert_eq!(node.known().next_producer_id, ProducerId(5000));
     let next = node.ask(5, add(producer(5000, 0), &[0]));
     node.write_markers();
-    assert_eq!(node.answered(next), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(next), Some(Err(ErrorCode::NONE)));
     assert_eq!(node.known().producer, producer(5000, 0));
 }
 

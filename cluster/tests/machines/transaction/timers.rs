@@ -60,7 +60,7 @@ fn a_restart_does_not_extend_a_transaction() {
 
 /// One rejected append must not leave a transaction open for ever.
 #[test]
-fn an_abort_that_is_refused_is_tried_again() {
+fn an_abort_that_is_rejected_is_tried_again() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
@@ -85,11 +85,11 @@ fn a_producer_with_the_last_epoch_can_be_fenced() {
     node.open(holder, 0);
     node.pass(TIMEOUT);
     assert_eq!(node.markers[0].producer, producer(FIRST, i16::MAX));
-    let told = Err(ErrorCode::PRODUCER_FENCED);
-    assert_eq!(node.immediate_response(5, end(holder, false)), told);
+    let reported = Err(ErrorCode::PRODUCER_FENCED);
+    assert_eq!(node.immediate_response(5, end(holder, false)), reported);
     node.write_markers();
-    assert_eq!(node.immediate_response(5, end(holder, false)), told);
-    assert_eq!(node.immediate_response(5, end(producer(FIRST, i16::MAX), false)), told);
+    assert_eq!(node.immediate_response(5, end(holder, false)), reported);
+    assert_eq!(node.immediate_response(5, end(producer(FIRST, i16::MAX), false)), reported);
     assert_eq!(node.immediate_response(5, init(Some(holder))), Ok(producer(FIRST + 1, 0)));
 }
 

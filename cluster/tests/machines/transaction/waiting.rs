@@ -21,11 +21,11 @@ fn the_next_transaction_starts_after_the_markers() {
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let added = node.ask(5, add(next, &[1]));
     let offsets = node.ask(4, add_offsets(next, 3));
-    assert_eq!((node.answered(added), node.answered(offsets)), (None, None));
+    assert_eq!((node.on_response(added), node.on_response(offsets)), (None, None));
     let appends = node.appends;
     node.write_markers();
-    assert_eq!(node.answered(added), Some(Err(ErrorCode::NONE)));
-    assert_eq!(node.answered(offsets), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(added), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(offsets), Some(Err(ErrorCode::NONE)));
     assert_eq!(node.state(), TransactionState::Ongoing);
     let both = [partition("t", 1), partition("__consumer_offsets", 3)];
     assert_eq!(node.known().partitions, both.into());
@@ -44,10 +44,10 @@ fn version_1_waits_as_well() {
     node.immediate_response(4, end(holder, false)).unwrap();
     let added = node.ask(3, add(holder, &[1]));
     let seen = node.ask(5, verify(holder, &[1]));
-    assert_eq!((node.answered(added), node.answered(seen)), (None, None));
+    assert_eq!((node.on_response(added), node.on_response(seen)), (None, None));
     node.write_markers();
-    assert_eq!(node.answered(added), Some(Err(ErrorCode::NONE)));
-    assert_eq!(node.answered(seen), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(added), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(seen), Some(Err(ErrorCode::NONE)));
 }
 
 /// A request must not hang for as long as a partition has no leader.
@@ -66,12 +66,12 @@ fn a_request_waits_no_longer_than_its_limit() {
     node.pass(Duration::from_millis(100));
     let last = node.ask(5, add(next, &[2]));
     node.pass(Duration::from_millis(4_899));
-    assert!(first.iter().all(|ticket| node.answered(*ticket).is_none()));
+    assert!(first.iter().all(|ticket| node.on_response(*ticket).is_none()));
     node.pass(Duration::from_millis(1));
-    assert!(first.iter().all(|ticket| node.answered(*ticket) == CONCURRENT));
-    assert_eq!(node.answered(last), None);
+    assert!(first.iter().all(|ticket| node.on_response(*ticket) == CONCURRENT));
+    assert_eq!(node.on_response(last), None);
     node.write_markers();
-    assert_eq!(node.answered(last), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(last), Some(Err(ErrorCode::NONE)));
     assert_eq!(node.known().partitions, [partition("t", 2)].into());
 }
 
@@ -83,10 +83,10 @@ fn the_number_of_waiting_requests_is_limited() {
     node.open(holder, 0);
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let waiting: Vec<_> = (0..100).map(|_| node.ask(5, add(next, &[1]))).collect();
-    let refused = node.ask(5, add(next, &[1]));
-    assert_eq!(node.answered(refused), CONCURRENT);
+    let rejected = node.ask(5, add(next, &[1]));
+    assert_eq!(node.on_response(rejected), CONCURRENT);
     node.write_markers();
-    assert!(waiting.iter().all(|ticket| node.answered(*ticket) == Some(Err(ErrorCode::NONE))));
+    assert!(waiting.iter().all(|ticket| node.on_response(*ticket) == Some(Err(ErrorCode::NONE))));
 }
 
 /// Two producers that wait to initialize must not both end up holding the transactional id.
@@ -99,9 +99,9 @@ fn waiting_requests_are_decided_on_the_new_state() {
     let third = node.ask(5, init(None));
     let own = node.ask(5, init(Some(first)));
     node.write_markers();
-    assert_eq!(node.answered(second), Some(Ok(producer(FIRST, 2))));
-    assert_eq!(node.answered(third), Some(Ok(producer(FIRST, 3))));
-    assert_eq!(node.answered(own), Some(Err(ErrorCode::PRODUCER_FENCED)));
+    assert_eq!(node.on_response(second), Some(Ok(producer(FIRST, 2))));
+    assert_eq!(node.on_response(third), Some(Ok(producer(FIRST, 3))));
+    assert_eq!(node.on_response(own), Some(Err(ErrorCode::PRODUCER_FENCED)));
 }
 
 /// In Kafka, ending the next transaction here looks like a request from a fenced producer.
@@ -112,30 +112,30 @@ fn an_empty_abort_waits_for_the_previous_transaction() {
     node.open(holder, 0);
     let next = node.immediate_response(5, end(holder, true)).unwrap();
     let abort = node.ask(5, end(next, false));
-    assert_eq!(node.answered(abort), None);
+    assert_eq!(node.on_response(abort), None);
     node.write_markers();
-    assert_eq!(node.answered(abort), Some(Ok(producer(FIRST, 2))));
+    assert_eq!(node.on_response(abort), Some(Ok(producer(FIRST, 2))));
     assert_eq!(node.state(), TransactionState::CompleteAbort);
 }
 
 /// Waiting requests must get a response after a rejected append.
 #[test]
-fn a_completion_that_is_refused_is_tried_again() {
+fn a_completion_that_is_rejected_is_tried_again() {
     let mut node = TransactionFixture::new();
     let holder = node.begin();
     node.open(holder, 0);
     let next = node.immediate_response(5, end(holder, true)).unwrap();
-    let refused = node.ask(5, add(next, &[1]));
+    let rejected = node.ask(5, add(next, &[1]));
     node.is_read_only = true;
     node.write_markers();
     // The driver responds with the log's error.
-    assert_eq!(node.answered(refused), None);
+    assert_eq!(node.on_response(rejected), None);
     assert_eq!((node.state(), node.machine.waiting_count()), (TransactionState::PrepareCommit, 0));
     let later = node.ask(5, add(next, &[1]));
     node.is_read_only = false;
     node.pass(Duration::from_secs(1));
     assert_eq!(node.state(), TransactionState::Ongoing);
-    assert_eq!(node.answered(later), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(later), Some(Err(ErrorCode::NONE)));
 }
 
 /// The next transaction must not start before a slow partition has the previous one's marker.
@@ -149,8 +149,8 @@ fn all_markers_are_needed() {
     let mut markers = node.markers[0].clone();
     markers.partitions.remove(&partition("t", 1));
     node.report(&markers, MarkerOutcome::Written);
-    assert_eq!(node.answered(added), None);
+    assert_eq!(node.on_response(added), None);
     assert_eq!(node.state(), TransactionState::PrepareCommit);
     node.write_markers();
-    assert_eq!(node.answered(added), Some(Err(ErrorCode::NONE)));
+    assert_eq!(node.on_response(added), Some(Err(ErrorCode::NONE)));
 }

@@ -46,7 +46,7 @@ impl TransactionRules for EndKeepsEpoch {
 pub enum AnyProducerRetries {}
 
 impl TransactionRules for AnyProducerRetries {
-    fn may_ask_again(_: bool) -> bool {
+    fn may_retry(_: bool) -> bool {
         true
     }
 }

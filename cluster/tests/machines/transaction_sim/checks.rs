@@ -113,7 +113,7 @@ fn check_marked(
 #[derive(Clone, Copy, Debug, Default)]
 struct TransactionFate {
     /// The outcome reported to its producer.
-    told: Option<bool>,
+    reported: Option<bool>,
     /// The decision in its markers.
     marked: Option<bool>,
 }
@@ -136,7 +136,7 @@ impl FateCheck {
         let fate = self.fates.entry(uid).or_default();
         // If the transaction was aborted by the coordinator, this partition's marker may still be
         // in flight.
-        let is_over = fate.told.is_some() || fate.marked == Some(true);
+        let is_over = fate.reported.is_some() || fate.marked == Some(true);
         ensure(!is_over, || format!("{uid} writes after the decision: {fate:?}"))?;
         let mut sharing = partition.producers.values().filter(|known| known.open.contains(&uid));
         let joined = sharing.find(|known| known.open.len() > 1);
@@ -154,9 +154,9 @@ impl FateCheck {
     }
 
     /// Notes the outcome that was reported to the producer.
-    pub fn told(&mut self, uid: TransactionUid, is_commit: bool) -> Result<(), Violation> {
+    pub fn reported(&mut self, uid: TransactionUid, is_commit: bool) -> Result<(), Violation> {
         let fate = self.fates.entry(uid).or_default();
-        fate.told = Some(is_commit);
+        fate.reported = Some(is_commit);
         fate.check(uid)
     }
 
@@ -169,7 +169,8 @@ impl FateCheck {
 
 impl TransactionFate {
     fn check(self, uid: TransactionUid) -> Result<(), Violation> {
-        let agree = self.told.is_none() || self.marked.is_none() || self.told == self.marked;
+        let agree =
+            self.reported.is_none() || self.marked.is_none() || self.reported == self.marked;
         ensure(agree, || format!("{uid} got a wrong answer: {self:?}"))
     }
 }

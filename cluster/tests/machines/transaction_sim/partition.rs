@@ -90,21 +90,21 @@ impl TransactionalPartition {
         &mut self,
         markers: &TransactionMarkers,
     ) -> (MarkerOutcome, BTreeSet<TransactionUid>) {
-        let refused = |code| (MarkerOutcome::Failed(code), BTreeSet::new());
+        let rejected = |code| (MarkerOutcome::Failed(code), BTreeSet::new());
         if self.is_down {
-            return refused(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            return rejected(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let bug = self.bug;
         let known = self.known(markers.producer);
         if markers.attempt.coordinator_epoch < known.coordinator_epoch {
-            return refused(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
+            return rejected(ErrorCode::TRANSACTION_COORDINATOR_FENCED);
         }
         let is_strict = markers.transaction_version >= 2
             && !known.open.is_empty()
             && bug != PartitionBug::MarkerTwice;
         let epoch = markers.producer.epoch;
         if epoch < known.epoch || (is_strict && epoch == known.epoch) {
-            return refused(ErrorCode::INVALID_PRODUCER_EPOCH);
+            return rejected(ErrorCode::INVALID_PRODUCER_EPOCH);
         }
         known.epoch = epoch;
         known.coordinator_epoch = markers.attempt.coordinator_epoch;

@@ -83,7 +83,7 @@ impl SimulatedProducer {
     }
 
     /// Handles an error response. Returns true to retry the request.
-    pub fn refused(&mut self, code: ErrorCode, rng: &mut Rng) -> bool {
+    pub fn rejected(&mut self, code: ErrorCode, rng: &mut Rng) -> bool {
         if code.is_retriable() {
             return true;
         }

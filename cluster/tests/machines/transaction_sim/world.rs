@@ -32,7 +32,7 @@ use crate::transaction_sim::producer::{ProducerAction, SimulatedProducer};
 const BEGIN: i64 = 1_700_000_000_000;
 /// How long a producer waits before it repeats a request, in milliseconds. No message of version 1
 /// is in flight that long.
-const ANSWER_TIMEOUT: u64 = 5_000;
+const RESPONSE_TIMEOUT: u64 = 5_000;
 /// The longest delay of a late message in milliseconds.
 const LATE: u64 = 20_000;
 /// The time without faults in milliseconds, in which everything has to end.
@@ -49,13 +49,13 @@ enum TransactionEvent {
     Ask {
         client: usize,
         attempt: u64,
-        asked: DeferrableRequest,
+        requested: DeferrableRequest,
     },
     /// A response reaches a producer.
-    Answer {
+    Reply {
         client: usize,
         attempt: u64,
-        answer: Result<TransactionResponse, ErrorCode>,
+        response: Result<TransactionResponse, ErrorCode>,
     },
     /// A producer's records reach a partition.
     Write {
@@ -83,7 +83,7 @@ enum TransactionEvent {
     /// A marker reaches a partition.
     Mark {
         markers: TransactionMarkers,
-        is_answered: bool,
+        has_response: bool,
     },
     /// The results of markers reach the coordinator.
     Report(MarkerReport),
@@ -102,7 +102,7 @@ enum TransactionEvent {
 struct PendingProducerRequest {
     client: usize,
     attempt: u64,
-    asked: DeferrableRequest,
+    requested: DeferrableRequest,
     /// The time by which the machine must have responded.
     deadline: u64,
 }
@@ -110,7 +110,7 @@ struct PendingProducerRequest {
 /// An output that is executed once the log is committed up to an offset.
 #[derive(Clone, Debug)]
 enum DelayedOutput {
-    Answer(PendingProducerRequest, Result<TransactionResponse, ErrorCode>),
+    Reply(PendingProducerRequest, Result<TransactionResponse, ErrorCode>),
     Effect(TransactionMarkers),
 }
 
@@ -307,9 +307,11 @@ impl<R: TransactionRules> TransactionSimulation<R> {
     fn step(&mut self, event: TransactionEvent) -> Result<(), Violation> {
         self.report.steps += 1;
         match event {
-            TransactionEvent::Ask { client, attempt, asked } => self.ask(client, attempt, asked)?,
-            TransactionEvent::Answer { client, attempt, answer } => {
-                self.answered(client, attempt, answer)?
+            TransactionEvent::Ask { client, attempt, requested } => {
+                self.ask(client, attempt, requested)?
+            }
+            TransactionEvent::Reply { client, attempt, response } => {
+                self.on_response(client, attempt, response)?
             }
             TransactionEvent::Write { client, attempt, partition, producer, uid } => {
                 let at = self.partitions.get_mut(&partition).ok_or("no partition")?;
@@ -339,7 +341,9 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                     self.act(client);
                 }
             }
-            TransactionEvent::Mark { markers, is_answered } => self.mark(&markers, is_answered)?,
+            TransactionEvent::Mark { markers, has_response } => {
+                self.mark(&markers, has_response)?
+            }
             TransactionEvent::Report(report) => {
                 let now = self.clock();
                 let ticket = self.ticket();
@@ -369,15 +373,16 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         &mut self,
         client: usize,
         attempt: u64,
-        asked: DeferrableRequest,
+        requested: DeferrableRequest,
     ) -> Result<(), Violation> {
         let ticket = self.ticket();
         let Some(live) = &mut self.live else { return Ok(()) };
-        let deadline = self.now + asked.max_wait.as_millis() as u64;
-        let pending = PendingProducerRequest { client, attempt, asked: asked.clone(), deadline };
+        let deadline = self.now + requested.max_wait.as_millis() as u64;
+        let pending =
+            PendingProducerRequest { client, attempt, requested: requested.clone(), deadline };
         live.pending.insert(ticket, pending);
         let now = self.clock();
-        let request = TransactionRequest::Ask(asked);
+        let request = TransactionRequest::Ask(requested);
         self.with_machine(|machine, outputs| machine.handle(now, ticket, request, outputs))?;
         let waits = self.live.as_ref().is_some_and(|live| live.pending.contains_key(&ticket));
         if waits {
@@ -397,12 +402,12 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         let Some(mut live) = self.live.take() else { return Ok(()) };
         let mut outputs = Vec::new();
         step(&mut live.machine, &mut outputs);
-        let mut is_refused = false;
+        let mut is_rejected = false;
         for output in outputs {
             match output {
                 CoordinatorOutput::Append(append) => {
-                    is_refused = !self.is_calm && self.rng.chance(self.plan.refused);
-                    if is_refused {
+                    is_rejected = !self.is_calm && self.rng.chance(self.plan.refused);
+                    if is_rejected {
                         self.met("append refused");
                         continue;
                     }
@@ -414,16 +419,16 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                     let end = self.log.len();
                     self.later(after, TransactionEvent::Commit { end, epoch: self.epoch });
                 }
-                CoordinatorOutput::Answer(ticket, answer) => {
+                CoordinatorOutput::Reply(ticket, response) => {
                     // Reports get a response too, which is dropped.
                     let Some(pending) = live.pending.remove(&ticket) else { continue };
                     let error = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-                    let answer = if is_refused { Err(error) } else { Ok(answer) };
-                    let release = DelayedOutput::Answer(pending, answer);
+                    let response = if is_rejected { Err(error) } else { Ok(response) };
+                    let release = DelayedOutput::Reply(pending, response);
                     live.releases.push_back((self.log.len(), release));
                 }
                 CoordinatorOutput::Effect(TransactionEffect::WriteMarkers(markers)) => {
-                    if !is_refused {
+                    if !is_rejected {
                         live.releases.push_back((self.log.len(), DelayedOutput::Effect(markers)));
                     }
                 }
@@ -454,31 +459,31 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         {
             match release {
                 DelayedOutput::Effect(markers) => self.send_markers(markers),
-                DelayedOutput::Answer(mut pending, Ok(TransactionResponse::NeedsProducerId)) => {
+                DelayedOutput::Reply(mut pending, Ok(TransactionResponse::NeedsProducerId)) => {
                     self.met("needs a producer id");
                     self.producer_ids += 1;
                     let fresh = ProducerId(self.producer_ids);
-                    pending.asked.fresh_producer_id = Some(fresh);
-                    let PendingProducerRequest { client, attempt, asked, .. } = pending;
-                    self.later(1, TransactionEvent::Ask { client, attempt, asked });
+                    pending.requested.fresh_producer_id = Some(fresh);
+                    let PendingProducerRequest { client, attempt, requested, .. } = pending;
+                    self.later(1, TransactionEvent::Ask { client, attempt, requested });
                 }
-                DelayedOutput::Answer(pending, answer) => self.send_answer(pending, answer)?,
+                DelayedOutput::Reply(pending, response) => self.send_response(pending, response)?,
             }
         }
         Ok(())
     }
 
-    fn send_answer(
+    fn send_response(
         &mut self,
         pending: PendingProducerRequest,
-        answer: Result<TransactionResponse, ErrorCode>,
+        response: Result<TransactionResponse, ErrorCode>,
     ) -> Result<(), Violation> {
-        let given = match &answer {
-            Ok(TransactionResponse::InitProducerId(told)) => {
-                Some((told.error_code, told.producer_id, told.producer_epoch))
+        let given = match &response {
+            Ok(TransactionResponse::InitProducerId(reported)) => {
+                Some((reported.error_code, reported.producer_id, reported.producer_epoch))
             }
-            Ok(TransactionResponse::EndTransaction(told)) => {
-                Some((told.error_code, told.producer_id, told.producer_epoch))
+            Ok(TransactionResponse::EndTransaction(reported)) => {
+                Some((reported.error_code, reported.producer_id, reported.producer_epoch))
             }
             _ => None,
         };
@@ -487,7 +492,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             self.fates.given(ProducerIdentity { id, epoch }, client)?;
         }
         let is_safe = self.clients[client].is_v2;
-        self.send(TransactionEvent::Answer { client, attempt, answer }, is_safe);
+        self.send(TransactionEvent::Reply { client, attempt, response }, is_safe);
         Ok(())
     }
 
@@ -534,20 +539,20 @@ fn replay<R: TransactionRules>(
 }
 
 /// Returns the producer in a response, if it has one.
-fn told(answer: &TransactionResponse) -> Result<Option<ProducerIdentity>, ErrorCode> {
-    let (code, producer) = match answer {
-        TransactionResponse::InitProducerId(told) => (
-            told.error_code,
-            Some(ProducerIdentity { id: told.producer_id, epoch: told.producer_epoch }),
+fn reported(response: &TransactionResponse) -> Result<Option<ProducerIdentity>, ErrorCode> {
+    let (code, producer) = match response {
+        TransactionResponse::InitProducerId(reported) => (
+            reported.error_code,
+            Some(ProducerIdentity { id: reported.producer_id, epoch: reported.producer_epoch }),
         ),
-        TransactionResponse::EndTransaction(told) => (
-            told.error_code,
-            Some(ProducerIdentity { id: told.producer_id, epoch: told.producer_epoch }),
+        TransactionResponse::EndTransaction(reported) => (
+            reported.error_code,
+            Some(ProducerIdentity { id: reported.producer_id, epoch: reported.producer_epoch }),
         ),
-        TransactionResponse::AddOffsets(told) => (told.error_code, None),
-        TransactionResponse::AddPartitions(told) => {
+        TransactionResponse::AddOffsets(reported) => (reported.error_code, None),
+        TransactionResponse::AddPartitions(reported) => {
             let mut results =
-                told.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
+                reported.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
             (results.next().map_or(ErrorCode::NONE, |result| result.partition_error_code), None)
         }
         _ => (ErrorCode::UNKNOWN_SERVER_ERROR, None),

@@ -13,7 +13,7 @@ const SIZES: &[(&str, &str)] = &[("1GB", "1 GB"), ("10GB", "10 GB"), ("100GB", "
 /// Returns common values of a setting with their labels.
 fn presets(setting: &str) -> Vec<(&'static str, &'static str)> {
     let Some(declaration) = configs::topic(setting) else { return Vec::new() };
-    match (setting, declaration.legal) {
+    match (setting, declaration.valid) {
         ("retention.ms", _) => [DURATIONS, &[("-1", "Forever")]].concat(),
         ("retention.bytes", _) => [SIZES, &[("-1", "Unlimited")]].concat(),
         ("segment.ms" | "delete.retention.ms", _) => DURATIONS.to_vec(),

@@ -66,13 +66,13 @@ fn is_same<'a>(
     expected: &[&[u8]],
     found: impl Iterator<Item = (i64, &'a [u8])>,
 ) -> Result<(), InvariantViolation> {
-    let shown =
+    let displayed =
         |value: Option<&[u8]>| value.map(|value| String::from_utf8_lossy(value).into_owned());
     let mut count = 0;
     for (offset, value) in found {
         let wanted = expected.get(count).copied();
         if wanted != Some(value) {
-            let (value, wanted) = (shown(Some(value)), shown(wanted));
+            let (value, wanted) = (displayed(Some(value)), displayed(wanted));
             return Err(InvariantViolation(format!(
                 "{name}: {value:?} at {offset} instead of {wanted:?}"
             )));
@@ -82,7 +82,7 @@ fn is_same<'a>(
     match expected.get(count) {
         None => Ok(()),
         missing => {
-            let missing = shown(missing.copied());
+            let missing = displayed(missing.copied());
             Err(InvariantViolation(format!("{name}: {missing:?} and what follows is missing")))
         }
     }

@@ -75,19 +75,19 @@ pub async fn audit_replicas(
     while silences < MAX_EMPTY_POLLS {
         let was_over = progress.is_all_copied();
         node = node % NODES as i32 + 1;
-        let Ok(answers) = fetch(&client, NodeId(node), topic_id, next, isolation).await else {
+        let Ok(responses) = fetch(&client, NodeId(node), topic_id, next, isolation).await else {
             silences = 0;
             sleep(REST).await;
             continue;
         };
         let mut is_silent = was_over;
-        for answer in answers {
-            let partition = answer.partition_index.0;
+        for response in responses {
+            let partition = response.partition_index.0;
             let Some(next) = next.get_mut(partition as usize) else { continue };
-            let shown = visible_records(&answer, *next, isolation)?;
-            is_silent &= answer.error_code.is_none() && shown.next == *next;
-            *next = shown.next;
-            for (offset, value) in shown.records {
+            let displayed = visible_records(&response, *next, isolation)?;
+            is_silent &= response.error_code.is_none() && displayed.next == *next;
+            *next = displayed.next;
+            for (offset, value) in displayed.records {
                 history.audited(AT_REPLICAS, partition, offset, value);
             }
             progress.mark_audited(AT_REPLICAS, partition, *next);
@@ -118,8 +118,8 @@ async fn fetch(
         topics: vec![FetchTopic { topic: COPIES.into(), topic_id, partitions }],
         ..FetchRequest::default()
     };
-    let answer = client.broker(node).await?.ask(&request).await?;
-    Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).collect())
+    let response = client.broker(node).await?.ask(&request).await?;
+    Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
 }
 
 /// The records of one partition in a fetch response that are visible to a consumer.
@@ -132,13 +132,13 @@ struct VisibleRecords {
 
 /// Filters out the transactions that the response lists as aborted, as any consumer does.
 fn visible_records(
-    answer: &FetchPartitionResponse,
+    response: &FetchPartitionResponse,
     from: i64,
     isolation: Isolation,
 ) -> Result<VisibleRecords, Box<dyn std::error::Error>> {
-    let mut shown = VisibleRecords { records: Vec::new(), next: from };
-    let Some(bytes) = &answer.records else { return Ok(shown) };
-    let mut ahead = answer.aborted_transactions.clone().unwrap_or_default();
+    let mut displayed = VisibleRecords { records: Vec::new(), next: from };
+    let Some(bytes) = &response.records else { return Ok(displayed) };
+    let mut ahead = response.aborted_transactions.clone().unwrap_or_default();
     if isolation == Isolation::ReadUncommitted {
         ahead.clear();
     }
@@ -146,18 +146,18 @@ fn visible_records(
     for batch in Batches::new(&bytes.0) {
         let has_begun = |one: &mut FetchAbortedTransaction| one.first_offset <= batch.last_offset();
         aborted.extend(ahead.extract_if(.., has_begun).map(|one| one.producer_id));
-        shown.next = batch.next_offset().0;
+        displayed.next = batch.next_offset().0;
         if !is_left_out(&batch, &mut aborted) {
             for record in Records::new(batch.records_bytes(), batch.record_count()) {
                 let record = record?;
                 let offset = batch.base_offset().0 + i64::from(record.offset_delta);
                 if offset >= from {
-                    shown.records.push((offset, record.value.unwrap_or_default().to_vec()));
+                    displayed.records.push((offset, record.value.unwrap_or_default().to_vec()));
                 }
             }
         }
     }
-    Ok(shown)
+    Ok(displayed)
 }
 
 fn is_left_out(batch: &Batch<'_>, aborted: &mut BTreeSet<ProducerId>) -> bool {

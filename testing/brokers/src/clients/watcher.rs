@@ -71,9 +71,9 @@ pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result 
             continue;
         };
         while progress.phase() == RunPhase::Faulty
-            && let Ok(answer) = connection.ask(&request).await
+            && let Ok(response) = connection.ask(&request).await
         {
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let in_sync = partitions.filter(|one| one.isr_nodes.len() == one.replica_nodes.len());
             if in_sync.count() == TOPIC_COUNT * PARTITIONS as usize {
                 progress.mark_in_sync(node);

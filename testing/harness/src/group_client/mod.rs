@@ -71,8 +71,8 @@ pub fn commit_each(
         }],
         ..Default::default()
     };
-    let answer = connection.ask(&request, 9);
-    assert!(answer.topics[0].partitions.iter().all(|one| one.error_code.is_none()));
+    let response = connection.ask(&request, 9);
+    assert!(response.topics[0].partitions.iter().all(|one| one.error_code.is_none()));
 }
 
 /// Commits an offset without membership.
@@ -151,9 +151,9 @@ pub fn join_consumers(
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let answer = connection.ask(&request, 1);
-    assert_eq!(answer.error_code, ErrorCode::NONE);
-    answer
+    let response = connection.ask(&request, 1);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    response
 }
 
 /// Writes a record to partition 0 of a topic in a transaction that stays open.
@@ -168,8 +168,8 @@ pub fn write_in_open_transaction(connection: &mut Connection, id: &str, topic: &
     };
     let mut request = produce_request(topic, batch_with(options, &[at]), -1);
     request.transactional_id = Some(id.into());
-    let answer = connection.ask(&request, 12);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
+    let response = connection.ask(&request, 12);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
 }
 
 /// Initialises a transactional producer, which aborts its open transaction.
@@ -180,7 +180,7 @@ pub fn init_producer(connection: &mut Connection, id: &str) -> (ProducerId, Prod
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    let answer = connection.ask(&request, 5);
-    assert_eq!(answer.error_code, ErrorCode::NONE);
-    (answer.producer_id, answer.producer_epoch)
+    let response = connection.ask(&request, 5);
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    (response.producer_id, response.producer_epoch)
 }

@@ -221,8 +221,8 @@ pub fn fetch_request(topic: &str, offset: i64, max_wait_ms: i32) -> FetchRequest
 }
 
 /// Returns the record bytes in a partition's response.
-pub fn records_of(answer: &FetchPartitionResponse) -> Bytes {
-    answer.records.clone().map(|records| records.0).unwrap_or_default()
+pub fn records_of(response: &FetchPartitionResponse) -> Bytes {
+    response.records.clone().map(|records| records.0).unwrap_or_default()
 }
 
 pub fn list(

@@ -23,7 +23,7 @@ use crate::binary::milena;
 use crate::poll::until;
 
 /// How long to wait for a response.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker that reads nothing for this long is assumed to have stopped reading.
 const FULL_AFTER: Duration = Duration::from_millis(300);
@@ -133,7 +133,7 @@ impl Process {
 
     fn connect_to(&self, address: &str) -> Connection {
         let stream = TcpStream::connect(address).expect("the broker listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");
         Connection { stream, correlation_id: 0 }
     }
@@ -154,7 +154,7 @@ impl Connection {
     /// Connects to a node that may still be starting. Returns `None` if it is not listening yet.
     pub fn open(address: &str) -> Option<Self> {
         let stream = TcpStream::connect(address).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         Some(Self { stream, correlation_id: 0 })
     }
 
@@ -211,7 +211,7 @@ impl Connection {
         let stream = &self.stream;
         stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
         let peeked = stream.peek(&mut [0]);
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 

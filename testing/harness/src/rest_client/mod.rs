@@ -32,7 +32,7 @@ pub struct Rest {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Reply {
     pub status: u16,
     /// The status line and headers as received.
     pub head: String,
@@ -40,7 +40,7 @@ pub struct Answer {
     pub body: String,
 }
 
-impl Answer {
+impl Reply {
     /// Parses the body as JSON. Returns null if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
@@ -67,15 +67,15 @@ impl Answer {
             assert!(reader.read_line(&mut head).expect("an answer") > 0, "no answer: {head}");
         }
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        let mut answer = Self { status: status.expect("a status"), head, body: String::new() };
+        let mut response = Self { status: status.expect("a status"), head, body: String::new() };
         let mut body = Vec::new();
         // If the connection is reset after the response, the response is still complete.
         let _ = reader.read_to_end(&mut body);
-        if answer.header("transfer-encoding") == Some("chunked") {
+        if response.header("transfer-encoding") == Some("chunked") {
             body = unchunk(&body);
         }
-        answer.body = String::from_utf8(body).expect("text");
-        answer
+        response.body = String::from_utf8(body).expect("text");
+        response
     }
 }
 
@@ -91,12 +91,12 @@ fn unchunk(mut bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Sends a JSON request to a node of a cluster.
-pub fn call(node: &Node, method: &str, path: &str, body: &str) -> Answer {
+pub fn call(node: &Node, method: &str, path: &str, body: &str) -> Reply {
     call_as("", node, method, path, body)
 }
 
 /// Sends a JSON request with an authentication header to a node of a cluster.
-pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -> Answer {
+pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -> Reply {
     let address = node.process().http.clone().expect("a node that serves HTTP");
     let mut stream = TcpStream::connect(&address).expect("the node listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
@@ -106,7 +106,7 @@ pub fn call_as(login: &str, node: &Node, method: &str, path: &str, body: &str) -
         body.len()
     );
     stream.write_all(&[head.as_bytes(), body.as_bytes()].concat()).expect("it is read");
-    Answer::read(stream)
+    Reply::read(stream)
 }
 
 /// Queries a node for the URL path of its cluster.
@@ -155,22 +155,22 @@ impl Rest {
     }
 
     /// Sends raw bytes and reads the response.
-    pub fn raw(&self, request: &[u8]) -> Answer {
+    pub fn raw(&self, request: &[u8]) -> Reply {
         let mut stream = self.connect();
         let Some(tls) = &self.tls else {
             // The server may reject the request before it has read all of it.
             let _ = stream.write_all(request);
-            return Answer::read(stream);
+            return Reply::read(stream);
         };
         let host = ServerName::try_from("localhost").expect("a name");
         let session = ClientConnection::new(tls.clone(), host).expect("a session");
         let mut stream = StreamOwned::new(session, stream);
         stream.write_all(request).expect("it is read");
-        Answer::read(stream)
+        Reply::read(stream)
     }
 
     /// Sends a JSON request.
-    pub fn call(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub fn call(&self, method: &str, path: &str, body: &str) -> Reply {
         let head = format!(
             "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}\
              Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
@@ -183,8 +183,8 @@ impl Rest {
 
     /// Sends a JSON request. Returns the status and the JSON of the response.
     pub fn json(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
-        let answer = self.call(method, path, body);
-        (answer.status, answer.json())
+        let response = self.call(method, path, body);
+        (response.status, response.json())
     }
 
     /// Sends a GET request. Returns the status and the JSON of the response.

@@ -151,7 +151,7 @@ pub const CONFIGURATIONS: &[KafkaConfiguration] = &[
             ("KAFKA_INTER_BROKER_LISTENER_NAME", "SSL-INTERNAL"),
             ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
         ]]],
-        refusal: Some("ssl.keystore.location"),
+        rejection: Some("ssl.keystore.location"),
         ..NONE
     },
     KafkaConfiguration {
@@ -180,7 +180,7 @@ pub const CONFIGURATIONS: &[KafkaConfiguration] = &[
             ("KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL", "PLAIN"),
             ("KAFKA_OPTS", "-Djava.security.auth.login.config=/etc/kafka/secrets/broker_jaas.conf"),
         ]]],
-        refusal: Some("plain.sasl.jaas.config"),
+        rejection: Some("plain.sasl.jaas.config"),
         ..NONE
     },
     KafkaConfiguration {
@@ -220,7 +220,7 @@ pub const CONFIGURATIONS: &[KafkaConfiguration] = &[
                 ("KAFKA_PROCESS_ROLES", "broker,controller"),
             ],
         ],
-        refusal: Some("ssl.keystore.location"),
+        rejection: Some("ssl.keystore.location"),
         ..NONE
     },
     KafkaConfiguration {

@@ -11,7 +11,7 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::environment::TestEnvironment;
 
 /// How long a node may take to start or to reject its configuration.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings with the node's own ports and paths.
 pub type ResolvedSettings = Vec<(String, String)>;
@@ -81,7 +81,7 @@ impl StartedNode {
     /// When it exits or takes too long.
     pub fn wait_until_serving(&self) -> TaskResult<ServingNode> {
         let mut serving = ServingNode { cluster: String::new(), address: String::new() };
-        while let Ok(line) = self.screen.recv_timeout(PATIENCE) {
+        while let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
             if let Some((_, cluster)) = line.split_once(" of cluster ") {
                 cluster.clone_into(&mut serving.cluster);
             } else if let Some((_, address)) = line.split_once("  kafka ") {
@@ -99,7 +99,7 @@ impl StartedNode {
     /// # Errors
     /// When it serves, or takes too long.
     pub fn wait_for_startup_failure(mut self) -> TaskResult<String> {
-        if let Ok(line) = self.screen.recv_timeout(PATIENCE) {
+        if let Ok(line) = self.screen.recv_timeout(TIMEOUT) {
             return Err(TaskError::new(format!("the node started: {line}")));
         }
         let ended = self

@@ -39,6 +39,6 @@ pub const CONFIGURATIONS: &[KafkaConfiguration] = &[KafkaConfiguration {
     name: "Strimzi, three nodes",
     file: &[COMMON],
     nodes: &[&[&[("node.id", "0")]], &[&[("node.id", "1")]], &[&[("node.id", "2")]]],
-    refusal: Some("ssl.keystore.location"),
+    rejection: Some("ssl.keystore.location"),
     ..NONE
 }];

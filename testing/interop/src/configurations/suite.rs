@@ -41,8 +41,8 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
     for configuration in &all {
         let scratch = place.scratch("configurations")?;
         let mut trial = ConfigurationTrial::new(place, scratch.path(), configuration)?;
-        if let Some(key) = configuration.refusal {
-            trial.check_refused(key, checks)?;
+        if let Some(key) = configuration.rejection {
+            trial.check_rejected(key, checks)?;
             trial.use_plaintext();
         }
         trial.check_served(checks)?;
@@ -95,7 +95,7 @@ impl<'t> ConfigurationTrial<'t> {
 
     /// Checks that nodes fail to start without the keystores or users that the configuration needs,
     /// and that the error names the key.
-    fn check_refused(&self, key: &str, checks: &mut CheckReporter) -> TaskResult {
+    fn check_rejected(&self, key: &str, checks: &mut CheckReporter) -> TaskResult {
         for node in self.nodes.iter().take(1) {
             let started =
                 StartedNode::start(self.place, &node.directory, &node.file, &node.environment)?;
@@ -182,8 +182,8 @@ impl<'t> ConfigurationTrial<'t> {
         let said: BTreeMap<&str, &str> =
             said.lines().filter_map(|line| line.split_once('=')).collect();
         let mut count = 0;
-        let is_told = |key: &str| !IGNORED_KEYS.iter().any(|prefix| key.starts_with(prefix));
-        for (key, value) in node.keys().into_iter().filter(|(key, _)| is_told(key)) {
+        let is_notified = |key: &str| !IGNORED_KEYS.iter().any(|prefix| key.starts_with(prefix));
+        for (key, value) in node.keys().into_iter().filter(|(key, _)| is_notified(key)) {
             match said.get(key.as_str()) {
                 Some(found) if *found == value => count += 1,
                 found => {

@@ -17,9 +17,9 @@ pub(super) struct KafkaConfiguration {
     /// Additional settings of each node, in its file if there is one, or else in its environment.
     pub(super) nodes: &'static [&'static [SettingsTemplate]],
     /// The key that the startup error names, if the configuration needs keystores or users.
-    pub(super) refusal: Option<&'static str>,
+    pub(super) rejection: Option<&'static str>,
 }
 
 /// One node without settings.
 pub(super) const NONE: KafkaConfiguration =
-    KafkaConfiguration { name: "", file: &[], environment: &[], nodes: &[&[]], refusal: None };
+    KafkaConfiguration { name: "", file: &[], environment: &[], nodes: &[&[]], rejection: None };

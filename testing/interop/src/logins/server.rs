@@ -165,7 +165,7 @@ impl<'s> SecureServer<'s> {
     /// Checks that Kafka's tools produce and consume a record in each valid case, and that an
     /// invalid one is rejected.
     pub(super) fn check_tools(&self, tools: &KafkaTools, checks: &mut CheckReporter) -> TaskResult {
-        for login in LOGINS.iter().filter(|login| login.refusal.is_none() && login.seconds == 0) {
+        for login in LOGINS.iter().filter(|login| login.rejection.is_none() && login.seconds == 0) {
             let topic = ["--topic", TOPIC];
             self.tool(tools, PRODUCER, login, &topic, "of a tool\n")?;
             let read = [&topic[..], &["--from-beginning", "--max-messages", "1"]].concat();

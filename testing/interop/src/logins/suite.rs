@@ -73,10 +73,10 @@ fn check_outcomes(said: &str, checks: &mut CheckReporter) -> TaskResult {
         .collect();
     let mut failures = Vec::new();
     for (index, client) in CLIENTS.into_iter().enumerate() {
-        for Login { name, refusal, .. } in LOGINS {
+        for Login { name, rejection, .. } in LOGINS {
             let outcome = outcomes.get(&(client, name)).copied().unwrap_or("no answer");
             let label = format!("{client}: {name}");
-            let result = match refusal {
+            let result = match rejection {
                 None => checks.expect_equal(&label, "ok", outcome),
                 Some(words) => checks.expect_contains(&label, &[words[index]], outcome),
             };

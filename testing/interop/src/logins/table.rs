@@ -29,7 +29,7 @@ pub(super) struct Login {
     /// How long the client keeps running, if longer than a few records take.
     pub(super) seconds: u32,
     /// The error that each client reports when it is rejected.
-    pub(super) refusal: Option<[&'static str; CLIENTS.len()]>,
+    pub(super) rejection: Option<[&'static str; CLIENTS.len()]>,
 }
 
 pub(super) const BY_PASSWORD: Login = Login {
@@ -42,7 +42,7 @@ pub(super) const BY_PASSWORD: Login = Login {
     certificate: "",
     topic: TOPIC,
     seconds: 0,
-    refusal: None,
+    rejection: None,
 };
 const BY_CERTIFICATE: Login =
     Login { protocol: "SSL", mechanism: "", certificate: "alice.pem", ..BY_PASSWORD };
@@ -59,28 +59,28 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "wrong-password",
         password: "wrong",
-        refusal: Some(["invalid credentials with SASL mechanism SCRAM-SHA-256"; 6]),
+        rejection: Some(["invalid credentials with SASL mechanism SCRAM-SHA-256"; 6]),
         ..BY_PASSWORD
     },
     Login {
         name: "wrong-password-in-plain",
         mechanism: "PLAIN",
         password: "wrong",
-        refusal: Some(["Invalid username or password"; 6]),
+        rejection: Some(["Invalid username or password"; 6]),
         ..BY_PASSWORD
     },
     Login {
         name: "unknown-user",
         mechanism: "SCRAM-SHA-512",
         user: "bob",
-        refusal: Some(["invalid credentials with SASL mechanism SCRAM-SHA-512"; 6]),
+        rejection: Some(["invalid credentials with SASL mechanism SCRAM-SHA-512"; 6]),
         ..BY_PASSWORD
     },
     Login {
         name: "forged-token",
         mechanism: "OAUTHBEARER",
         password: "forged",
-        refusal: Some([
+        rejection: Some([
             "invalid_token",
             "invalid_token",
             "SaslAuthenticationFailed",
@@ -95,7 +95,7 @@ pub(super) const LOGINS: [Login; 18] = [
         name: "unknown-mechanism",
         protocol: "SASL_PLAINTEXT",
         mechanism: "PLAIN",
-        refusal: Some([
+        rejection: Some([
             "enabled mechanisms are [SCRAM-SHA-256]",
             "supported mechanisms: SCRAM-SHA-256",
             "UnsupportedSaslMechanism",
@@ -110,7 +110,7 @@ pub(super) const LOGINS: [Login; 18] = [
         name: "foreign-certificate",
         certificate: "foreign.pem",
         // Java, librdkafka and Go do not send a certificate that the node would not trust.
-        refusal: Some([
+        rejection: Some([
             "certificate_required",
             "certificate required",
             "unknown ca",
@@ -123,7 +123,7 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "expired-certificate",
         certificate: "expired.pem",
-        refusal: Some([
+        rejection: Some([
             "certificate_expired",
             "certificate expired",
             "certificate expired",
@@ -136,7 +136,7 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "no-certificate",
         certificate: "",
-        refusal: Some([
+        rejection: Some([
             "certificate_required",
             "certificate required",
             "certificate",
@@ -149,7 +149,7 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "no-right",
         topic: FORBIDDEN,
-        refusal: Some([
+        rejection: Some([
             "Not authorized to access topics: [hidden]",
             "TOPIC_AUTHORIZATION_FAILED",
             "TopicAuthorizationFailed",
@@ -164,7 +164,7 @@ pub(super) const LOGINS: [Login; 18] = [
     Login {
         name: "tls-to-plain-text",
         listener: Some("SASL_PLAINTEXT"),
-        refusal: Some([
+        rejection: Some([
             "not present in metadata",
             "connecting to a PLAINTEXT broker listener?",
             "Handshake failed",
@@ -178,14 +178,14 @@ pub(super) const LOGINS: [Login; 18] = [
         name: "plain-text-to-tls",
         protocol: "PLAINTEXT",
         listener: Some("SSL"),
-        refusal: Some(NO_TLS),
+        rejection: Some(NO_TLS),
         ..BY_CERTIFICATE
     },
     Login {
         name: "password-in-plain-text-to-tls",
         protocol: "SASL_PLAINTEXT",
         listener: Some("SASL_SSL"),
-        refusal: Some(NO_TLS),
+        rejection: Some(NO_TLS),
         ..BY_PASSWORD
     },
 ];

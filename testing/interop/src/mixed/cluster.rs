@@ -14,7 +14,7 @@ use crate::kafka::KafkaTools;
 
 /// How long a change may take. This covers fetch timeouts, elections, JVM startups, and a session
 /// that restarts because its coordinator has moved.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -85,7 +85,7 @@ impl<'c> MixedCluster<'c> {
         ask: impl Fn(&Self) -> TaskResult<String>,
     ) -> TaskResult {
         let expected = expected.to_string();
-        let actual = poll_until(&expected, PATIENCE, || ask(self));
+        let actual = poll_until(&expected, TIMEOUT, || ask(self));
         self.checks.expect_equal(name, expected, actual)
     }
 
@@ -103,8 +103,8 @@ impl<'c> MixedCluster<'c> {
         let expected: Vec<String> =
             running.iter().map(|id| format!("node {id}: {expected}")).collect();
         self.expect_cluster_state(name, expected.join(", "), |cluster| {
-            let told = |id: &i32| Ok(format!("node {id}: {}", ask(cluster, *id)?));
-            Ok(running.iter().map(told).collect::<TaskResult<Vec<_>>>()?.join(", "))
+            let reported = |id: &i32| Ok(format!("node {id}: {}", ask(cluster, *id)?));
+            Ok(running.iter().map(reported).collect::<TaskResult<Vec<_>>>()?.join(", "))
         })
     }
 
@@ -238,9 +238,9 @@ impl<'c> MixedCluster<'c> {
     /// When the command fails, or its output has no such field.
     pub fn query_json(&self, whom: &str, line: &str, pointer: &str) -> TaskResult<Value> {
         let said = self.run_milena_at(whom, &format!("{line} --json"), "")?;
-        let told: Value = serde_json::from_str(&said)
+        let reported: Value = serde_json::from_str(&said)
             .map_err(TaskError::context(format!("milena {line} told no JSON")))?;
-        let field = told.pointer(pointer).cloned();
+        let field = reported.pointer(pointer).cloned();
         field.ok_or_else(|| {
             TaskError::new(format!("milena {line} has no field {pointer} in its output"))
         })
@@ -261,9 +261,9 @@ impl<'c> MixedCluster<'c> {
     /// # Errors
     /// When there is none.
     pub fn quorum_leader(&self) -> TaskResult<i32> {
-        let told = self.query_json(&self.addresses(), "cluster voters", "/leader_id")?;
-        let id = told.as_i64().and_then(|id| i32::try_from(id).ok());
-        id.filter(|id| IDS.contains(id)).ok_or_else(|| TaskError::new(format!("{told} leads")))
+        let reported = self.query_json(&self.addresses(), "cluster voters", "/leader_id")?;
+        let id = reported.as_i64().and_then(|id| i32::try_from(id).ok());
+        id.filter(|id| IDS.contains(id)).ok_or_else(|| TaskError::new(format!("{reported} leads")))
     }
 
     /// Returns each running voter's lag behind the leader, in records.
@@ -271,9 +271,9 @@ impl<'c> MixedCluster<'c> {
     /// # Errors
     /// When there is no leader.
     pub fn voter_lags(&self) -> TaskResult<String> {
-        let told = self.query_json(&self.addresses(), "cluster voters", "/voters")?;
+        let reported = self.query_json(&self.addresses(), "cluster voters", "/voters")?;
         let running = self.running();
-        let rows = told.as_array().into_iter().flatten();
+        let rows = reported.as_array().into_iter().flatten();
         let mut lags: Vec<String> = rows
             .filter(|voter| running.iter().any(|id| voter["node_id"] == *id))
             .map(|voter| format!("{}: {}", voter["node_id"], voter["lag"]))
@@ -287,9 +287,9 @@ impl<'c> MixedCluster<'c> {
     /// # Errors
     /// When the node does not respond.
     pub fn topics(&self, id: i32) -> TaskResult<String> {
-        let told = self.query_json(&self.node(id)?.address(), "topic list", "")?;
+        let reported = self.query_json(&self.node(id)?.address(), "topic list", "")?;
         let names =
-            told.as_array().into_iter().flatten().filter_map(|topic| topic["name"].as_str());
+            reported.as_array().into_iter().flatten().filter_map(|topic| topic["name"].as_str());
         let mut names: Vec<&str> = names.filter(|name| !name.starts_with("__")).collect();
         names.sort_unstable();
         Ok(names.join(" "))

@@ -127,9 +127,9 @@ impl GroupFailover<'_, '_> {
     /// Checks that Milena's client resumes from the offsets of a group whose member was killed.
     fn check_abandoned_group(&mut self, group: &str) -> TaskResult {
         let empty = |cluster: &MixedCluster<'_>| {
-            let told =
+            let reported =
                 cluster.query_json(&cluster.addresses(), &format!("group describe {group}"), "")?;
-            Ok(told["state"].as_str().unwrap_or("nothing").to_owned())
+            Ok(reported["state"].as_str().unwrap_or("nothing").to_owned())
         };
         self.cluster.expect_cluster_state(
             &format!("a dead member leaves (a {group} group)"),
@@ -143,7 +143,9 @@ impl GroupFailover<'_, '_> {
 }
 
 fn state(cluster: &MixedCluster<'_>, group: &str) -> TaskResult<String> {
-    let told = cluster.query_json(&cluster.addresses(), &format!("group describe {group}"), "")?;
-    let (state, coordinator) = (told["state"].as_str().unwrap_or("nothing"), &told["coordinator"]);
-    Ok(format!("{state} at {coordinator}, {} committed", told["partitions"][0]["committed"]))
+    let reported =
+        cluster.query_json(&cluster.addresses(), &format!("group describe {group}"), "")?;
+    let (state, coordinator) =
+        (reported["state"].as_str().unwrap_or("nothing"), &reported["coordinator"]);
+    Ok(format!("{state} at {coordinator}, {} committed", reported["partitions"][0]["committed"]))
 }

@@ -2,7 +2,7 @@
 
 use milena_programs::check::{TaskResult, poll_until};
 
-use super::cluster::{IDS, MixedCluster, PATIENCE};
+use super::cluster::{IDS, MixedCluster, TIMEOUT};
 use crate::classes::{CONSUMER, ELECTION, PRODUCER, REASSIGNMENT, TOPICS};
 use crate::records::{CODECS, digest};
 
@@ -72,7 +72,7 @@ pub fn move_leadership(cluster: &mut MixedCluster<'_>, topic: &str, id: i32) -> 
     let execute = ["--execute", "--reassignment-json-file", &file];
     cluster.run_kafka_tool(REASSIGNMENT, &execute)?;
     let addresses = cluster.addresses();
-    poll_until("0", PATIENCE, || {
+    poll_until("0", TIMEOUT, || {
         Ok(cluster.query_json(&addresses, "cluster info", "/reassignments")?.to_string())
     });
     let elect = ["--election-type", "preferred", "--topic", topic, "--partition", "0"];

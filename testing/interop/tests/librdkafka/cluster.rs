@@ -18,7 +18,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const PARTITIONS: i32 = 3;
 /// The timeout for each condition.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// The key types of coordinator lookups.
 const GROUP: i8 = 0;
@@ -74,7 +74,7 @@ fn producer(cluster: &Cluster, settings: &[(&str, &str)]) -> BaseProducer {
 fn transactional(cluster: &Cluster, id: &str) -> BaseProducer {
     let settings = [("transactional.id", id), ("transaction.timeout.ms", "60000")];
     let producer = producer(cluster, &settings);
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer
 }
 
@@ -94,7 +94,7 @@ fn write(producer: &BaseProducer, topic: &str, value: &str) -> KafkaResult<()> {
         let record = BaseRecord::<(), str>::to(topic).partition(partition).payload(value);
         producer.send(record).map_err(|(error, _)| error)?;
     }
-    producer.flush(PATIENCE)
+    producer.flush(TIMEOUT)
 }
 
 /// Returns all values that read-committed consumers see, by partition and in order.
@@ -104,7 +104,7 @@ fn committed(cluster: &Cluster, topic: &str) -> Vec<Vec<String>> {
     let mut ends = Vec::new();
     for partition in 0..PARTITIONS {
         list.add_partition_offset(topic, partition, Offset::Beginning).unwrap();
-        let end = || consumer.fetch_watermarks(topic, partition, PATIENCE);
+        let end = || consumer.fetch_watermarks(topic, partition, TIMEOUT);
         let mut found = end();
         until("the end of the partition", || {
             found = end();
@@ -114,7 +114,7 @@ fn committed(cluster: &Cluster, topic: &str) -> Vec<Vec<String>> {
     }
     consumer.assign(&list).unwrap();
     let mut values = vec![Vec::new(); PARTITIONS as usize];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let positions = consumer.position().unwrap();
         let is_read = (0..PARTITIONS).all(|partition| {
@@ -143,9 +143,9 @@ fn coordinator(cluster: &Cluster, key_type: i8, key: &str) -> i32 {
             coordinator_keys: vec![key.into()],
             ..Default::default()
         };
-        let answer = cluster.connect().ask(&request, 4).coordinators.remove(0);
-        found = answer.node_id.0;
-        let at = format!("{}:{}", &*answer.host, answer.port);
+        let response = cluster.connect().ask(&request, 4).coordinators.remove(0);
+        found = response.node_id.0;
+        let at = format!("{}:{}", &*response.host, response.port);
         cluster.up().any(|node| node.id == found && node.process().address == at)
     });
     found
@@ -160,7 +160,7 @@ fn key_of(cluster: &Cluster, key_type: i8, node: i32) -> String {
 
 /// Ends a transaction, and retries while the client allows it.
 fn end(mut ask: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match ask() {
             Err(KafkaError::Transaction(error)) if error.is_retriable() => {
@@ -173,14 +173,14 @@ fn end(mut ask: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
 
 /// Commits a value to all partitions of a topic, in as many transactions as it takes.
 fn commit(producer: &BaseProducer, topic: &str, value: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         producer.begin_transaction().unwrap();
         let written = write(producer, topic, value);
-        let ended = written.and_then(|()| end(|| producer.commit_transaction(PATIENCE)));
+        let ended = written.and_then(|()| end(|| producer.commit_transaction(TIMEOUT)));
         let Err(error) = ended else { return };
         assert!(Instant::now() < deadline, "never committed: {error}");
-        end(|| producer.abort_transaction(PATIENCE)).unwrap();
+        end(|| producer.abort_transaction(TIMEOUT)).unwrap();
     }
 }
 
@@ -196,8 +196,8 @@ fn what_is_committed_on_all_nodes_is_read_and_what_is_aborted_is_not() {
             producer.begin_transaction().unwrap();
             write(&producer, "t", value).unwrap();
             match is_commit {
-                true => producer.commit_transaction(PATIENCE).unwrap(),
-                false => producer.abort_transaction(PATIENCE).unwrap(),
+                true => producer.commit_transaction(TIMEOUT).unwrap(),
+                false => producer.abort_transaction(TIMEOUT).unwrap(),
             }
         }
         commit(&producer, "t", "last");
@@ -228,13 +228,13 @@ fn transactions_are_whole_though_their_coordinator_is_killed() {
                 moment(after);
                 victim.kill();
             });
-            end(|| producer.commit_transaction(PATIENCE))
+            end(|| producer.commit_transaction(TIMEOUT))
         });
         match ended {
             Ok(()) => expected.push(value),
             Err(error) => {
                 eprintln!("round {round}: {error}");
-                end(|| producer.abort_transaction(PATIENCE)).unwrap();
+                end(|| producer.abort_transaction(TIMEOUT)).unwrap();
             }
         }
         let value = format!("{round} after");
@@ -255,7 +255,7 @@ fn offsets_count_with_a_transaction_that_another_node_coordinates() {
         let group = key_of(&cluster, GROUP, of_group);
         let reader = consumer(&cluster, &group);
         reader.subscribe(&["t"]).unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut offsets = TopicPartitionList::new();
         while offsets.count() < PARTITIONS as usize {
             assert!(Instant::now() < deadline, "the group reads");
@@ -269,15 +269,15 @@ fn offsets_count_with_a_transaction_that_another_node_coordinates() {
         for is_commit in [false, true] {
             producer.begin_transaction().unwrap();
             write(&producer, "out", &group).unwrap();
-            producer.send_offsets_to_transaction(&offsets, &metadata, PATIENCE).unwrap();
+            producer.send_offsets_to_transaction(&offsets, &metadata, TIMEOUT).unwrap();
             let expected = if is_commit {
-                producer.commit_transaction(PATIENCE).unwrap();
+                producer.commit_transaction(TIMEOUT).unwrap();
                 Offset::Offset(1)
             } else {
-                producer.abort_transaction(PATIENCE).unwrap();
+                producer.abort_transaction(TIMEOUT).unwrap();
                 Offset::Invalid
             };
-            let list = reader.committed(PATIENCE).unwrap();
+            let list = reader.committed(TIMEOUT).unwrap();
             assert!(list.elements().iter().all(|at| at.offset() == expected), "{list:?}");
         }
     }
@@ -293,7 +293,7 @@ fn a_group_goes_on_after_its_coordinator_is_killed() {
     for round in 0..3 {
         let value = format!("{round}");
         write(&writer, "t", &value).unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut seen = BTreeSet::new();
         while seen.len() < PARTITIONS as usize {
             assert!(Instant::now() < deadline, "round {round}: the group reads");

@@ -17,12 +17,12 @@ use milena_protocol::ids::Offset;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// If librdkafka started a new epoch, it would duplicate another partition's record whose response
 /// it has not received.
 #[test]
-fn librdkafka_writes_no_record_twice_after_a_refusal() {
+fn librdkafka_writes_no_record_twice_after_a_rejection() {
     let (mut cluster, mut admin) = cluster_with_one_live_replica();
     let relay = Relay::to(&cluster.node(LEADER).address());
     let producer: BaseProducer = ClientConfig::new()
@@ -37,24 +37,24 @@ fn librdkafka_writes_no_record_twice_after_a_refusal() {
     };
     send(STRICT);
     send(OTHER);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 
     relay.takes_next_produce.store(true, Ordering::SeqCst);
     send(STRICT);
-    let (mut link, refused) = relay.taken.recv_timeout(PATIENCE).unwrap();
+    let (mut link, rejected) = relay.taken.recv_timeout(TIMEOUT).unwrap();
     send(STRICT);
     let following = link.requests_until_produce();
     send(OTHER);
-    let unanswered = link.requests_until_produce();
+    let pending = link.requests_until_produce();
 
     require_min_insync(&mut admin, "2", ErrorCode::NOT_ENOUGH_REPLICAS);
-    link.pass_on(&refused).unwrap();
+    link.pass_on(&rejected).unwrap();
     require_min_insync(&mut admin, "1", ErrorCode::NONE);
     following.iter().for_each(|request| link.pass_on(request).unwrap());
-    unanswered.iter().for_each(|request| drop(link.ask_broker(request).unwrap()));
+    pending.iter().for_each(|request| drop(link.ask_broker(request).unwrap()));
     link.client.shutdown(Shutdown::Write).unwrap();
 
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
     assert_eq!(list(&mut admin, OTHER, -1, 7).offset, Offset(2));
 }
 
@@ -107,7 +107,7 @@ impl RelayedConnection {
 
     /// Reads the client's next requests, up to and including a produce request.
     fn requests_until_produce(&mut self) -> Vec<Vec<u8>> {
-        self.client.set_read_timeout(Some(PATIENCE)).unwrap();
+        self.client.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut requests: Vec<Vec<u8>> = Vec::new();
         while !requests.last().is_some_and(|request| is_produce(request)) {
             requests.push(read_frame(&mut self.client).unwrap());
@@ -125,11 +125,11 @@ impl RelayedConnection {
         let endpoint = |port: u16| [&b"127.0.0.1"[..], &i32::from(port).to_be_bytes()].concat();
         let broker = endpoint(self.broker.peer_addr()?.port());
         let relay = endpoint(self.client.local_addr()?.port());
-        let mut answer = self.ask_broker(request)?;
-        if let Some(at) = answer.windows(broker.len()).position(|bytes| bytes == broker) {
-            answer[at..at + relay.len()].copy_from_slice(&relay);
+        let mut response = self.ask_broker(request)?;
+        if let Some(at) = response.windows(broker.len()).position(|bytes| bytes == broker) {
+            response[at..at + relay.len()].copy_from_slice(&relay);
         }
-        self.client.write_all(&answer)
+        self.client.write_all(&response)
     }
 }
 

@@ -15,7 +15,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const PARTITIONS: i32 = 3;
 /// The timeout for each condition.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Consumed records by partition and offset.
@@ -58,13 +58,13 @@ fn write(producer: &BaseProducer, topic: &str, numbers: std::ops::Range<i32>) {
         let record = record.partition(number % PARTITIONS).payload(value.as_str());
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
 }
 
 /// Reads until there are this many records.
 fn read(consumers: &[&BaseConsumer], count: usize) -> SeenRecord {
     let mut seen = SeenRecord::new();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while seen.len() < count {
         assert!(Instant::now() < deadline, "only {} of {count} records came", seen.len());
         for consumer in consumers {
@@ -103,7 +103,7 @@ fn everything(broker: &Broker, topic: &str, isolation: &str, count: usize) -> Se
 
 /// Polls until every consumer has partitions; fails if a consumer receives a record or an error.
 fn joined(consumers: &[&BaseConsumer]) -> Vec<usize> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         assert!(Instant::now() < deadline, "the group does not settle");
         for consumer in consumers {
@@ -185,7 +185,7 @@ fn a_group_of_the_new_protocol_shares_and_goes_on() {
 
 fn transactional(broker: &Broker) -> BaseProducer {
     let producer = producer(broker, &[("transactional.id", "x")]);
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer
 }
 
@@ -207,8 +207,8 @@ fn copy(
         }
     }
     // The client processes delivery reports only while it is polled.
-    producer.flush(PATIENCE)?;
-    producer.send_offsets_to_transaction(&offsets, group, PATIENCE)
+    producer.flush(TIMEOUT)?;
+    producer.send_offsets_to_transaction(&offsets, group, TIMEOUT)
 }
 
 /// Aborted records are invisible to read-committed consumers, and an aborted transaction's offsets
@@ -224,12 +224,12 @@ fn a_transaction_counts_as_a_whole_or_not_at_all() {
     let group = reader.group_metadata().unwrap();
     let producer = transactional(&broker);
     copy(&producer, &seen, &group).unwrap();
-    producer.abort_transaction(PATIENCE).unwrap();
-    let list = reader.committed(PATIENCE).unwrap();
+    producer.abort_transaction(TIMEOUT).unwrap();
+    let list = reader.committed(TIMEOUT).unwrap();
     assert!(list.elements().iter().all(|at| at.offset() == Offset::Invalid), "{list:?}");
     copy(&producer, &seen, &group).unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
-    let list = reader.committed(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
+    let list = reader.committed(TIMEOUT).unwrap();
     assert!(list.elements().iter().all(|at| at.offset() == Offset::Offset(10)), "{list:?}");
     assert_eq!(values(&everything(&broker, "out", "read_committed", 30)), numbers(0..30));
     assert_eq!(everything(&broker, "out", "read_uncommitted", 60).len(), 60);
@@ -243,13 +243,13 @@ fn the_next_producer_of_an_id_fences_the_one_before() {
     old.begin_transaction().unwrap();
     write(&old, "t", 0..3);
     let new = transactional(&broker);
-    let refused = old.commit_transaction(PATIENCE).unwrap_err();
-    let KafkaError::Transaction(error) = refused else { panic!("{refused}") };
+    let rejected = old.commit_transaction(TIMEOUT).unwrap_err();
+    let KafkaError::Transaction(error) = rejected else { panic!("{rejected}") };
     assert!(error.is_fatal(), "{error}");
     assert_eq!(error.code(), RDKafkaErrorCode::Fenced);
     new.begin_transaction().unwrap();
     write(&new, "t", 3..6);
-    new.commit_transaction(PATIENCE).unwrap();
+    new.commit_transaction(TIMEOUT).unwrap();
     assert_eq!(values(&everything(&broker, "t", "read_committed", 3)), numbers(3..6));
 }
 

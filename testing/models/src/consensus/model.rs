@@ -29,7 +29,7 @@ const SOME_LATER: &str = "two voters decide in different rounds";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsensusDesign {
     /// The rules of Ben-Or.
-    Right,
+    Permission,
     /// A single proposal is enough to decide.
     OneProposalDecides,
     /// A voter that cannot decide flips a coin, even if it received a proposal.
@@ -206,45 +206,49 @@ impl ConsensusModel {
         &self,
         state: &ConsensusState,
         id: u8,
-        heard: MessageTally,
+        received: MessageTally,
         coin: bool,
     ) -> ConsensusAction {
         match state.voters[usize::from(id)].phase {
-            VoterPhase::Reports => ConsensusAction::Propose(id, heard),
-            VoterPhase::Proposals | VoterPhase::Over => ConsensusAction::Conclude(id, heard, coin),
+            VoterPhase::Reports => ConsensusAction::Propose(id, received),
+            VoterPhase::Proposals | VoterPhase::Over => {
+                ConsensusAction::Conclude(id, received, coin)
+            }
         }
     }
 
     /// Applies a step.
     pub fn apply(&self, state: &mut ConsensusState, action: ConsensusAction) {
         match action {
-            ConsensusAction::Propose(id, heard) => {
+            ConsensusAction::Propose(id, received) => {
                 let at = usize::from(id);
                 let voter = &mut state.voters[at];
-                state.rounds[voter.round].proposals[at] = Some(self.proposal(heard));
+                state.rounds[voter.round].proposals[at] = Some(self.proposal(received));
                 voter.phase = VoterPhase::Proposals;
             }
-            ConsensusAction::Conclude(id, heard, coin) => self.conclude(state, id, heard, coin),
+            ConsensusAction::Conclude(id, received, coin) => {
+                self.conclude(state, id, received, coin)
+            }
         }
     }
 
-    fn proposal(&self, heard: MessageTally) -> Option<bool> {
+    fn proposal(&self, received: MessageTally) -> Option<bool> {
         let enough = match self.design {
             ConsensusDesign::HalfProposes => self.required_messages().div_ceil(2),
             _ => self.scope.voters / 2 + 1,
         };
-        heard.majority_value().filter(|value| heard.count_of(*value) >= enough)
+        received.majority_value().filter(|value| received.count_of(*value) >= enough)
     }
 
-    fn conclude(&self, state: &mut ConsensusState, id: u8, heard: MessageTally, coin: bool) {
+    fn conclude(&self, state: &mut ConsensusState, id: u8, received: MessageTally, coin: bool) {
         let at = usize::from(id);
         let voter = &mut state.voters[at];
         let enough = match self.design {
             ConsensusDesign::OneProposalDecides => 1,
             _ => self.scope.faults + 1,
         };
-        let proposed = heard.majority_value();
-        let decided = proposed.filter(|value| heard.count_of(*value) >= enough);
+        let proposed = received.majority_value();
+        let decided = proposed.filter(|value| received.count_of(*value) >= enough);
         let taken = proposed.filter(|_| self.design != ConsensusDesign::ProposalIgnored);
         voter.value = match decided.or(taken) {
             Some(value) => value,
@@ -299,12 +303,12 @@ impl Model for ConsensusModel {
     fn actions(&self, state: &ConsensusState, actions: &mut Vec<ConsensusAction>) {
         for id in 0..self.scope.voters {
             let Some(sent) = self.available_messages(state, id) else { continue };
-            for heard in self.possible_tallies(sent) {
-                let heads = self.action(state, id, heard, true);
+            for received in self.possible_tallies(sent) {
+                let heads = self.action(state, id, received, true);
                 actions.push(heads);
                 // If it flips no coin, both results lead to the same state.
                 if matches!(heads, ConsensusAction::Conclude(..)) {
-                    actions.push(self.action(state, id, heard, false));
+                    actions.push(self.action(state, id, received, false));
                 }
             }
         }
@@ -358,7 +362,7 @@ impl DesignModel for ConsensusModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            ConsensusDesign::Right => None,
+            ConsensusDesign::Permission => None,
             ConsensusDesign::OneProposalDecides | ConsensusDesign::ProposalIgnored => {
                 Some(AGREEMENT)
             }

@@ -41,7 +41,7 @@ pub fn mean_rounds(
     runs: u64,
 ) -> RoundStatistics {
     let scope = ConsensusScope { voters, faults: voters.div_ceil(2) - 1, rounds: ENDLESS };
-    let model = ConsensusModel { design: ConsensusDesign::Right, coin, scope };
+    let model = ConsensusModel { design: ConsensusDesign::Permission, coin, scope };
     let mut dice = Rng::from_state(u64::from(voters));
     let rounds: Vec<usize> = (0..runs).map(|_| run(&model, schedule, &mut dice)).collect();
     let longest = rounds.iter().copied().max().unwrap_or(0);
@@ -76,33 +76,33 @@ fn step(
     dice: &mut Rng,
 ) {
     let Some(sent) = model.available_messages(state, id) else { return };
-    let is_everyone_heard = sent.zeros + sent.ones + sent.nothing == model.scope.voters;
-    let heard = match schedule {
+    let is_everyone_contacted = sent.zeros + sent.ones + sent.nothing == model.scope.voters;
+    let received = match schedule {
         MessageScheduler::Chance => random_messages(sent, model.required_messages(), dice),
-        MessageScheduler::Adversary if !is_everyone_heard => return,
+        MessageScheduler::Adversary if !is_everyone_contacted => return,
         MessageScheduler::Adversary => least_decisive_messages(sent, model.required_messages()),
     };
-    let action = model.action(state, id, heard, dice.below(2) == 1);
+    let action = model.action(state, id, received, dice.below(2) == 1);
     model.apply(state, action);
 }
 
 /// Selects `awaited` messages at random.
 fn random_messages(sent: MessageTally, awaited: u8, dice: &mut Rng) -> MessageTally {
     let mut left = sent;
-    let mut heard = MessageTally { zeros: 0, ones: 0, nothing: 0 };
+    let mut received = MessageTally { zeros: 0, ones: 0, nothing: 0 };
     for _ in 0..awaited {
         let drawn = roll(dice, left.zeros + left.ones + left.nothing);
         let (from, to) = if drawn < left.zeros {
-            (&mut left.zeros, &mut heard.zeros)
+            (&mut left.zeros, &mut received.zeros)
         } else if drawn < left.zeros + left.ones {
-            (&mut left.ones, &mut heard.ones)
+            (&mut left.ones, &mut received.ones)
         } else {
-            (&mut left.nothing, &mut heard.nothing)
+            (&mut left.nothing, &mut received.nothing)
         };
         *from -= 1;
         *to += 1;
     }
-    heard
+    received
 }
 
 /// Selects the `awaited` messages that are least decisive.

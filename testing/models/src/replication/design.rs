@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationDesign {
     /// The rules of Milena.
-    Right,
+    Permission,
     /// A follower truncates its log to its high watermark instead of where the epochs diverge.
     TruncateToHighWatermark,
     /// A follower joins the ISR before it has all records from before the leader's epoch.
@@ -20,7 +20,7 @@ pub enum ReplicationDesign {
     /// A leader counts a fetch that a follower sent before a restart.
     OldIncarnationCounts,
     /// A leader drops a rejected proposal although a duplicate of the request was accepted.
-    RefusedProposalForgotten,
+    RejectedProposalForgotten,
     /// A broker stays in the ISR although it restarted after a kernel crash.
     LossyRestartKept,
     /// The last replica in sync stays in the ISR, and no other one is eligible.

@@ -118,7 +118,7 @@ impl ReplicationModel {
         &self,
         state: &mut ReplicationState,
         fetch: ReplicationMessage,
-        is_answered: bool,
+        has_response: bool,
     ) -> Option<()> {
         let ReplicationMessage::Fetch { from, to, broker_epoch, epoch, log_end } = fetch else {
             return None;
@@ -138,7 +138,8 @@ impl ReplicationModel {
         let is_waiting = state.controller.broker_epochs[usize::from(from)] == broker_epoch;
         let follower = &mut state.replicas[usize::from(from)];
         let is_waiting = is_waiting && follower.is_up && follower.leads.is_none();
-        if !is_answered || !is_waiting || follower.epoch != epoch || follower.log_end() != log_end {
+        if !has_response || !is_waiting || follower.epoch != epoch || follower.log_end() != log_end
+        {
             return Some(());
         }
         if is_prefix {
@@ -159,7 +160,7 @@ impl ReplicationModel {
             state.lost &= !state.controller.isr;
             return Some(());
         }
-        let forgets = self.design == ReplicationDesign::RefusedProposalForgotten;
+        let forgets = self.design == ReplicationDesign::RejectedProposalForgotten;
         let ReplicationMessage::Alter { from, isr, .. } = proposal else { return None };
         let leads = state.replicas[usize::from(from)].leads.as_mut().filter(|_| forgets)?;
         leads.proposed.take_if(|proposed| *proposed == isr)?;
@@ -218,8 +219,8 @@ impl ReplicationModel {
                     ReplicationMessage::Fetch { from: id, to, broker_epoch, epoch, log_end };
                 state.messages.insert(fetch);
             }
-            ReplicationAction::Serve(fetch, is_answered) => {
-                self.serve(state, fetch, is_answered)?
+            ReplicationAction::Serve(fetch, has_response) => {
+                self.serve(state, fetch, has_response)?
             }
             ReplicationAction::Propose(id, follower) => {
                 let proposal = state.replicas[usize::from(id)].propose(rules, id, follower)?;
@@ -341,7 +342,7 @@ impl Model for ReplicationModel {
             match message {
                 ReplicationMessage::Fetch { .. } => {
                     actions.extend(
-                        [false, true].map(|answer| ReplicationAction::Serve(*message, answer)),
+                        [false, true].map(|response| ReplicationAction::Serve(*message, response)),
                     );
                 }
                 ReplicationMessage::Alter { .. } => {
@@ -376,9 +377,12 @@ impl Model for ReplicationModel {
                 })
             }),
             Property::<Self>::always(SHOWN, |_, state| {
-                let is_shown = |at: &Replica| at.log.prefix(at.high_watermark);
+                let is_displayed = |at: &Replica| at.log.prefix(at.high_watermark);
                 !state.is_contradicted
-                    && state.replicas.iter().all(|at| state.acknowledged.starts_with(&is_shown(at)))
+                    && state
+                        .replicas
+                        .iter()
+                        .all(|at| state.acknowledged.starts_with(&is_displayed(at)))
             }),
             Property::<Self>::always(AGREE, |_, state| {
                 state.replicas.iter().all(|one| {
@@ -464,6 +468,6 @@ impl DesignModel for ReplicationModel {
     }
 
     fn refuted_by(&self) -> Option<&'static str> {
-        (self.design != ReplicationDesign::Right).then_some(KEPT)
+        (self.design != ReplicationDesign::Permission).then_some(KEPT)
     }
 }

@@ -83,7 +83,7 @@ impl TransactionCoordinator {
         &mut self,
         partition: u8,
         epoch: u8,
-        answer: TransactionMessage,
+        response: TransactionMessage,
     ) -> Option<TransactionMessage> {
         let known = self.known;
         if epoch != known.epoch || matches!(known.status, TransactionStatus::Prepare(_)) {
@@ -92,7 +92,7 @@ impl TransactionCoordinator {
         let before = if known.status == TransactionStatus::Ongoing { known.partitions } else { 0 };
         let partitions = before | 1 << partition;
         if partitions == before {
-            return Some(answer);
+            return Some(response);
         }
         let known = TransactionMetadata {
             status: TransactionStatus::Ongoing,
@@ -100,7 +100,7 @@ impl TransactionCoordinator {
             is_fenced: false,
             ..known
         };
-        self.pending = Some((known, Some(answer)));
+        self.pending = Some((known, Some(response)));
         None
     }
 
@@ -115,7 +115,7 @@ impl TransactionCoordinator {
     ) -> Option<TransactionMessage> {
         let known = self.known;
         let raised = epoch + u8::from(design != TransactionDesign::NoBumpOnEnd);
-        let answer = TransactionMessage::Ended { producer, epoch, next_epoch: raised, is_commit };
+        let response = TransactionMessage::Ended { producer, epoch, next_epoch: raised, is_commit };
         let decided = match known.status {
             TransactionStatus::Prepare(decided) | TransactionStatus::Complete(decided) => {
                 Some(decided)
@@ -123,7 +123,7 @@ impl TransactionCoordinator {
             TransactionStatus::Empty | TransactionStatus::Ongoing => None,
         };
         if known.epoch == raised && decided == Some(is_commit) && !known.is_fenced {
-            return Some(answer);
+            return Some(response);
         }
         // Without partitions there is nothing to commit. An abort is still useful: it keeps late
         // records out.
@@ -136,7 +136,7 @@ impl TransactionCoordinator {
         let partitions = if is_open { known.partitions } else { 0 };
         let status = TransactionStatus::Prepare(is_commit);
         let ended = TransactionMetadata { epoch: raised, status, partitions, is_fenced: false };
-        self.pending = Some((ended, Some(answer)));
+        self.pending = Some((ended, Some(response)));
         None
     }
 
@@ -169,9 +169,9 @@ impl TransactionCoordinator {
 
     /// Commits the pending record.
     pub(super) fn commit(&mut self, mut send: impl FnMut(TransactionMessage)) {
-        let Some((known, answer)) = self.pending.take() else { return };
+        let Some((known, response)) = self.pending.take() else { return };
         self.known = known;
-        answer.into_iter().for_each(&mut send);
+        response.into_iter().for_each(&mut send);
         self.write_markers(known, send);
         self.remaining = known.partitions;
         self.complete();

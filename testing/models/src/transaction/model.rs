@@ -22,7 +22,7 @@ use super::partition::{PartitionState, TransactionRecords};
 use crate::check::DesignModel;
 
 const ATOMIC: &str = "a transaction is committed everywhere or nowhere";
-const ASKED: &str = "a transaction is committed only if its producer asked for it";
+const COMMIT_REQUESTED: &str = "a transaction is committed only if its producer asked for it";
 const TOLD: &str = "a transaction ends as its producer was answered";
 const APART: &str = "the records between two markers are of one transaction";
 const DECIDED: &str = "every transaction is decided in the end";
@@ -60,9 +60,9 @@ struct ModelProducer {
     ending: Option<bool>,
     /// The transactions for which it requested a commit, and those whose commit was acknowledged,
     /// one bit each.
-    asked: u8,
-    told: u8,
-    told_aborted: u8,
+    requested: u8,
+    reported: u8,
+    reported_aborted: u8,
 }
 
 /// The producers, the partitions, the coordinator and all messages.
@@ -109,8 +109,8 @@ impl TransactionModel {
                 let producer = &mut state.producers[usize::from(producer)];
                 producer.ending.take_if(|_| producer.epoch == epoch)?;
                 let bit = 1 << producer.transaction;
-                producer.told |= bit * u8::from(is_commit);
-                producer.told_aborted |= bit * u8::from(!is_commit);
+                producer.reported |= bit * u8::from(is_commit);
+                producer.reported_aborted |= bit * u8::from(!is_commit);
                 (producer.epoch, producer.written) = (next_epoch, 0);
                 producer.transaction += 1;
             }
@@ -119,8 +119,8 @@ impl TransactionModel {
                 (producer.epoch == 0).then(|| producer.epoch = epoch)?;
             }
             _ => {
-                let answer = state.coordinator.decide(self.design, message);
-                state.messages.extend(answer);
+                let response = state.coordinator.decide(self.design, message);
+                state.messages.extend(response);
                 if self.design == TransactionDesign::MarkersBeforeDecision
                     && let Some((known, _)) = state.coordinator.pending
                 {
@@ -145,7 +145,7 @@ impl TransactionModel {
             TransactionAction::End(id, is_commit) => {
                 let producer = &mut state.producers[usize::from(id)];
                 producer.ending = Some(is_commit);
-                producer.asked |= u8::from(is_commit) << producer.transaction;
+                producer.requested |= u8::from(is_commit) << producer.transaction;
                 let epoch = producer.epoch;
                 state.messages.insert(TransactionMessage::End { producer: id, epoch, is_commit });
             }
@@ -225,11 +225,11 @@ impl Model for TransactionModel {
                 }
             }
         }
-        let is_answer = |message: &TransactionMessage, id: u8| match message {
+        let is_response = |message: &TransactionMessage, id: u8| match message {
             TransactionMessage::Initialized { producer, .. } => *producer == id,
             _ => false,
         };
-        let has_epoch = |id: u8| state.messages.iter().any(|message| is_answer(message, id));
+        let has_epoch = |id: u8| state.messages.iter().any(|message| is_response(message, id));
         for message in &state.messages {
             match message {
                 // A producer that has an epoch does not request another.
@@ -273,16 +273,17 @@ impl Model for TransactionModel {
                 let ends: BTreeSet<_> = Self::ends(state).collect();
                 ends.iter().all(|(transaction, end)| !ends.contains(&(*transaction, !end)))
             }),
-            Property::<Self>::always(ASKED, |_, state| {
+            Property::<Self>::always(COMMIT_REQUESTED, |_, state| {
                 Self::ends(state).all(|((producer, transaction), is_commit)| {
                     !is_commit
-                        || state.producers[usize::from(producer)].asked >> transaction & 1 == 1
+                        || state.producers[usize::from(producer)].requested >> transaction & 1 == 1
                 })
             }),
             Property::<Self>::always(TOLD, |_, state| {
                 Self::ends(state).all(|((producer, transaction), is_commit)| {
                     let producer = &state.producers[usize::from(producer)];
-                    let opposite = if is_commit { producer.told_aborted } else { producer.told };
+                    let opposite =
+                        if is_commit { producer.reported_aborted } else { producer.reported };
                     opposite >> transaction & 1 == 0
                 })
             }),
@@ -329,13 +330,13 @@ impl DesignModel for TransactionModel {
 
     fn refuted_by(&self) -> Option<&'static str> {
         match self.design {
-            TransactionDesign::Right => None,
+            TransactionDesign::Permission => None,
             TransactionDesign::NoBumpOnFence | TransactionDesign::NoBumpOnEnd => Some(APART),
             TransactionDesign::MarkersBeforeDecision => Some(ATOMIC),
             TransactionDesign::NoVerification | TransactionDesign::MarkersNotResumed => {
                 Some(DECIDED)
             }
-            TransactionDesign::OlderMarkerAccepted => Some(ASKED),
+            TransactionDesign::OlderMarkerAccepted => Some(COMMIT_REQUESTED),
         }
     }
 }

@@ -90,7 +90,7 @@ mod tests {
 
     /// Nodes must advertise their proxies, or traffic would bypass them.
     #[test]
-    fn others_are_told_of_the_proxies() {
+    fn the_proxies_are_advertised() {
         let nodes = plan::nodes(3, Path::new("/x"), true).unwrap();
         let text = text(&nodes[1], &nodes, QuorumKind::Static, None, &["a=b".to_owned()]);
         let line = |key: &str| text.lines().find(|line| line.starts_with(key)).unwrap().to_owned();
@@ -105,7 +105,7 @@ mod tests {
 
     /// Nodes in their own network namespaces must not advertise loopback.
     #[test]
-    fn others_are_told_of_addresses() {
+    fn addresses_are_advertised() {
         let mut nodes = plan::nodes(3, Path::new("/x"), false).unwrap();
         for (node, last) in nodes.iter_mut().zip(1_u8..) {
             node.address = [10, 0, 0, last].into();

@@ -20,7 +20,7 @@ use super::plan::{ClusterNode, NodeId};
 /// The polling interval.
 const PERIOD: Duration = Duration::from_millis(20);
 /// How long to wait for a response.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A partition as a node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,9 +76,10 @@ impl ClusterWatcher {
         views.remove(&id);
     }
 
-    fn learn(&self, id: NodeId, asked_at: Instant, view: ClusterView) {
+    fn learn(&self, id: NodeId, requested_at: Instant, view: ClusterView) {
         let mut views = self.views.lock();
-        if self.forgotten_at.lock().get(&id).is_none_or(|forgotten_at| asked_at > *forgotten_at) {
+        if self.forgotten_at.lock().get(&id).is_none_or(|forgotten_at| requested_at > *forgotten_at)
+        {
             views.insert(id, view);
         }
     }
@@ -171,17 +172,17 @@ impl ClusterWatcher {
 async fn follow(watch: ClusterWatcher, id: NodeId, topic: String) {
     let options = ConnectionOptions {
         client_id: "nemesis".to_owned(),
-        connect_timeout: PATIENCE,
-        request_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
+        request_timeout: TIMEOUT,
         ..Default::default()
     };
     loop {
         let address = watch.addresses.lock().get(&id).cloned().unwrap_or_default();
         if let Ok(connection) = Connection::open(&address, options.clone()).await {
             loop {
-                let asked_at = Instant::now();
+                let requested_at = Instant::now();
                 let Ok(view) = ask(&connection, &topic).await else { break };
-                watch.learn(id, asked_at, view);
+                watch.learn(id, requested_at, view);
                 tokio::time::sleep(PERIOD).await;
             }
         }
@@ -272,14 +273,14 @@ mod tests {
 
     /// A node that was just killed must not count as recovered before it has restarted.
     #[test]
-    fn an_answer_from_before_a_fault_does_not_count() {
+    fn a_response_from_before_a_fault_does_not_count() {
         let good = view(Some(1), &[1, 2]);
         let watch = watch(&[good.clone(), good.clone()]);
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         watch.forget(NodeId(2));
-        watch.learn(NodeId(2), asked_at, good.clone());
+        watch.learn(NodeId(2), requested_at, good.clone());
         assert!(!watch.is_fully_replicated(2));
-        watch.learn(NodeId(2), asked_at + Duration::from_secs(60), good);
+        watch.learn(NodeId(2), requested_at + Duration::from_secs(60), good);
         assert!(watch.is_fully_replicated(2));
     }
 

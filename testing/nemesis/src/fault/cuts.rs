@@ -79,7 +79,7 @@ mod tests {
 
     /// The halves cannot reach each other, but both reach the victim.
     #[test]
-    fn a_bridge_hears_both_halves() {
+    fn a_bridge_receives_from_both_halves() {
         let halves = [(1, 4), (1, 5), (3, 4), (3, 5), (4, 1), (4, 3), (5, 1), (5, 3)];
         assert_eq!(cuts(Kind::Bridge, 5, 1), halves);
         assert_eq!(cuts(Kind::Bridge, 3, 1), [(1, 3), (3, 1)]);

@@ -8,7 +8,7 @@ use super::kind::Kind;
 
 /// The network mode requested on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Wish {
+pub enum WiringRequest {
     /// Network namespaces if the faults and this machine allow them, otherwise the same as `proxy`.
     Auto,
     /// A network namespace for each node.
@@ -34,25 +34,27 @@ impl NetworkMode {
     /// # Errors
     /// When namespaces are requested, but are not allowed or do not support one of the faults.
     pub fn choose(
-        wish: Wish,
+        request: WiringRequest,
         faults: &[Kind],
         check: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<Self> {
         let proxied = faults.iter().find(|kind| kind.needs_proxies());
-        match (wish, proxied) {
-            (Wish::Proxy, _) | (Wish::Auto, Some(_)) => Ok(Self::on_loopback(faults)),
-            (Wish::Auto, None) => Ok(check().map_or_else(
+        match (request, proxied) {
+            (WiringRequest::Proxy, _) | (WiringRequest::Auto, Some(_)) => {
+                Ok(Self::on_loopback(faults))
+            }
+            (WiringRequest::Auto, None) => Ok(check().map_or_else(
                 |error| {
                     eprintln!("no network namespaces here: {error}");
                     Self::on_loopback(faults)
                 },
                 |()| Self::Namespaces,
             )),
-            (Wish::Namespaces, Some(kind)) => {
+            (WiringRequest::Namespaces, Some(kind)) => {
                 let why = "needs `--network proxy`: only proxies can hold packets back";
                 Err(io::Error::other(format!("{}: {why}", kind.name())))
             }
-            (Wish::Namespaces, None) => check().map(|()| Self::Namespaces),
+            (WiringRequest::Namespaces, None) => check().map(|()| Self::Namespaces),
         }
     }
 
@@ -78,29 +80,29 @@ impl NetworkMode {
 mod tests {
     use super::*;
 
-    fn choose(wish: Wish, faults: &[Kind], is_permitted: bool) -> Option<NetworkMode> {
+    fn choose(request: WiringRequest, faults: &[Kind], is_permitted: bool) -> Option<NetworkMode> {
         let check = || if is_permitted { Ok(()) } else { Err(io::Error::other("no")) };
-        NetworkMode::choose(wish, faults, check).ok()
+        NetworkMode::choose(request, faults, check).ok()
     }
 
     /// Delays need proxies, and so does a machine that does not allow namespaces.
     #[test]
     fn namespaces_are_used_if_they_suffice_and_are_allowed() {
         let (cut, late) = ([Kind::Kill, Kind::Partition], [Kind::Partition, Kind::Delay]);
-        assert_eq!(choose(Wish::Auto, &cut, true), Some(NetworkMode::Namespaces));
-        assert_eq!(choose(Wish::Auto, &cut, false), Some(NetworkMode::Proxies));
-        assert_eq!(choose(Wish::Auto, &late, true), Some(NetworkMode::Proxies));
-        assert_eq!(choose(Wish::Auto, &[Kind::Kill], false), Some(NetworkMode::Loopback));
+        assert_eq!(choose(WiringRequest::Auto, &cut, true), Some(NetworkMode::Namespaces));
+        assert_eq!(choose(WiringRequest::Auto, &cut, false), Some(NetworkMode::Proxies));
+        assert_eq!(choose(WiringRequest::Auto, &late, true), Some(NetworkMode::Proxies));
+        assert_eq!(choose(WiringRequest::Auto, &[Kind::Kill], false), Some(NetworkMode::Loopback));
     }
 
     /// A run must not silently fall back to a different network.
     #[test]
-    fn the_network_asked_for_is_used_or_refused() {
+    fn the_requested_network_is_used_or_rejected() {
         let (cut, late) = ([Kind::Partition], [Kind::Delay]);
-        assert_eq!(choose(Wish::Namespaces, &cut, true), Some(NetworkMode::Namespaces));
-        assert_eq!(choose(Wish::Namespaces, &cut, false), None);
-        assert_eq!(choose(Wish::Namespaces, &late, true), None);
-        assert_eq!(choose(Wish::Proxy, &cut, true), Some(NetworkMode::Proxies));
-        assert_eq!(choose(Wish::Proxy, &[Kind::Kill], true), Some(NetworkMode::Loopback));
+        assert_eq!(choose(WiringRequest::Namespaces, &cut, true), Some(NetworkMode::Namespaces));
+        assert_eq!(choose(WiringRequest::Namespaces, &cut, false), None);
+        assert_eq!(choose(WiringRequest::Namespaces, &late, true), None);
+        assert_eq!(choose(WiringRequest::Proxy, &cut, true), Some(NetworkMode::Proxies));
+        assert_eq!(choose(WiringRequest::Proxy, &[Kind::Kill], true), Some(NetworkMode::Loopback));
     }
 }

@@ -30,15 +30,15 @@ pub struct RecordDelivery {
     /// The delivery count reported by the broker, including this delivery.
     pub count: i16,
     /// The earliest time at which the broker can have delivered the record.
-    pub asked: HistoryInstant,
+    pub requested: HistoryInstant,
     /// When the member received the record.
     pub received: HistoryInstant,
     /// How the member acknowledged the record.
     pub fate: RecordFate,
     /// When the member sent the acknowledgement.
-    pub told: HistoryInstant,
+    pub reported: HistoryInstant,
     /// When the member received the broker's response.
-    pub answered: HistoryInstant,
+    pub responded: HistoryInstant,
     /// Whether the broker persisted the acknowledgement.
     pub outcome: OperationOutcome,
 }

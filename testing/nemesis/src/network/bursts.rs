@@ -113,9 +113,9 @@ mod tests {
     #[test]
     fn there_is_a_burst_and_its_end() {
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let told = Arc::clone(&seen);
+        let reported = Arc::clone(&seen);
         let bursts = LossInjector::begin(30, Rng::from_state(1), move |is_open| {
-            told.lock().push(is_open);
+            reported.lock().push(is_open);
             Ok(())
         });
         bursts.end().unwrap();

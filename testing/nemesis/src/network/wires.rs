@@ -238,7 +238,7 @@ mod tests {
     /// The bridge must not be created in the host's network namespace.
     #[test]
     fn a_shared_network_is_not_changed() {
-        let refused = VethNetwork::create_networks(&mut []).unwrap_err();
-        assert!(refused.to_string().contains("others"), "{refused}");
+        let error = VethNetwork::create_networks(&mut []).unwrap_err();
+        assert!(error.to_string().contains("others"), "{error}");
     }
 }

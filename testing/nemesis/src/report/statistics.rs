@@ -90,7 +90,7 @@ impl AcknowledgementTimes {
 
     /// Computes the statistics for each kind of fault.
     #[must_use]
-    pub fn figures(&self, rounds: &[FaultRound]) -> BTreeMap<Kind, RecoveryStats> {
+    pub fn metrics(&self, rounds: &[FaultRound]) -> BTreeMap<Kind, RecoveryStats> {
         let mut by_kind: BTreeMap<Kind, Vec<&FaultRound>> = BTreeMap::new();
         for round in rounds {
             by_kind.entry(round.kind).or_default().push(round);
@@ -223,10 +223,10 @@ mod tests {
             ended: Vec::new(),
         };
         let acknowledged = AcknowledgementTimes::of(&history, vec![at(0), at(300), at(310)]);
-        let figures = acknowledged.figures(&[round])[&Kind::Kill];
-        assert_eq!((figures.rounds, figures.write_gap.max_ms), (1, 700));
-        assert_eq!(figures.follower_gap.max_ms, 10);
-        assert_eq!((figures.back_in_sync.max_ms, figures.elected.max_ms), (200, 100));
-        assert_eq!(figures.controller_gap.max_ms, 690);
+        let metrics = acknowledged.metrics(&[round])[&Kind::Kill];
+        assert_eq!((metrics.rounds, metrics.write_gap.max_ms), (1, 700));
+        assert_eq!(metrics.follower_gap.max_ms, 10);
+        assert_eq!((metrics.back_in_sync.max_ms, metrics.elected.max_ms), (200, 100));
+        assert_eq!(metrics.controller_gap.max_ms, 690);
     }
 }

@@ -45,18 +45,18 @@ impl fmt::Display for RunOutcome {
         writeln!(f)?;
         writeln!(f, "| {} |", HEADS.join(" | "))?;
         writeln!(f, "| {} |", HEADS.map(|_| "---").join(" | "))?;
-        for (kind, figures) in &self.figures {
+        for (kind, metrics) in &self.figures {
             writeln!(
                 f,
                 "| {} | {} | {} | {} | {} | {} | {} | {} |",
                 kind.name(),
-                figures.rounds,
-                cell(figures.write_gap),
-                cell(figures.follower_gap),
-                cell(figures.back_in_sync),
-                cell(figures.whole),
-                cell(figures.elected),
-                cell(figures.controller_gap),
+                metrics.rounds,
+                cell(metrics.write_gap),
+                cell(metrics.follower_gap),
+                cell(metrics.back_in_sync),
+                cell(metrics.whole),
+                cell(metrics.elected),
+                cell(metrics.controller_gap),
             )?;
         }
         writeln!(f, "p50 / p99 / max in ms, (count)")?;

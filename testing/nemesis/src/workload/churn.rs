@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 /// The pause between deleting a topic and creating the next.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The timeout for creating and deleting one topic.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of partitions per topic.
 const PARTITIONS: i32 = 3;
 
@@ -21,7 +21,7 @@ pub fn begin(runtime: &Handle, bootstrap: &str) {
         for number in 0_u64.. {
             let name = format!("nemesis-passing-{number}");
             // It may fail when a node is killed. The next topic has another name.
-            let _ = tokio::time::timeout(PATIENCE, pass(&options, &name)).await;
+            let _ = tokio::time::timeout(TIMEOUT, pass(&options, &name)).await;
             tokio::time::sleep(PAUSE).await;
         }
     });

@@ -13,7 +13,7 @@ use crate::history::operation::{ClientAction, OperationOutcome, PartitionKey};
 use crate::history::recorder::HistoryRecorder;
 
 /// How long the client waits for the next record.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of records per history operation.
 const MAX_RECORDS: usize = 10_000;
 
@@ -36,12 +36,12 @@ pub fn run(settings: &ClientSettings, history: &HistoryRecorder) -> KafkaResult<
 
     let mut at_end = BTreeSet::new();
     let mut records = Vec::new();
-    let mut heard = Instant::now();
-    while at_end.len() < settings.partitions as usize && heard.elapsed() < PATIENCE {
+    let mut received = Instant::now();
+    while at_end.len() < settings.partitions as usize && received.elapsed() < TIMEOUT {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) => {
                 records.push(record(&message));
-                heard = Instant::now();
+                received = Instant::now();
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => {
                 at_end.insert(partition);

@@ -19,7 +19,7 @@ use crate::history::recorder::HistoryRecorder;
 /// The interval between two changes.
 const PERIOD: Duration = Duration::from_millis(25);
 /// How long to wait for a response before trying the next broker.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The resource type of a topic in Kafka's protocol.
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -49,8 +49,8 @@ impl ControllerProbe {
 async fn change(probe: ControllerProbe, addresses: Vec<String>, recorder: HistoryRecorder) {
     let options = ConnectionOptions {
         client_id: "nemesis-probe".to_owned(),
-        connect_timeout: PATIENCE,
-        request_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
+        request_timeout: TIMEOUT,
         ..Default::default()
     };
     let mut number = 0;

@@ -10,7 +10,7 @@ use milena_protocol::error_code::ErrorCode;
 use super::settings::{COMPACTED_PARTITIONS, COMPACTED_TOPIC, ClientSettings, PROBE_TOPIC, TOPIC};
 
 /// How long the cluster may take to start.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// `message.timestamp.after.max.ms` of the main topic: one day, more than any clock jump. With the
@@ -29,7 +29,7 @@ pub async fn create(
     min_in_sync: usize,
     is_durable: bool,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt(settings, nodes, min_in_sync, is_durable).await {
             Ok(None) => return Ok(()),
@@ -76,8 +76,8 @@ async fn attempt(
     for (name, created) in admin.create_topics(&topics, false).await? {
         match created {
             Ok(_) => {}
-            Err(refused) if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
-            Err(refused) => return Ok(Some(format!("topic {name}: {refused}"))),
+            Err(error) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
+            Err(error) => return Ok(Some(format!("topic {name}: {error}"))),
         }
     }
     Ok(None)

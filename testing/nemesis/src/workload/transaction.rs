@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// How long one call may take.
 const CALL: Duration = Duration::from_secs(10);
 /// How long the client retries a commit or an abort.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// One in this many transactions is aborted.
 const ABORTED_IN: u64 = 8;
 /// The maximum number of records that one transaction reads.
@@ -211,13 +211,13 @@ enum TransactionEnd {
 }
 
 /// Returns whether the call may be retried. After a timeout, a retry continues the first call.
-fn may_ask_again(error: &RDKafkaError) -> bool {
+fn may_retry(error: &RDKafkaError) -> bool {
     error.is_retriable() || error.code() == RDKafkaErrorCode::OperationTimedOut
 }
 
 /// Retries a call for as long as the client allows it.
 fn retry_until_deadline(call: impl Fn() -> KafkaResult<()>) -> TransactionEnd {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match call() {
             Ok(()) => return TransactionEnd::Done,
@@ -225,7 +225,7 @@ fn retry_until_deadline(call: impl Fn() -> KafkaResult<()>) -> TransactionEnd {
                 return TransactionEnd::MustAbort;
             }
             Err(KafkaError::Transaction(error))
-                if may_ask_again(&error) && Instant::now() < deadline => {}
+                if may_retry(&error) && Instant::now() < deadline => {}
             Err(_) => return TransactionEnd::Unknown,
         }
     }

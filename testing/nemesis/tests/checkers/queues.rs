@@ -1,9 +1,9 @@
 //! The checker must find each anomaly of a queue in the smallest history that shows it.
 //!
 //! The topic has one record, value 7 at offset 3 of key 0. A delivery is written as the member, its
-//! times (`asked`, `received`, `told`, `answered`), the delivery count, and the acknowledgement:
-//! `+` for accepted, `<` for released, `-` for rejected, `.` for none, followed by `?` if it got no
-//! response.
+//! times (`requested`, `received`, `reported`, `responded`), the delivery count, and the
+//! acknowledgement: `+` for accepted, `<` for released, `-` for rejected, `.` for none, followed by
+//! `?` if it got no response.
 
 use milena_nemesis::history::check::anomaly::Anomaly;
 use milena_nemesis::history::check::facts::HistoryIndex;
@@ -23,7 +23,7 @@ fn delivery(text: &str) -> RecordDelivery {
         member: ClientProcess(words[0].parse().unwrap()),
         record: RECORD,
         count: words[5].parse().unwrap(),
-        asked: at(1),
+        requested: at(1),
         received: at(2),
         fate: match &words[6][..1] {
             "+" => RecordFate::Accept,
@@ -31,8 +31,8 @@ fn delivery(text: &str) -> RecordDelivery {
             "-" => RecordFate::Reject,
             _ => RecordFate::Silence,
         },
-        told: at(3),
-        answered: at(4),
+        reported: at(3),
+        responded: at(4),
         outcome: if words[6].ends_with('?') {
             OperationOutcome::Info
         } else {

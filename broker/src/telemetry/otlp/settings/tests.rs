@@ -46,7 +46,7 @@ fn only_the_general_endpoint_gets_the_path_of_a_signal() {
 }
 
 #[test]
-fn nothing_is_exported_unless_a_variable_asks_for_it() {
+fn nothing_is_exported_unless_a_variable_enables_it() {
     assert_eq!(urls(&read(&["OTEL_SERVICE_NAME=a", "OTEL_EXPORTER_OTLP_ENDPOINT="])), ["", ""]);
     let requested = read(&["OTEL_METRICS_EXPORTER=otlp"]);
     assert_eq!(urls(&requested), ["", "http://localhost:4318/v1/metrics"]);

@@ -39,7 +39,7 @@ fn tasks_are_even_and_stay_where_they_are() {
 
 /// Replicas in one process would fail together, and two threads would open the same directory.
 #[test]
-fn standby_copies_are_in_other_processes() {
+fn standby_replicas_are_in_other_processes() {
     let found = assigned(&["a1", "a2", "b1", "b2", "c1"], &BTreeMap::new(), 12, 2);
     for partition in 0..12 {
         let holders =

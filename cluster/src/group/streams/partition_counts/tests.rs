@@ -94,14 +94,14 @@ fn joined_topics_have_the_same_count() {
 
 /// Resolution must terminate for such topologies.
 #[test]
-fn loops_and_topics_without_a_writer_are_refused() {
+fn loops_and_topics_without_a_writer_are_rejected() {
     let part = |id: &str, reads: &str, writes: &str| StreamsGroupTopologySubtopology {
         repartition_source_topics: vec![internal(reads, 0)],
         repartition_sink_topics: names(&[writes]),
         ..subtopology(id, &[])
     };
     for parts in [vec![part("0", "r", "s"), part("1", "s", "r")], vec![part("0", "r", "s")]] {
-        let refused = resolve(&topology(parts), &topics(&[])).unwrap_err();
-        assert_eq!(refused.code, ErrorCode::STREAMS_INVALID_TOPOLOGY);
+        let error = resolve(&topology(parts), &topics(&[])).unwrap_err();
+        assert_eq!(error.code, ErrorCode::STREAMS_INVALID_TOPOLOGY);
     }
 }

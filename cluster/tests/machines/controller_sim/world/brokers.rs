@@ -218,7 +218,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         }
     }
 
-    pub(super) fn ask_producer_ids(&mut self) -> CheckResult {
+    pub(super) fn request_producer_ids(&mut self) -> CheckResult {
         let id = self.any_host();
         let epoch = self.hosts.get(&id).and_then(|host| host.process.as_ref()?.epoch);
         if let Some(epoch) = epoch {

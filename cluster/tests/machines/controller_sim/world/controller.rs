@@ -73,21 +73,21 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
     fn note_registered(&mut self) {
         let image = self.controller.image();
         for broker in image.brokers() {
-            let known = self.heard.get(&broker.id);
+            let known = self.received.get(&broker.id);
             if known.is_some_and(|known| known.0 == broker.epoch) {
                 continue;
             }
-            self.heard.remove(&broker.id);
+            self.received.remove(&broker.id);
             self.gone.remove(&broker.id);
             if !broker.fenced {
-                self.heard.insert(broker.id, (broker.epoch, self.now));
+                self.received.insert(broker.id, (broker.epoch, self.now));
             }
         }
     }
 
     fn silence(&self, id: NodeId, epoch: BrokerEpoch) -> u64 {
-        let heard = self.heard.get(&id).filter(|heard| heard.0 == epoch);
-        heard.map_or(u64::MAX, |heard| self.now.0 - heard.1.0)
+        let received = self.received.get(&id).filter(|received| received.0 == epoch);
+        received.map_or(u64::MAX, |received| self.now.0 - received.1.0)
     }
 
     fn timeout(&self) -> u64 {
@@ -97,9 +97,9 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
     /// Lets the controller check for expired sessions when they are due.
     pub(super) fn check_sessions(&mut self) -> CheckResult {
         while self.sessions.deadline().is_some_and(|deadline| deadline <= self.now) {
-            let ControllerDecision { records, answer } =
+            let ControllerDecision { records, response } =
                 self.controller.fence_expired_broker(self.now, &self.sessions);
-            let id = answer.ok_or("the deadline has passed, but nobody is silent")?;
+            let id = response.ok_or("the deadline has passed, but nobody is silent")?;
             let epoch = self.image().broker(id).map_or(BrokerEpoch(-1), |broker| broker.epoch);
             let is_silent = self.silence(id, epoch) >= self.timeout() || self.gone.contains(&id);
             ensure(is_silent, || format!("{id} is fenced, but not silent"))?;
@@ -148,7 +148,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
                 let request = wire::producer_ids_request(from, epoch);
                 let decision = request.decide(self.now(), &self.controller, &mut self.sessions);
                 self.replay(DecisionKind::ProducerIds, decision.records, &[], false)?;
-                let Ok(block) = wire::producer_ids(&decision.answer) else { return Ok(()) };
+                let Ok(block) = wire::producer_ids(&decision.response) else { return Ok(()) };
                 self.met("blocks of producer ids");
                 self.checks.block(block)
             }
@@ -162,7 +162,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         let partition_epoch = change.partition_epoch;
         let request = wire::alter_partition_request(from, epoch, &[change]);
         let decision = request.decide(self.now(), &self.controller, &mut self.sessions);
-        let result = wire::altered(&decision.answer)
+        let result = wire::altered(&decision.response)
             .and_then(|mut altered| altered.pop().map_or(Err(ErrorCode::NONE), |it| it.2));
         self.trace(|| format!("{from} is told of {key:?}: {result:?}"));
         self.met(if result.is_ok() { "proposal accepted" } else { "proposal refused" });
@@ -206,9 +206,9 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             .is_some_and(|it| it.incarnation_id == application.registration.incarnation_id);
         let request = application.to_request(&"cluster".into());
         let decision = request.decide(self.now(), &self.controller, &mut self.sessions);
-        let answer = wire::broker_epoch(&decision.answer);
-        self.trace(|| format!("{from} registers process {start}: {answer:?}"));
-        if answer == Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION) {
+        let response = wire::broker_epoch(&decision.response);
+        self.trace(|| format!("{from} registers process {start}: {response:?}"));
+        if response == Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION) {
             self.met("duplicate refused");
         }
         let is_live = before.is_some_and(|epoch| {
@@ -216,10 +216,10 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             let is_running = process.is_some_and(|process| process.epoch == Some(epoch));
             is_running && !self.gone.contains(&from) && self.silence(from, epoch) < self.timeout()
         });
-        ensure(is_known || !is_live || answer.is_err(), || {
+        ensure(is_known || !is_live || response.is_err(), || {
             format!("{from} is alive, and another process is registered in its place")
         })?;
-        let Ok(epoch) = answer else { return Ok(()) };
+        let Ok(epoch) = response else { return Ok(()) };
         if let Some(host) = self.hosts.get_mut(&from) {
             // Nothing is known of the logs of another machine.
             let knows = |first: u64| start != u64::MAX && start >= first;
@@ -243,7 +243,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
     fn beat(&mut self, from: NodeId, start: u64, beat: BrokerHeartbeat) -> CheckResult {
         let known = self.image().broker(from).cloned();
         if let Some(known) = known.as_ref().filter(|known| known.epoch == beat.epoch) {
-            self.heard.insert(from, (known.epoch, self.now));
+            self.received.insert(from, (known.epoch, self.now));
             self.gone.remove(&from);
         }
         let request = beat.to_request();
@@ -253,10 +253,10 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             self.sessions.record_heartbeat(self.now, from, beat.epoch, beat.metadata_offset);
             request.decide(self.now(), &self.controller, &mut self.fooled())
         };
-        let answer = HeartbeatAnswer::in_response(&decision.answer);
+        let response = HeartbeatAnswer::in_response(&decision.response);
         let was_fenced = known.as_ref().is_some_and(|known| known.fenced);
         self.replay(DecisionKind::Fence, decision.records, &[], false)?;
-        if was_fenced && answer.is_ok_and(|answer| !answer.is_fenced) {
+        if was_fenced && response.is_ok_and(|response| !response.is_fenced) {
             self.met("returned");
             self.trace(|| format!("{from} is unfenced"));
         }
@@ -264,14 +264,14 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         if process.is_none_or(|process| process.start != start) {
             return Ok(());
         }
-        let may_stop = answer.is_ok_and(|answer| answer.should_shut_down);
+        let may_stop = response.is_ok_and(|response| response.should_shut_down);
         if may_stop && known.is_some_and(|known| known.in_controlled_shutdown && !known.fenced) {
             self.met("stopped in turn");
             self.check_stopped(from)?;
         }
-        let is_stale = answer == Err(ErrorCode::STALE_BROKER_EPOCH);
+        let is_stale = response == Err(ErrorCode::STALE_BROKER_EPOCH);
         if may_stop || is_stale {
-            self.trace(|| format!("{from} ends: {answer:?}"));
+            self.trace(|| format!("{from} ends: {response:?}"));
             if let Some(host) = self.hosts.get_mut(&from) {
                 host.process = None;
             }
@@ -320,9 +320,9 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         let timeout = self.controller.session_timeout();
         self.sessions = BrokerSessions::begin(since, timeout, self.controller.image());
         self.gone.clear();
-        self.heard.clear();
+        self.received.clear();
         for broker in self.controller.image().brokers().filter(|broker| !broker.fenced) {
-            self.heard.insert(broker.id, (broker.epoch, self.now));
+            self.received.insert(broker.id, (broker.epoch, self.now));
         }
         self.met("another controller");
         self.trace(|| "another controller".into());
@@ -369,7 +369,7 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
             return Ok(());
         }
         let decision = self.controller.unregister_broker(id);
-        if decision.answer.is_ok() {
+        if decision.response.is_ok() {
             self.met("unregistered");
             self.trace(|| format!("{id} is unregistered"));
         }
@@ -398,15 +398,15 @@ impl<B: ControllerBugs> ControllerSimulation<B> {
         let replicas = (!gives_up).then_some(target);
         self.trace(|| format!("{topic}-{} shall be at {replicas:?}", key.1));
         let wanted = [PartitionReassignment { topic, partition: key.1, replicas }];
-        let ControllerDecision { records, answer } = self.controller.reassign(&wanted, true);
-        let is_refused = answer.iter().any(|result| {
+        let ControllerDecision { records, response } = self.controller.reassign(&wanted, true);
+        let is_rejected = response.iter().any(|result| {
             result
                 .as_ref()
-                .is_err_and(|refused| refused.code == ErrorCode::INVALID_REPLICA_ASSIGNMENT)
+                .is_err_and(|rejected| rejected.code == ErrorCode::INVALID_REPLICA_ASSIGNMENT)
         });
         match (gives_up, records.is_empty()) {
             (true, false) => self.met("move given up"),
-            (true, true) if is_refused => self.met("move not given up"),
+            (true, true) if is_rejected => self.met("move not given up"),
             (false, false) => self.met("move begun"),
             _ => {}
         }

@@ -51,7 +51,7 @@ impl StreamsGroupRules for FormerOwnersCommit {
 pub enum NeverResendsTasks {}
 
 impl StreamsGroupRules for NeverResendsTasks {
-    fn is_told(have_changed: bool, _: bool) -> bool {
+    fn is_notified(have_changed: bool, _: bool) -> bool {
         have_changed
     }
 }

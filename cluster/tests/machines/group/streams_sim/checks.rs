@@ -70,7 +70,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             return Err(format!("{id} commits for a task of another member"));
         }
         match self.decide(&old)? {
-            Some(answer) if answer.error_code.is_none() => {
+            Some(response) if response.error_code.is_none() => {
                 Err(format!("a request of epoch {} is accepted", old.member_epoch))
             }
             _ => Ok(()),
@@ -103,9 +103,9 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             let member = group.member(&thread.id);
             let has_all = member.is_some_and(|it| it.assigned.keys().eq(&thread.running));
             if !has_all || thread.epoch != group.epoch() || !thread.statuses.is_empty() {
-                let heard = (thread.epoch, &thread.statuses);
+                let received = (thread.epoch, &thread.statuses);
                 return Some(format!(
-                    "{} has heard {heard:?} and runs {:?}, not {member:?}",
+                    "{} has heard {received:?} and runs {:?}, not {member:?}",
                     thread.id, thread.running
                 ));
             }

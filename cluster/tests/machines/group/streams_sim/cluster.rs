@@ -20,7 +20,7 @@ use milena_seeds::Rng;
 
 use super::application::{ReleasedApplication, SOURCES};
 use super::host::{StreamsHost, StreamsLog};
-use super::thread::{PATIENCE_MS, REBALANCE_MS, StreamsThread, ThreadReaction};
+use super::thread::{REBALANCE_MS, StreamsThread, TIMEOUT_MS, ThreadReaction};
 use crate::consumer_topics::Topics;
 use crate::group::world::GROUP;
 use crate::simulation::Report;
@@ -183,7 +183,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
                 self.meet("coordinator died");
                 self.compact()?;
                 self.replace_coordinator()?;
-                let late = self.now + PATIENCE_MS;
+                let late = self.now + TIMEOUT_MS;
                 for thread in self.threads.iter_mut().filter(|it| it.incoming.is_some()) {
                     if self.rng.chance(500) {
                         thread.misses(late);
@@ -293,8 +293,8 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             ..Default::default()
         };
         match self.decide(&request)? {
-            Some(answer) if !answer.error_code.is_none() => {
-                Err(format!("cannot leave: {answer:?}"))
+            Some(response) if !response.error_code.is_none() => {
+                Err(format!("cannot leave: {response:?}"))
             }
             Some(_) => {
                 self.meet(if returns { "left for a while" } else { "left" });
@@ -369,7 +369,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             return self.check_owners();
         }
         match thread.incoming.take() {
-            Some((_, answer)) => self.hear(at, &answer),
+            Some((_, response)) => self.receive(at, &response),
             None => self.beat(at),
         }
     }
@@ -388,47 +388,51 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         };
         let request = thread.request(&on_disk);
         if is_request_lost {
-            thread.misses(now + PATIENCE_MS);
+            thread.misses(now + TIMEOUT_MS);
             self.meet("request lost");
             return Ok(());
         }
-        let answer = self.decide(&request)?;
+        let response = self.decide(&request)?;
         if is_doubled {
             self.meet("request doubled");
             self.decide(&request)?;
         }
-        let takes = if self.goes_wrong(50) { PATIENCE_MS - 1 } else { 5 };
+        let takes = if self.goes_wrong(50) { TIMEOUT_MS - 1 } else { 5 };
         let arrives_at = now + self.rng.below(takes);
         let thread = &mut self.threads[at];
         thread.sent = Some(request);
-        match answer.filter(|_| !is_answer_lost) {
-            Some(answer) => thread.incoming = Some((arrives_at, answer)),
+        match response.filter(|_| !is_answer_lost) {
+            Some(response) => thread.incoming = Some((arrives_at, response)),
             None => {
-                thread.misses(now + PATIENCE_MS);
+                thread.misses(now + TIMEOUT_MS);
                 self.meet("answer lost");
             }
         }
         Ok(())
     }
 
-    fn hear(&mut self, at: usize, answer: &StreamsGroupHeartbeatResponse) -> Result<(), String> {
+    fn receive(
+        &mut self,
+        at: usize,
+        response: &StreamsGroupHeartbeatResponse,
+    ) -> Result<(), String> {
         let is_stuck = self.goes_wrong(30);
         let takes = if is_stuck { 3 * REBALANCE_MS as u64 } else { 1 + self.rng.below(500) };
         let now = self.now;
         let thread = &mut self.threads[at];
         let (id, epoch) = (thread.id.clone(), thread.epoch);
-        let reaction = thread.hear(now, answer, takes)?;
-        let (told, statuses) = (thread.told.clone(), thread.statuses.clone());
+        let reaction = thread.receive(now, response, takes)?;
+        let (reported, statuses) = (thread.reported.clone(), thread.statuses.clone());
         if is_stuck && thread.moves_at == Some(now + takes) {
             self.meet("stuck");
         }
         self.trace(|| {
-            let (code, next) = (answer.error_code, answer.member_epoch);
-            format!("{id} {epoch} -> {code} {next} {statuses:?} {told:?}")
+            let (code, next) = (response.error_code, response.member_epoch);
+            format!("{id} {epoch} -> {code} {next} {statuses:?} {reported:?}")
         });
         match reaction {
             ThreadReaction::GoesOn => {}
-            ThreadReaction::Rejoins if answer.error_code == ErrorCode::FENCED_MEMBER_EPOCH => {
+            ThreadReaction::Rejoins if response.error_code == ErrorCode::FENCED_MEMBER_EPOCH => {
                 self.meet("fenced");
             }
             ThreadReaction::Rejoins => self.meet("forgotten"),
@@ -447,7 +451,7 @@ impl<H: StreamsHost> StreamsSimulation<H> {
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<Option<StreamsGroupHeartbeatResponse>, String> {
-        let (records, answer) = self.host.heartbeat(self.clock(), &self.image, request);
+        let (records, response) = self.host.heartbeat(self.clock(), &self.image, request);
         if !records.is_empty() && self.goes_wrong(50) {
             if self.rng.chance(500) {
                 self.meet("records lost");
@@ -458,10 +462,10 @@ impl<H: StreamsHost> StreamsSimulation<H> {
             return Ok(None);
         }
         self.append(records)?;
-        if !answer.missing_topics.is_empty() {
-            self.create(&answer.missing_topics)?;
+        if !response.missing_topics.is_empty() {
+            self.create(&response.missing_topics)?;
         }
-        Ok(Some(answer.response))
+        Ok(Some(response.response))
     }
 
     fn append(&mut self, records: Vec<CoordinatorRecord>) -> Result<(), String> {

@@ -13,7 +13,7 @@ use milena_cluster::group::streams::{
     StreamsGroup, StreamsGroupRecord, StreamsGroupRules, StreamsHeartbeatResult,
 };
 use milena_cluster::group::{
-    Answer, GroupCoordinator, GroupRequest, GroupRequestContext, GroupSettings,
+    GroupCoordinator, GroupRequest, GroupRequestContext, GroupSettings, Reply,
 };
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::{ClockReading, MonotonicTime};
@@ -73,12 +73,12 @@ fn ask(coordinator: &mut GroupCoordinator, now: ClockReading, request: GroupRequ
     coordinator.handle(now, RequestTicket(0), request, &mut outputs);
     let records = appended(&mut outputs);
     match outputs.pop() {
-        Some(CoordinatorOutput::Answer(_, answer)) => (records, answer),
+        Some(CoordinatorOutput::Reply(_, response)) => (records, response),
         other => panic!("{other:?} instead of an answer"),
     }
 }
 
-type Answered = (Vec<CoordinatorRecord>, Answer);
+type Answered = (Vec<CoordinatorRecord>, Reply);
 
 impl StreamsHost for GroupCoordinator {
     fn new(settings: &Arc<GroupSettings>) -> Self {
@@ -114,7 +114,7 @@ impl StreamsHost for GroupCoordinator {
         let caller = GroupRequestContext::default();
         let request = GroupRequest::StreamsHeartbeat(caller, Box::new(request.clone()));
         match ask(self, now, request) {
-            (records, Answer::StreamsHeartbeat(answer)) => (records, answer),
+            (records, Reply::StreamsHeartbeat(response)) => (records, response),
             other => panic!("{other:?}"),
         }
     }
@@ -133,7 +133,7 @@ impl StreamsHost for GroupCoordinator {
     fn describe(&mut self, topics: &Arc<MetadataImage>) -> StreamsGroupDescribeGroup {
         self.on_metadata_update(topics);
         match ask(self, ClockReading::default(), GroupRequest::StreamsDescribe(GROUP.into())) {
-            (_, Answer::StreamsDescribe(group)) => group,
+            (_, Reply::StreamsDescribe(group)) => group,
             other => panic!("{other:?}"),
         }
     }
@@ -161,7 +161,7 @@ impl StreamsHost for GroupCoordinator {
         };
         let caller = GroupRequestContext { version: COMMIT_VERSION, ..Default::default() };
         match ask(self, ClockReading::default(), GroupRequest::Commit(caller, request)) {
-            (_, Answer::Commit(codes)) => codes[0].1[0].1.is_none(),
+            (_, Reply::Commit(codes)) => codes[0].1[0].1.is_none(),
             other => panic!("{other:?}"),
         }
     }
@@ -200,11 +200,11 @@ impl<R: StreamsGroupRules> StreamsHost for PlantedGroup<R> {
         let (caller, settings) =
             (GroupRequestContext::default(), self.settings.of_streams_group(GROUP, topics));
         let decision = self.group.heartbeat(now, &caller, request, topics, &settings);
-        let answer = decision.answer.unwrap_or_else(|refused| StreamsHeartbeatResult {
-            response: refused.to_streams_response(),
+        let response = decision.response.unwrap_or_else(|rejected| StreamsHeartbeatResult {
+            response: rejected.to_streams_response(),
             missing_topics: Vec::new(),
         });
-        (decision.records, answer)
+        (decision.records, response)
     }
 
     fn tick(&mut self, now: ClockReading, topics: &Arc<MetadataImage>) -> Vec<CoordinatorRecord> {

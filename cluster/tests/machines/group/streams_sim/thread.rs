@@ -17,7 +17,7 @@ use super::application::ReleasedApplication;
 use crate::group::world::GROUP;
 
 /// How long a client waits for a response.
-pub const PATIENCE_MS: u64 = 3_000;
+pub const TIMEOUT_MS: u64 = 3_000;
 /// How long a member may take to give up tasks.
 pub const REBALANCE_MS: i32 = 6_000;
 /// The backoff after a rejected request.
@@ -45,7 +45,7 @@ pub struct StreamsThread {
     /// The tasks that it runs.
     pub running: TargetTasks,
     /// Its assigned tasks, and when it will have finished closing and opening tasks to match them.
-    pub told: TargetTasks,
+    pub reported: TargetTasks,
     pub moves_at: Option<u64>,
     /// Whether it missed the last response, and the tasks that it has opened since. The group may
     /// have given them to another member, in which case the broker rejects this thread's commits.
@@ -81,7 +81,7 @@ impl StreamsThread {
             application,
             epoch: 0,
             running: TargetTasks::new(),
-            told: TargetTasks::new(),
+            reported: TargetTasks::new(),
             moves_at: None,
             has_missed: false,
             doubtful: TargetTasks::new(),
@@ -143,15 +143,15 @@ impl StreamsThread {
     }
 
     /// Handles a response. Closing and opening tasks takes some time.
-    pub fn hear(
+    pub fn receive(
         &mut self,
         now: u64,
-        answer: &StreamsGroupHeartbeatResponse,
+        response: &StreamsGroupHeartbeatResponse,
         moving_takes: u64,
     ) -> Result<ThreadReaction, String> {
         self.incoming = None;
         self.has_missed = false;
-        match answer.error_code {
+        match response.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH if self.epoch > 0 => {
                 self.abandon(now);
@@ -164,36 +164,36 @@ impl StreamsThread {
                 self.next_at = now + BACKOFF_MS;
                 return Ok(ThreadReaction::Waits);
             }
-            code => return Err(format!("{} is refused with {code}: {answer:?}", self.id)),
+            code => return Err(format!("{} is refused with {code}: {response:?}", self.id)),
         }
-        if answer.member_epoch < self.epoch || answer.member_epoch <= 0 {
-            return Err(format!("{} falls from epoch {} in {answer:?}", self.id, self.epoch));
+        if response.member_epoch < self.epoch || response.member_epoch <= 0 {
+            return Err(format!("{} falls from epoch {} in {response:?}", self.id, self.epoch));
         }
-        if answer.member_epoch > self.epoch && self.epoch > 0 {
+        if response.member_epoch > self.epoch && self.epoch > 0 {
             self.old = self.sent.take();
         }
-        self.epoch = answer.member_epoch;
-        self.next_at = now + u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0).max(1);
-        if let Some(statuses) = &answer.status {
+        self.epoch = response.member_epoch;
+        self.next_at = now + u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(1);
+        if let Some(statuses) = &response.status {
             self.statuses = statuses.iter().map(|status| status.status_code).collect();
         }
-        self.endpoint_epoch = answer.endpoint_information_epoch;
-        if let Some(endpoints) = &answer.partitions_by_user_endpoint {
+        self.endpoint_epoch = response.endpoint_information_epoch;
+        if let Some(endpoints) = &response.partitions_by_user_endpoint {
             self.endpoints.clone_from(endpoints);
         }
-        if let (Some(active), Some(standby)) = (&answer.active_tasks, &answer.standby_tasks) {
-            self.told = tasks(TaskRole::Active, active);
-            self.told.extend(tasks(TaskRole::Standby, standby));
+        if let (Some(active), Some(standby)) = (&response.active_tasks, &response.standby_tasks) {
+            self.reported = tasks(TaskRole::Active, active);
+            self.reported.extend(tasks(TaskRole::Standby, standby));
             if let Some((_, task)) =
-                self.told.iter().find(|(_, task)| !self.application.has(&task.subtopology))
+                self.reported.iter().find(|(_, task)| !self.application.has(&task.subtopology))
             {
                 return Err(format!("{} does not know {task:?}", self.id));
             }
-            if self.told != self.running && self.moves_at.is_none() {
+            if self.reported != self.running && self.moves_at.is_none() {
                 self.moves_at = Some(now + moving_takes);
             }
         }
-        if self.told == self.running {
+        if self.reported == self.running {
             self.doubtful.clear();
         }
         Ok(ThreadReaction::GoesOn)
@@ -202,11 +202,11 @@ impl StreamsThread {
     /// Finishes closing revoked tasks and opening new ones, and reports this immediately.
     pub fn finish_moving(&mut self, now: u64) {
         self.moves_at = None;
-        self.doubtful.retain(|task| self.has_missed && self.told.contains(task));
+        self.doubtful.retain(|task| self.has_missed && self.reported.contains(task));
         if self.has_missed {
-            self.doubtful.extend(self.told.difference(&self.running).cloned());
+            self.doubtful.extend(self.reported.difference(&self.running).cloned());
         }
-        self.running.clone_from(&self.told);
+        self.running.clone_from(&self.reported);
         self.reports = true;
         self.next_at = now;
     }
@@ -215,7 +215,7 @@ impl StreamsThread {
         self.epoch = 0;
         self.running.clear();
         self.doubtful.clear();
-        self.told.clear();
+        self.reported.clear();
         self.moves_at = None;
         self.next_at = now + 100;
     }

@@ -7,9 +7,9 @@ use milena_cluster::quorum::{
 };
 
 /// An input as one line of a transcript.
-pub(super) struct Shown<'a>(pub &'a QuorumInput);
+pub(super) struct DisplayInput<'a>(pub &'a QuorumInput);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for DisplayInput<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             QuorumInput::Receive(QuorumEnvelope {

@@ -8,7 +8,7 @@ use milena_cluster::quorum::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 
-use super::display::Shown;
+use super::display::DisplayInput;
 use super::{Event, LATE, World, encode, is_leading, snapshot_file};
 use crate::quorum_sim::bugs::DriverBug;
 use crate::quorum_sim::checks::Violation;
@@ -22,7 +22,7 @@ impl<R: QuorumRules> World<R> {
         let mut outputs = Vec::new();
         machine.step(now, input.clone(), &mut outputs);
         self.report.steps += 1;
-        self.note(format_args!("{id} {}", Shown(&input)));
+        self.note(format_args!("{id} {}", DisplayInput(&input)));
         let mut is_written = false;
         for output in outputs {
             is_written |=
@@ -113,11 +113,11 @@ impl<R: QuorumRules> World<R> {
                     } else {
                         envelope.peer
                     };
-                    let asked_as = envelope.peer;
-                    self.send(id, self.route(to), asked_as, &envelope);
+                    let requested_as = envelope.peer;
+                    self.send(id, self.route(to), requested_as, &envelope);
                     Ok(())
                 }
-                QuorumMessage::Response(_) => self.answer(id, envelope),
+                QuorumMessage::Response(_) => self.respond(id, envelope),
             },
             QuorumOutput::SendBatches(mut envelope, from, end, max_bytes) => {
                 let found = self.nodes[&id].disk.cached.read(from, end, max_bytes);
@@ -128,11 +128,11 @@ impl<R: QuorumRules> World<R> {
                 {
                     *batches = found;
                 }
-                self.answer(id, envelope)
+                self.respond(id, envelope)
             }
             QuorumOutput::SendPiece(mut envelope, max_bytes) => {
                 self.fill_piece(id, &mut envelope, max_bytes);
-                self.answer(id, envelope)
+                self.respond(id, envelope)
             }
             QuorumOutput::WriteSnapshot(_, position, bytes) => {
                 let node = self.node(id);

@@ -18,7 +18,7 @@ impl<R: QuorumRules> World<R> {
         &mut self,
         from: NodeId,
         to: NodeId,
-        asked_as: NodeId,
+        requested_as: NodeId,
         envelope: &QuorumEnvelope,
     ) {
         let plan = &self.plan;
@@ -28,23 +28,23 @@ impl<R: QuorumRules> World<R> {
             (plan.loss, plan.doubled, plan.late, plan.delay)
         };
         if self.cut.contains(&(from, to)) || self.rng.chance(loss) {
-            return self.break_connection(from, asked_as, envelope);
+            return self.break_connection(from, requested_as, envelope);
         }
         let copies = 1 + u64::from(self.rng.chance(doubled));
         for _ in 0..copies {
             let longest = if self.rng.chance(late) { LATE } else { delay };
             let delay = self.rng.within(1, longest);
             let (from, envelope) = (Some(from), envelope.clone());
-            self.at(delay, Event::Deliver { to, from, asked_as, envelope });
+            self.at(delay, Event::Deliver { to, from, requested_as, envelope });
         }
     }
 
     /// Sometimes reports a broken connection to the sender: that no response will come and, rightly
     /// or wrongly, that the peer has stopped.
     fn break_connection(&mut self, node: NodeId, peer: NodeId, envelope: &QuorumEnvelope) {
-        let is_told =
+        let is_notified =
             matches!(envelope.message, QuorumMessage::Request(_)) && self.rng.chance(TOLD);
-        if !is_told {
+        if !is_notified {
             return;
         }
         let delay = self.rng.within(1, self.plan.delay);
@@ -57,7 +57,7 @@ impl<R: QuorumRules> World<R> {
         &mut self,
         to: NodeId,
         from: Option<NodeId>,
-        asked_as: NodeId,
+        requested_as: NodeId,
         mut envelope: QuorumEnvelope,
     ) -> Result<(), Violation> {
         match &envelope.message {
@@ -71,16 +71,16 @@ impl<R: QuorumRules> World<R> {
                 let correlation = envelope.correlation;
                 self.call_count += 1;
                 envelope.correlation = CorrelationId(self.call_count);
-                let call = Call { asker: from, asked_as, correlation, vote };
+                let call = Call { requester: from, requested_as, correlation, vote };
                 self.calls.insert(self.call_count, call);
                 envelope.peer = from.unwrap_or(NodeId::NONE);
             }
-            QuorumMessage::Response(_) => envelope.peer = asked_as,
+            QuorumMessage::Response(_) => envelope.peer = requested_as,
         }
         self.step(to, QuorumInput::Receive(envelope))
     }
 
-    pub(super) fn answer(
+    pub(super) fn respond(
         &mut self,
         node: NodeId,
         envelope: QuorumEnvelope,
@@ -103,9 +103,9 @@ impl<R: QuorumRules> World<R> {
             ResponseBody::Fetch(QuorumFetchResult::Diverging { .. }) => self.meet("diverging"),
             _ => {}
         }
-        if let Some(asker) = call.asker {
+        if let Some(requester) = call.requester {
             let envelope = QuorumEnvelope { correlation: call.correlation, ..envelope };
-            self.send(node, asker, call.asked_as, &envelope);
+            self.send(node, requester, call.requested_as, &envelope);
         }
         Ok(())
     }

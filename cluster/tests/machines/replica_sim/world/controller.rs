@@ -22,9 +22,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                     wants_shut_down,
                     ..BrokerHeartbeat::of(from, epoch)
                 };
-                let (answer, is_changed) = self.register.hear(&beat);
-                if answer.is_ok() {
-                    self.register.heard_at.insert(from, self.now);
+                let (response, is_changed) = self.register.receive(&beat);
+                if response.is_ok() {
+                    self.register.last_contact_at.insert(from, self.now);
                 }
                 let image = self.register.image();
                 self.send(CONTROLLER, from, run, ReplicaMessage::Metadata(image));
@@ -32,8 +32,13 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             ReplicaMessage::Alter { epoch, proposal } => {
                 let id = proposal.id;
-                let answer = self.alter(from, epoch, proposal);
-                self.send(CONTROLLER, from, run, ReplicaMessage::Altered { proposal: id, answer });
+                let response = self.alter(from, epoch, proposal);
+                self.send(
+                    CONTROLLER,
+                    from,
+                    run,
+                    ReplicaMessage::Altered { proposal: id, response },
+                );
             }
             ReplicaMessage::Place { epoch, directory } => self.place(from, epoch, directory),
             _ => {}
@@ -60,7 +65,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             self.met(if is_lossless { "lossless restart" } else { "lossy restart" });
             self.broker(from).is_unaware = false;
         }
-        self.register.heard_at.insert(from, self.now);
+        self.register.last_contact_at.insert(from, self.now);
         self.send(CONTROLLER, from, run, ReplicaMessage::Registered { epoch });
         self.decided(true);
     }
@@ -82,19 +87,20 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             isr: isr.map(|(id, epoch)| (id, epoch.filter(|_| names_epochs))).collect(),
             is_recovering: proposal.is_recovering,
         };
-        let (answer, is_changed) =
+        let (response, is_changed) =
             self.register.decide(|machine| machine.alter_partitions(from, epoch, &[change]));
         self.decided(is_changed);
-        let answer = answer.map_err(|refused| refused.code)?.pop().expect("one was asked for");
+        let response =
+            response.map_err(|rejected| rejected.code)?.pop().expect("one was asked for");
         let after = self.register.partition().isr.len();
-        self.met(match &answer {
-            Err(refused) if refused.code == ErrorCode::INELIGIBLE_REPLICA => "refused",
+        self.met(match &response {
+            Err(rejected) if rejected.code == ErrorCode::INELIGIBLE_REPLICA => "refused",
             Err(_) => "proposal refused",
             Ok(_) if after > before => "expanded",
             Ok(_) if after < before => "shrunk",
             Ok(_) => "withdrawn",
         });
-        answer.map_err(|refused| refused.code)
+        response.map_err(|rejected| rejected.code)
     }
 
     /// Sends a decision to all brokers, each after some delay.
@@ -128,7 +134,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let is_silent = |at: u64| now - at > session;
         let silent: Vec<NodeId> = self
             .register
-            .heard_at
+            .last_contact_at
             .iter()
             .filter(|(id, at)| is_silent(**at) && self.register.is_live(**id))
             .map(|(id, _)| *id)

@@ -184,7 +184,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         broker.start();
         broker.disk.is_marked &= keeps_mark;
         if !is_noted {
-            broker.disk.unanswered = None;
+            broker.disk.pending = None;
         }
         let run = broker.run;
         self.rng = rng;

@@ -11,7 +11,7 @@ use milena_cluster::replica::{
 };
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-use super::{PATIENCE, ReplicaEvent, ReplicaMessage, ReplicaSimulation};
+use super::{ReplicaEvent, ReplicaMessage, ReplicaSimulation, TIMEOUT};
 use crate::replica_sim::broker::{PartitionRole, WantedFetch};
 use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::checks::Violation;
@@ -141,9 +141,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                         .process
                         .as_ref()
                         .is_some_and(|it| it.leader_epoch < self.register.partition().leader_epoch);
-                    let shown = &broker.disk.log.records[..count(end)];
+                    let displayed = &broker.disk.log.records[..count(end)];
                     if !is_old {
-                        self.checks.follower_shows(id, shown)?;
+                        self.checks.follower_shows(id, displayed)?;
                     }
                 }
                 FollowerOutput::AdvanceLogStart(_) | FollowerOutput::StartAt(_) => {}
@@ -209,7 +209,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             broker.disk.log.sync();
         }
         self.send(id, from.leader, run, ReplicaMessage::Fetch { serial, fetch, last_epoch });
-        self.at(PATIENCE, ReplicaEvent::FetchNow { id, run, serial });
+        self.at(TIMEOUT, ReplicaEvent::FetchNow { id, run, serial });
     }
 
     pub(super) fn fetched(
@@ -217,7 +217,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         id: NodeId,
         serial: u64,
         epoch: LeaderEpoch,
-        answer: ReplicaFetchResult,
+        response: ReplicaFetchResult,
         records: Vec<SimulatedRecord>,
     ) -> Result<(), Violation> {
         let Some(process) = &mut self.broker(id).process else { return Ok(()) };
@@ -227,12 +227,12 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         if wanted.serial != serial {
             return Ok(());
         }
-        if let ReplicaFetchResult::Records { high_watermark, .. } = answer {
+        if let ReplicaFetchResult::Records { high_watermark, .. } = response {
             process.leader_high_watermark = Some(high_watermark);
         }
         self.follower(
             id,
-            FollowerInput::Fetched { epoch, answer },
+            FollowerInput::Fetched { epoch, response },
             &records[..records.len().min(MOST)],
         )
     }

@@ -10,7 +10,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
-use super::{CONTROLLER, PATIENCE, ReplicaEvent, ReplicaMessage, ReplicaSimulation};
+use super::{CONTROLLER, ReplicaEvent, ReplicaMessage, ReplicaSimulation, TIMEOUT};
 use crate::replica_sim::broker::PartitionRole;
 use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::checks::{Violation, ensure};
@@ -87,8 +87,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                         continue;
                     };
                     let give_up = ReplicaEvent::GiveUp { id, run, proposal: proposal.id };
-                    let patience = if self.is_calm { PATIENCE } else { self.plan.patience };
-                    self.at(patience, give_up);
+                    let timeout = if self.is_calm { TIMEOUT } else { self.plan.patience };
+                    self.at(timeout, give_up);
                     self.threaten(id, &proposal);
                     self.send(id, CONTROLLER, run, ReplicaMessage::Alter { epoch, proposal });
                 }
@@ -126,8 +126,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let mut acknowledged = Vec::new();
         waiting.retain(|(end, value)| match machine.acknowledgement(*end) {
             None => true,
-            Some(answer) => {
-                acknowledged.extend(answer.is_ok().then_some((*end, *value)));
+            Some(response) => {
+                acknowledged.extend(response.is_ok().then_some((*end, *value)));
                 false
             }
         });
@@ -203,16 +203,16 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let run = self.brokers[&from].run;
         let epoch = fetch.leader_epoch;
         let most = self.rng.within(1, MOST) as usize;
-        let (answer, records) = match self.read(id, &fetch, last_epoch, most) {
-            Ok((answer, records)) => {
+        let (response, records) = match self.read(id, &fetch, last_epoch, most) {
+            Ok((response, records)) => {
                 let leader_end_offset = self.brokers[&id].disk.log.end();
-                if !matches!(answer, ReplicaFetchResult::Diverging(_)) {
+                if !matches!(response, ReplicaFetchResult::Diverging(_)) {
                     self.lead(
                         id,
                         LeaderInput::Fetched(FollowerFetch { leader_end_offset, ..fetch }),
                     )?;
                 }
-                (answer, records)
+                (response, records)
             }
             Err(code) => {
                 self.met("fetch refused");
@@ -220,7 +220,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                 (ReplicaFetchResult::Error { code, log_start_offset: Offset::ZERO }, Vec::new())
             }
         };
-        let message = ReplicaMessage::Fetched { serial, epoch, answer, records };
+        let message = ReplicaMessage::Fetched { serial, epoch, response, records };
         self.send(id, from, run, message);
         Ok(())
     }
@@ -247,13 +247,13 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
         let next = log.records.iter().skip(count(fetch.fetch_offset)).take(most);
         let records: Vec<SimulatedRecord> = next.copied().collect();
-        let answer = ReplicaFetchResult::Records {
+        let response = ReplicaFetchResult::Records {
             base_offset: fetch.fetch_offset,
             end_offset: fetch.fetch_offset.plus(records.len() as i64),
             last_epoch: records.last().map_or(LeaderEpoch::NONE, |record| record.epoch),
             high_watermark: machine.high_watermark(),
             log_start_offset: Offset::ZERO,
         };
-        Ok((answer, records))
+        Ok((response, records))
     }
 }

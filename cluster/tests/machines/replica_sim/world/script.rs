@@ -14,7 +14,7 @@ use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
 use crate::replica_sim::plan::ReplicaFaultPlan;
 
 /// How long a script waits for a condition, in milliseconds.
-const PATIENCE: u64 = 5_000;
+const TIMEOUT: u64 = 5_000;
 
 impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// Creates a simulation in which only a script causes faults.
@@ -24,7 +24,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
 
     /// Runs until a condition holds.
     pub fn until(&mut self, holds: impl Fn(&Self) -> bool) -> Result<(), Violation> {
-        let end = self.now + PATIENCE;
+        let end = self.now + TIMEOUT;
         while !holds(self) {
             let Some(((time, _), event)) = self.events.pop_first() else { break };
             self.now = time;

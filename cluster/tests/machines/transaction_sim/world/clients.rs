@@ -15,7 +15,7 @@ use milena_protocol::api::init_producer_id::InitProducerIdRequest;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId};
 
-use super::{ANSWER_TIMEOUT, TransactionEvent, TransactionSimulation, name, told};
+use super::{RESPONSE_TIMEOUT, TransactionEvent, TransactionSimulation, name, reported};
 use crate::transaction_sim::bugs::PartitionBug;
 use crate::transaction_sim::checks::Violation;
 use crate::transaction_sim::producer::{ProducerAction, SimulatedProducer};
@@ -85,10 +85,11 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                 (if is_v2 { 5 } else { 4 }, ProducerRequest::EndTransaction(request))
             }
         };
-        let patience = Duration::from_millis(self.plan.patience);
-        let asked = DeferrableRequest { version, max_wait: patience, fresh_producer_id: None, ask };
-        self.later(ANSWER_TIMEOUT, TransactionEvent::Timeout { client, attempt });
-        self.send(TransactionEvent::Ask { client, attempt, asked }, is_v2);
+        let timeout = Duration::from_millis(self.plan.patience);
+        let requested =
+            DeferrableRequest { version, max_wait: timeout, fresh_producer_id: None, ask };
+        self.later(RESPONSE_TIMEOUT, TransactionEvent::Timeout { client, attempt });
+        self.send(TransactionEvent::Ask { client, attempt, requested }, is_v2);
     }
 
     /// Returns the producer that a response is for, if it is still waiting for it.
@@ -101,22 +102,22 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         (at.attempt == attempt && !at.is_dead && at.act != ProducerAction::Rest).then_some(at)
     }
 
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
         client: usize,
         attempt: u64,
-        answer: Result<TransactionResponse, ErrorCode>,
+        response: Result<TransactionResponse, ErrorCode>,
     ) -> Result<(), Violation> {
         let Some(at) = self.waiting(client, attempt) else { return Ok(()) };
         let (act, uid, is_v2) = (at.act.clone(), at.uid, at.is_v2);
-        let told = match answer {
+        let reported = match response {
             Err(code) => Err(code),
-            Ok(answer) => told(&answer),
+            Ok(response) => reported(&response),
         };
-        let producer = match told {
+        let producer = match reported {
             Ok(producer) => producer,
             Err(code) => {
-                self.refused(client, code);
+                self.rejected(client, code);
                 return Ok(());
             }
         };
@@ -130,7 +131,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                 self.act(client);
             }
             ProducerAction::End(is_commit) => {
-                self.fates.told(uid, is_commit)?;
+                self.fates.reported(uid, is_commit)?;
                 if is_v2 {
                     self.clients[client].producer = producer;
                 }
@@ -146,7 +147,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             return;
         }
         if let Err(code) = result {
-            return self.refused(client, code);
+            return self.rejected(client, code);
         }
         self.clients[client].proceed(&mut self.rng);
         self.act(client);
@@ -160,14 +161,14 @@ impl<R: TransactionRules> TransactionSimulation<R> {
         self.pause(client, after);
     }
 
-    pub(super) fn refused(&mut self, client: usize, code: ErrorCode) {
+    pub(super) fn rejected(&mut self, client: usize, code: ErrorCode) {
         if code == ErrorCode::CONCURRENT_TRANSACTIONS {
             self.met("waited too long");
         }
         if code == ErrorCode::PRODUCER_FENCED {
             self.met("fenced");
         }
-        self.clients[client].refused(code, &mut self.rng);
+        self.clients[client].rejected(code, &mut self.rng);
         let after = self.rng.within(1, 100);
         self.pause(client, after);
     }

@@ -27,19 +27,19 @@ impl<R: TransactionRules> TransactionSimulation<R> {
                 let after = self.rng.within(1, LATE);
                 self.later(
                     after,
-                    TransactionEvent::Mark { markers: markers.clone(), is_answered: true },
+                    TransactionEvent::Mark { markers: markers.clone(), has_response: true },
                 );
             }
             let is_late = !self.is_calm && is_safe && self.rng.chance(self.plan.late);
             let after = if is_late { self.rng.within(1, LATE) } else { self.delay() };
-            self.later(after, TransactionEvent::Mark { markers, is_answered: !is_lost });
+            self.later(after, TransactionEvent::Mark { markers, has_response: !is_lost });
         }
     }
 
     pub(super) fn mark(
         &mut self,
         markers: &TransactionMarkers,
-        is_answered: bool,
+        has_response: bool,
     ) -> Result<(), Violation> {
         let partition = markers.partitions.first().ok_or("no partition")?.partition.0;
         let (outcome, ended) =
@@ -52,7 +52,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             self.met(if markers.is_commit { "committed" } else { "aborted" });
         }
         let failed = MarkerOutcome::Failed(ErrorCode::REQUEST_TIMED_OUT);
-        self.send_report(markers, if is_answered { outcome } else { failed });
+        self.send_report(markers, if has_response { outcome } else { failed });
         Ok(())
     }
 

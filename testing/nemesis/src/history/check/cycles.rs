@@ -73,8 +73,9 @@ fn note(
                 format!("operation {position} of process {process}")
             };
             let cycle = graph.cycle(component);
-            let shown: Vec<String> = cycle.iter().take(MAX_LISTED_OPERATIONS).map(name).collect();
-            format!("a cycle of {} operations: {}", cycle.len(), shown.join(" → "))
+            let displayed: Vec<String> =
+                cycle.iter().take(MAX_LISTED_OPERATIONS).map(name).collect();
+            format!("a cycle of {} operations: {}", cycle.len(), displayed.join(" → "))
         });
     }
     components.into_iter().flatten().collect()

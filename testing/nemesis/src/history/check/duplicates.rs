@@ -11,12 +11,12 @@ pub fn check(facts: &HistoryIndex, findings: &mut AnomalyReport) {
         if one.value != other.value {
             continue;
         }
-        let shown = |place: &ValuePosition| {
+        let displayed = |place: &ValuePosition| {
             let offset = facts.entry(place.key, place.index).map_or(-1, |entry| entry.offset.0);
             format!("key {} offset {offset}", place.key.0)
         };
         findings.note(Anomaly::Duplicate, || {
-            format!("value {}: {} and {}", one.value.0, shown(one), shown(other))
+            format!("value {}: {} and {}", one.value.0, displayed(one), displayed(other))
         });
     }
 }

@@ -83,8 +83,9 @@ impl QueueVerdict {
     }
 
     fn judge(&mut self, record: &QueuedRecord) {
-        let accepted = record.told(RecordFate::Accept, OperationOutcome::Ok).count();
-        let is_perhaps = record.told(RecordFate::Accept, OperationOutcome::Info).next().is_some();
+        let accepted = record.reported(RecordFate::Accept, OperationOutcome::Ok).count();
+        let is_perhaps =
+            record.reported(RecordFate::Accept, OperationOutcome::Info).next().is_some();
         self.accepted += u64::from(accepted > 0);
         self.perhaps_accepted += u64::from(accepted == 0 && is_perhaps && !record.has_letter);
         let mut found = |anomaly, is_found: bool| {
@@ -117,7 +118,7 @@ struct QueuedRecord<'a> {
 
 impl QueuedRecord<'_> {
     /// Returns the deliveries that a member acknowledged with `fate`, with the given outcome.
-    fn told(
+    fn reported(
         &self,
         fate: RecordFate,
         outcome: OperationOutcome,
@@ -127,10 +128,10 @@ impl QueuedRecord<'_> {
     }
 
     fn is_delivered_when_done(&self) -> bool {
-        let accepted = self.told(RecordFate::Accept, OperationOutcome::Ok);
-        let done = accepted.chain(self.told(RecordFate::Reject, OperationOutcome::Ok));
-        let Some(done) = done.map(|delivery| delivery.answered).min() else { return false };
-        self.deliveries.iter().any(|delivery| delivery.asked > done)
+        let accepted = self.reported(RecordFate::Accept, OperationOutcome::Ok);
+        let done = accepted.chain(self.reported(RecordFate::Reject, OperationOutcome::Ok));
+        let Some(done) = done.map(|delivery| delivery.responded).min() else { return false };
+        self.deliveries.iter().any(|delivery| delivery.requested > done)
     }
 
     /// Returns whether a member received the record while another member held it and could still
@@ -139,7 +140,7 @@ impl QueuedRecord<'_> {
         let counted = self.deliveries.iter().filter(|one| one.outcome == OperationOutcome::Ok);
         counted.into_iter().any(|holder| {
             let is_within = |other: &&&RecordDelivery| {
-                other.asked > holder.received && other.received < holder.told
+                other.requested > holder.received && other.received < holder.reported
             };
             self.deliveries.iter().find(is_within).is_some()
         })
@@ -148,8 +149,8 @@ impl QueuedRecord<'_> {
     /// Returns whether the delivery count failed to increase after a persisted release. A delivery
     /// that the broker has not persisted is forgotten when the leader fails.
     fn has_falling_count(&self) -> bool {
-        self.told(RecordFate::Release, OperationOutcome::Ok).any(|stored| {
-            let later = |other: &&RecordDelivery| other.asked > stored.answered;
+        self.reported(RecordFate::Release, OperationOutcome::Ok).any(|stored| {
+            let later = |other: &&RecordDelivery| other.requested > stored.responded;
             self.deliveries.iter().copied().filter(later).any(|it| it.count <= stored.count)
         })
     }
@@ -164,13 +165,13 @@ impl fmt::Display for QueuedRecord<'_> {
                 f,
                 "; member {} asked at {} ms, got it at {} for the {}. time, {:?} at {}, {:?} at {}",
                 delivery.member.0,
-                millis(delivery.asked),
+                millis(delivery.requested),
                 millis(delivery.received),
                 delivery.count,
                 delivery.fate,
-                millis(delivery.told),
+                millis(delivery.reported),
                 delivery.outcome,
-                millis(delivery.answered),
+                millis(delivery.responded),
             )?;
         }
         if self.has_letter { write!(f, "; dead letter") } else { Ok(()) }

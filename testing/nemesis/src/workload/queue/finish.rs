@@ -15,7 +15,7 @@ use crate::workload::settings::ClientSettings;
 const SHIFT: Duration = Duration::from_secs(5);
 /// How long to wait without progress before the remaining records count as lost. A lock lasts 30
 /// seconds.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Consumes until all records are finished or progress stops, then checks the queue. All producers
 /// must have stopped.
@@ -37,7 +37,7 @@ pub async fn run(
         if verdict.unfinished() < left {
             (left, moved) = (verdict.unfinished(), Instant::now());
         }
-        if left == 0 || moved.elapsed() > PATIENCE {
+        if left == 0 || moved.elapsed() > TIMEOUT {
             return Ok(verdict);
         }
     }

@@ -14,7 +14,7 @@ use crate::history::queue::DeadLetter;
 use crate::workload::settings::{ClientSettings, TOPIC};
 
 /// How long the client waits for the next dead letter.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads all dead letters for the topic's records, in order.
 ///
@@ -23,12 +23,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub fn read(settings: &ClientSettings) -> Result<Vec<DeadLetter>, String> {
     let consumer = consumer(settings).map_err(|error| error.to_string())?;
     let mut letters = Vec::new();
-    let mut heard = Instant::now();
-    while heard.elapsed() < PATIENCE {
+    let mut received = Instant::now();
+    while received.elapsed() < TIMEOUT {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) => {
                 letters.push(letter(&message)?);
-                heard = Instant::now();
+                received = Instant::now();
             }
             Some(Err(KafkaError::PartitionEOF(_))) => return Ok(letters),
             // The client retries after all other errors.

@@ -54,14 +54,14 @@ pub async fn run(
             ..ShareOptions::new(GROUP)
         };
         let recorder = history.client_recorder();
-        let asked = history.now();
+        let requested = history.now();
         let mut member = QueueMember {
             consumer: ShareConsumer::join(&client, [TOPIC], options),
             recorder,
             random: random.fork(),
             history,
             queue,
-            asked,
+            requested,
         };
         let end = Instant::now() + Duration::from_secs(1 + random.below(MAX_LIFE));
         let mut outcome = Ok(());
@@ -86,18 +86,18 @@ struct QueueMember<'a> {
     history: &'a HistoryRecorder,
     queue: &'a QueueRecorder,
     /// When the last poll started. The next poll may return records fetched at any time since then.
-    asked: HistoryInstant,
+    requested: HistoryInstant,
 }
 
 impl QueueMember<'_> {
     /// Acquires records and acknowledges them.
     async fn work(&mut self) -> Result<(), ClientError> {
-        let (records, asked, received) = self.take().await?;
+        let (records, requested, received) = self.take().await?;
         if records.is_empty() {
             return Ok(());
         }
         sleep(Duration::from_millis(self.random.below(MAX_WORK))).await;
-        let told = self.history.now();
+        let reported = self.history.now();
         let mut fates = Vec::with_capacity(records.len());
         for record in &records {
             let (fate, word) = self.fate(record);
@@ -105,18 +105,18 @@ impl QueueMember<'_> {
             fates.push(fate);
         }
         let flushed = self.consumer.flush().await;
-        let answered = self.history.now();
+        let responded = self.history.now();
         let outcome = if flushed.is_ok() { OperationOutcome::Ok } else { OperationOutcome::Info };
         let member = self.recorder.process();
         self.queue.record(records.iter().zip(fates).map(|(record, fate)| RecordDelivery {
             member,
             record: polled(record),
             count: record.delivery_count,
-            asked,
+            requested,
             received,
             fate,
-            told,
-            answered,
+            reported,
+            responded,
             outcome,
         }));
         Ok(())
@@ -124,17 +124,17 @@ impl QueueMember<'_> {
 
     /// Acquires records and exits without acknowledging them.
     async fn die(mut self) {
-        let Ok((records, asked, received)) = self.take().await else { return };
+        let Ok((records, requested, received)) = self.take().await else { return };
         let member = self.recorder.process();
         self.queue.record(records.iter().map(|record| RecordDelivery {
             member,
             record: polled(record),
             count: record.delivery_count,
-            asked,
+            requested,
             received,
             fate: RecordFate::Silence,
-            told: received,
-            answered: received,
+            reported: received,
+            responded: received,
             outcome: OperationOutcome::Info,
         }));
     }
@@ -144,13 +144,13 @@ impl QueueMember<'_> {
     async fn take(
         &mut self,
     ) -> Result<(Vec<SharedRecord>, HistoryInstant, HistoryInstant), ClientError> {
-        let asked = std::mem::replace(&mut self.asked, self.history.now());
+        let requested = std::mem::replace(&mut self.requested, self.history.now());
         let records = match self.consumer.poll(POLL).await {
             // The consumer retries on its own.
             Err(error) if error.is_retriable() => Vec::new(),
             polled => polled?,
         };
-        Ok((records, asked, self.history.now()))
+        Ok((records, requested, self.history.now()))
     }
 
     /// Decides how to acknowledge a record. All members treat some records alike.

@@ -15,7 +15,7 @@ use super::{GROUP, LETTERS};
 use crate::workload::settings::ClientSettings;
 
 /// The timeout for the setup.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The resource type of a group in Kafka's protocol.
@@ -37,7 +37,7 @@ pub async fn prepare(
     copies: usize,
     in_sync: usize,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while let Err(error) = attempt(settings, copies, in_sync).await {
         if Instant::now() > deadline {
             return Err(format!("the queue: {error}"));
@@ -60,8 +60,8 @@ async fn attempt(
         .config("errors.deadletterqueue.group.enable", "true");
     for (name, created) in Admin::new(client.clone()).create_topics(&[letters], false).await? {
         match created {
-            Err(refused) if refused.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                return Err(refused.of(format!("topic {name}")));
+            Err(error) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
+                return Err(error.of(format!("topic {name}")));
             }
             _ => {}
         }
@@ -81,7 +81,7 @@ async fn attempt(
     };
     for result in client.ask_any(&request).await?.responses {
         Refused::check(result.error_code, result.error_message.as_deref())
-            .map_err(|refused| refused.of(format!("group {GROUP}")))?;
+            .map_err(|error| error.of(format!("group {GROUP}")))?;
     }
     Ok(())
 }
