@@ -112,6 +112,14 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     });
 }
 
+#[test]
+fn the_topic_list_shows_the_size_of_partitions_on_other_nodes() {
+    let mut cluster = filled();
+    until("both leaders have sampled their sizes", || {
+        page(cluster.node(1), "/console/topics?search=orders").contains(">5.40 MB<")
+    });
+}
+
 /// Both the command and the console must warn before an expiring certificate makes clients reject
 /// the node.
 #[test]
@@ -156,5 +164,7 @@ fn a_node_that_hangs_is_named() {
         // For a moment it may only be slow.
         until(path, || page(cluster.node(1), path).contains("Not responding"));
     }
+    let overview = page(cluster.node(1), "/console");
+    assert!(!overview.contains('`') && !overview.contains("cluster remove"), "{overview}");
     drop(hung);
 }

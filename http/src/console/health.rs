@@ -3,9 +3,11 @@
 use maud::{Markup, html};
 use milena_admin::health::{Cause, Diagnosis, Finding};
 use milena_broker::access::AclResource;
+use milena_protocol::ids::NodeId;
 
+use super::cluster::header::node_link;
 use super::ui::format::decimal;
-use super::ui::{Section, Tone, alert, path_of, prose, sentence, user_link};
+use super::ui::{Section, Tone, alert, escape, path_of, prose, sentence, user_link};
 use crate::context::request_context::HttpRequestContext;
 
 /// The maximum number of groups among the anomalies.
@@ -30,6 +32,8 @@ pub fn finding(tone: Tone, finding: &Finding) -> Markup {
 }
 
 fn cause(tone: Tone, cause: &Cause) -> Markup {
+    // Removing a node is the last resort, so the page does not offer it for copying.
+    let command = cause.command.as_ref().filter(|command| !command.contains(" remove "));
     let body = html! {
         dl.properties {
             @if !cause.details.is_empty() {
@@ -43,7 +47,10 @@ fn cause(tone: Tone, cause: &Cause) -> Markup {
             dt { "Next step" }
             dd {
                 p { (sentence(&cause.next_step)) }
-                @if let Some(command) = &cause.command { p { code { (command) } } }
+                @if let Some(command) = command { p { code { (escape(command)) } } }
+                @if !cause.node_ids.is_empty() {
+                    p.inline { @for node in &cause.node_ids { (node_link(NodeId(*node))) } }
+                }
             }
         }
     };

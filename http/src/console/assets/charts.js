@@ -4,7 +4,7 @@
 
 (() => {
   const COLOURS = 8;
-  const FONT = "11px system-ui, sans-serif";
+  const FONT = "11px Inter, system-ui, sans-serif";
 
   const short = (value) => value.toLocaleString("en", { maximumSignificantDigits: 3 });
   const scaled = (value, steps) => {
@@ -79,7 +79,7 @@
         {
           ...axis,
           size: 26,
-          space: 80,
+          space: 64,
           grid: { show: false },
           values: (_, times, index, space, step) => times.map((time) => clock(time, step < 60)),
         },

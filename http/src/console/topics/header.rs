@@ -21,7 +21,7 @@ const TABS: [(TopicTab, &str, &str); 6] = [
     (TopicTab::Records, "Records", "/records"),
     (TopicTab::DeadLetters, "Dead letters", "/dead-letters"),
     (TopicTab::Partitions, "Partitions", "/partitions"),
-    (TopicTab::Groups, "Consumer groups", "/groups"),
+    (TopicTab::Groups, "Groups", "/groups"),
     (TopicTab::Settings, "Settings", "/settings"),
 ];
 

@@ -49,7 +49,7 @@ pub async fn show(
         .text("In sync")
         .number("Start offset")
         .number("End offset")
-        .number("Records")
+        .number("Records (at most)")
         .number("Size on this node")
         .sort("size", |row| row.local_bytes.unwrap_or(0).into());
     let visible = table.visible().map(|row| (name.clone(), row.index)).collect();

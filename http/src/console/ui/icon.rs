@@ -13,8 +13,7 @@ pub const CLUSTER: &str = "M2 10.5h3.5L8 4l4 12 2.5-5.5H18";
 pub const NODES: &str = "M3 3.5h14V9H3zM3 11h14v5.5H3zM6 6.2h.1M6 13.8h.1";
 pub const ACCESS: &str =
     "M10 2.5l6.5 2.3V10c0 4-3 6.5-6.5 7.7C6.5 16.5 3.5 14 3.5 10V4.8zM7.5 10l2 2 3.2-3.8";
-pub const THEME: &str =
-    "M10 3a7 7 0 100 14 7 7 0 000-14zM10 3v14M10 7l4-2.5M10 11l6.3-4M10 15l7-4.3";
+pub const THEME: &str = "M17 11.5A7.2 7.2 0 018.5 3 7.2 7.2 0 1017 11.5z";
 pub const GOOD: &str = "M10 2.5a7.5 7.5 0 100 15 7.5 7.5 0 000-15zM6.8 10.2l2.3 2.3 4.2-4.8";
 pub const INFO: &str = "M10 2.5a7.5 7.5 0 100 15 7.5 7.5 0 000-15zM10 9.5v4M10 6.5v.1";
 pub const WARNING: &str = "M10 3l8 14H2zM10 8.5V12M10 14.5v.1";

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use maud::{Markup, html};
 
-use super::format::number;
+use super::format::{count, number};
 use super::layout::empty_state;
 use super::table_query::{TableQuery, segments};
 
@@ -293,7 +293,7 @@ impl TableView {
                     }
                 }
                 @for filter in &self.filters { (filter) }
-                span.total { (number(self.order.len())) " shown" }
+                span.total { (count(self.order.len(), "result")) }
             }
         }
     }
