@@ -41,8 +41,8 @@ impl HttpRequestContext {
         image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     }
 
-    /// Returns the size of each topic that has records, counting each partition once. Returns `None`
-    /// unless every live broker has reported, because a partial sum would be misleading.
+    /// Returns the size of each topic that has records, counting each partition once. Returns
+    /// `None` unless every live broker has reported, because a partial sum would be misleading.
     pub async fn topic_sizes(&self) -> Option<BTreeMap<String, u64>> {
         let requests = self.live_brokers().into_iter().map(|node| {
             let broker = self.broker.clone();

@@ -38,11 +38,6 @@ impl Section {
         self.entry().0
     }
 
-    /// Returns the name in the sidebar.
-    pub fn name(self) -> &'static str {
-        self.entry().1
-    }
-
     fn entry(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::Overview => ("/console", "Overview", icon::OVERVIEW),
