@@ -4,7 +4,7 @@ use milena_client::client::{Client, ClientOptions};
 use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
-use milena_harness::process::broker::{batch, now_ms, produce};
+use milena_harness::process::broker::{batch, now_ms, produce, until};
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::json;
 
@@ -50,6 +50,8 @@ fn every_page_shows_names_and_records_as_text() {
         rest.json("POST", &rest.at("/topics/orders/records"), &record.to_string());
     assert_eq!(status, 200, "{report}");
     commit_without_membership(&mut rest.process.connect(), MARKUP, ("orders", 0, 0));
+    // The list leaves out the groups of a coordinator that is slow to respond.
+    until("the group is listed", || page(&rest, "/console/groups").contains("&lt;b onclick="));
     for (path, expected) in [
         ("/console", "The cluster is healthy."),
         ("/console/topics", "orders"),
