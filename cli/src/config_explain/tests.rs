@@ -37,7 +37,7 @@ fn one_key_is_explained() {
         "  default   1",
         "  type      int",
         "  valid     an integer of at least 1",
-        "  dynamic   no, only at startup",
+        "  dynamic   no, at start only",
         "  effect    yes",
     ] {
         assert!(text.lines().any(|other| other == line), "{line}\n{text}");

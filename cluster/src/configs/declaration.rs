@@ -274,7 +274,7 @@ impl ConfigDeclaration {
     #[must_use]
     pub fn changeable(&self) -> &'static str {
         match self.scope {
-            ConfigUpdateMode::ReadOnly => "no, only at startup",
+            ConfigUpdateMode::ReadOnly => "no, at start only",
             ConfigUpdateMode::PerBroker => "yes, per broker",
             ConfigUpdateMode::Cluster => "yes, per broker or for the whole cluster",
             ConfigUpdateMode::Internal => "no, internal",
