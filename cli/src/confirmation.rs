@@ -1,8 +1,54 @@
-//! Confirmation before data is lost: the user types a phrase, or passes an argument.
+//! Confirmation before data is lost: the user agrees on a terminal, or passes an argument.
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use clap::Args;
+
+use crate::connect::Connect;
 use crate::output::CliError;
+
+/// The option of commands that ask before they delete or overwrite something.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Confirmation {
+    /// Does not ask for confirmation. Without a terminal, the command never asks.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Asks a question about a cluster, such as `Delete topic a`, and adds which cluster that is.
+    ///
+    /// # Errors
+    /// When the user does not agree.
+    pub fn ask(self, connect: &Connect, question: &str) -> Result<(), CliError> {
+        if !self.is_needed() {
+            return Ok(());
+        }
+        self.ask_locally(&format!("{question} on {}", connect.cluster_name()?))
+    }
+
+    /// Asks a question that concerns no cluster.
+    ///
+    /// # Errors
+    /// When the user does not agree.
+    pub fn ask_locally(self, question: &str) -> Result<(), CliError> {
+        if !self.is_needed() {
+            return Ok(());
+        }
+        // Standard output may be a file or JSON.
+        write!(std::io::stderr(), "{question}? [y/N] ")?;
+        let mut typed = String::new();
+        std::io::stdin().read_line(&mut typed)?;
+        match typed.trim().to_ascii_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(CliError::Cannot("nothing was changed".to_owned())),
+        }
+    }
+
+    fn is_needed(self) -> bool {
+        !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    }
+}
 
 /// Prompts the user to type a confirmation phrase.
 ///

@@ -15,6 +15,7 @@ use milena_client::settings::{
 use crate::address::bootstrap;
 use crate::local_node;
 use crate::output::CliError;
+use crate::time::timeout_seconds;
 use crate::wait_notice::await_first_response;
 
 /// The timeout for a response. Requests to the controller fail earlier if no controller is active
@@ -47,11 +48,12 @@ pub struct Connect {
     /// 9092. Defaults to the profile's brokers, or else the broker on this machine.
     ///
     /// [env: MILENA_BOOTSTRAP]
-    #[arg(short, long, global = true, value_name = "HOST:PORT", value_parser = bootstrap)]
+    #[arg(short, long, global = true, value_name = "HOST:PORT", value_parser = bootstrap,
+        visible_alias = "bootstrap-server", alias = "bootstrap-servers")]
     bootstrap: Option<String>,
-    /// The timeout, in seconds. By default 30 for a response and 8 for a missing leader.
-    #[arg(long, global = true, value_name = "SECONDS",
-        value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// The timeout, in seconds or as a duration such as 2m. By default 30 seconds for a response
+    /// and 8 for a missing leader.
+    #[arg(long, global = true, value_name = "SECONDS", value_parser = timeout_seconds)]
     timeout: Option<u64>,
     /// A file of client properties (security.protocol, ssl.*, sasl.*) in the format of Kafka's
     /// tools or of librdkafka. By default the one of a --secure node on this machine.
@@ -140,6 +142,19 @@ impl Connect {
             return Ok(found);
         }
         Ok(ClientSettings::read(PropertiesFile { profile: None, path: local })?)
+    }
+
+    /// Names the cluster for the user: its bootstrap brokers, and its profile if it has one.
+    ///
+    /// # Errors
+    /// As [`Self::settings`].
+    pub fn cluster_name(&self) -> Result<String, CliError> {
+        let settings = self.settings()?;
+        let brokers = settings.bootstrap().unwrap_or(THIS_MACHINE);
+        Ok(match settings.file.as_ref().and_then(|file| file.profile.as_ref()) {
+            Some(profile) => format!("{brokers} (profile {profile})"),
+            None => brokers.to_owned(),
+        })
     }
 
     /// Returns the timeout for a response.

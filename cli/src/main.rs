@@ -17,6 +17,7 @@ mod debug;
 mod group;
 mod local_node;
 mod log_dump;
+mod manifest;
 mod outage;
 mod output;
 mod profile;
@@ -24,6 +25,7 @@ mod quorum;
 mod quota;
 mod secure_start;
 mod setting;
+mod shell_docs;
 mod stop_signals;
 mod table;
 mod time;
@@ -48,11 +50,14 @@ use crate::config_explain::ConfigExplain;
 use crate::debug::Debug;
 use crate::group::GroupCommand;
 use crate::log_dump::LogCommand;
+use crate::manifest::apply::{self, Apply};
+use crate::manifest::export::{self, Export};
 use crate::output::{CliError, print_failure, print_stderr};
 use crate::profile::ProfileCommand;
 use crate::quorum::QuorumCommand;
 use crate::quota::QuotaCommand;
 use crate::secure_start::{FirstLogin, JoinTarget};
+use crate::shell_docs::{Completion, Man};
 use crate::stop_signals::StopSignals;
 use crate::token::TokenCommand;
 use crate::topic::TopicCommand;
@@ -60,7 +65,7 @@ use crate::txn::TxnCommand;
 use crate::user::UserCommand;
 use crate::watch::Watch;
 use clap::builder::FalseyValueParser;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use milena_broker::monitoring::logging;
 use milena_broker::os::{descriptors, service_manager};
 use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
@@ -166,6 +171,18 @@ Examples:
     /// ACLs: list, add, remove, check permissions.
     #[command(subcommand)]
     Acl(AclCommand),
+    /// Make topics, ACLs and quotas match a file. Deletes nothing without --prune.
+    #[command(after_help = "\
+Examples:
+  milena apply -f cluster.toml --dry-run
+  milena apply -f cluster.toml --prune acls,quotas")]
+    Apply(Apply),
+    /// Print the topics, ACLs and quotas as a file for `milena apply`.
+    #[command(after_help = "\
+Examples:
+  milena export > cluster.toml
+  milena export --only topics")]
+    Export(Export),
     /// The cluster: health, brokers, leaders, settings, features, voters.
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -184,6 +201,15 @@ Examples:
     /// Configuration keys: meaning, value and source.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Print a script that completes commands and options in a shell.
+    #[command(after_help = "\
+Examples:
+  milena completion bash > ~/.local/share/bash-completion/completions/milena
+  milena completion fish > ~/.config/fish/completions/milena.fish")]
+    Completion(Completion),
+    /// Write a man page for each command.
+    #[command(after_help = "Example:\n  milena man ~/.local/share/man/man1")]
+    Man(Man),
 }
 
 impl Command {
@@ -191,7 +217,13 @@ impl Command {
     fn takes_profile(&self) -> bool {
         !matches!(
             self,
-            Self::Serve(_) | Self::Debug(_) | Self::Profile(_) | Self::Quorum(_) | Self::Log(_)
+            Self::Serve(_)
+                | Self::Debug(_)
+                | Self::Profile(_)
+                | Self::Quorum(_)
+                | Self::Log(_)
+                | Self::Completion(_)
+                | Self::Man(_)
         )
     }
 }
@@ -297,6 +329,14 @@ fn main() -> ExitCode {
         Some(Command::Group(command)) => return exit_code_of(group::run(command, &mut out())),
         Some(Command::Client(command)) => return exit_code_of(client::run(command, &mut out())),
         Some(Command::Acl(command)) => return exit_code_of(acl::run(command, &mut out())),
+        Some(Command::Apply(command)) => return exit_code_of(apply::run(&command, &mut out())),
+        Some(Command::Export(command)) => return exit_code_of(export::run(&command, &mut out())),
+        Some(Command::Completion(shell)) => {
+            return exit_code_of(shell_docs::print_completion(&shell, Line::command(), &mut out()));
+        }
+        Some(Command::Man(man)) => {
+            return exit_code_of(shell_docs::write_man_pages(&man, Line::command(), &mut out()));
+        }
         Some(Command::Txn(command)) => return exit_code_of(txn::run(command, &mut out())),
         Some(Command::User(command)) => return exit_code_of(user::run(command, &mut out())),
         Some(Command::Quota(command)) => return exit_code_of(quota::run(command, &mut out())),

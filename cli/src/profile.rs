@@ -16,6 +16,7 @@ use milena_client::settings::{
 use serde_json::json;
 
 use crate::address::bootstrap;
+use crate::confirmation::Confirmation;
 use crate::output::{CliError, write_json};
 use crate::table::Table;
 
@@ -69,7 +70,8 @@ pub struct Add {
     from: Option<PathBuf>,
     /// Bootstrap brokers, separated by commas. Defaults to those in the file.
     #[arg(short, long, value_name = "HOST:PORT", value_parser = bootstrap,
-        required_unless_present = "from")]
+        required_unless_present = "from", visible_alias = "bootstrap-server",
+        alias = "bootstrap-servers")]
     bootstrap: Option<String>,
     /// Replaces the profile if it exists.
     #[arg(long)]
@@ -111,6 +113,8 @@ pub struct Remove {
     /// The profiles to remove.
     #[arg(required = true)]
     names: Vec<ProfileName>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Runs a profile command.
@@ -124,7 +128,11 @@ pub fn run(command: ProfileCommand, out: &mut impl Write) -> Result<(), CliError
         ProfileCommand::List(List { json }) => list(&profiles, json, out),
         ProfileCommand::Show(Show { name, json }) => show(&profiles, name, json, out),
         ProfileCommand::Use(Use { name, .. }) => select(&profiles, name.as_ref(), out),
-        ProfileCommand::Remove(Remove { names }) => remove(&profiles, &names, out),
+        ProfileCommand::Remove(Remove { names, confirmation }) => {
+            let listed: Vec<String> = names.iter().map(ToString::to_string).collect();
+            confirmation.ask_locally(&format!("Remove profile {}", listed.join(", ")))?;
+            remove(&profiles, &names, out)
+        }
     }
 }
 

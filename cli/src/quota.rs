@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use milena_client::admin::{Admin, QuotaEntity, QuotaSubject};
 use serde_json::{Value, json};
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, format_bytes, write_json};
@@ -73,6 +74,8 @@ pub struct Remove {
     clients: LimitedClients,
     #[command(flatten)]
     shared: Shared,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -142,7 +145,9 @@ pub fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), CliError> 
                     limits.into_iter().map(|(name, value)| (name, Some(value))).collect();
                 shared.alter(&clients.entity(), &changes, dry_run, out).await
             }
-            QuotaCommand::Remove(Remove { limits, clients, shared }) => {
+            QuotaCommand::Remove(Remove { limits, clients, shared, confirmation }) => {
+                let question = format!("Remove quotas of {}", clients.entity());
+                confirmation.ask(&shared.connect, &question)?;
                 remove(&shared, &clients.entity(), limits, out).await
             }
         }

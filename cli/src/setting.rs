@@ -13,15 +13,21 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses KEY=VALUE for a topic, and converts a value with a unit, such as `7d`, to a number. Warns
-/// if the unit seems to be missing. The broker rejects invalid values.
+/// Parses KEY=VALUE, and converts a value with a unit, such as `7d`, to a number. The broker
+/// rejects invalid values.
+pub fn setting_with_unit(text: &str) -> Result<(String, String), String> {
+    let (name, value) = setting(text)?;
+    let value = remove_unit(&name, &value).unwrap_or(value);
+    Ok((name, value))
+}
+
+/// Like [`setting_with_unit`], for a topic. Warns if the unit seems to be missing.
 pub fn topic_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = setting(text)?;
     if let Some(warning) = missing_unit_warning(&name, &value) {
         print_stderr(format_args!("warning: {warning}"));
     }
-    let value = remove_unit(&name, &value).unwrap_or(value);
-    Ok((name, value))
+    setting_with_unit(text)
 }
 
 /// Formats the value of a setting, masking secrets.

@@ -1,7 +1,8 @@
-//! The current time, and parsing of durations.
+//! The current time, and parsing of durations and points in time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
 
 /// Returns the current time.
@@ -10,25 +11,87 @@ pub fn now() -> Timestamp {
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Parses a duration such as `15m`.
+/// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`.
 ///
 /// # Errors
 /// When the text is not a duration. The message explains the syntax.
 pub fn span(text: &str) -> Result<Duration, String> {
-    let found = || {
-        let unit = text.chars().last()?;
-        let seconds = match unit {
-            's' => 1,
-            'm' => 60,
-            'h' => 3_600,
-            'd' => 86_400,
+    let found = match text.strip_prefix('P') {
+        Some(iso) => {
+            let (days, time) = iso.split_once('T').unwrap_or((iso, ""));
+            // Before the T, M means months, whose length varies.
+            let parts = Some(format!("{days}{time}")).filter(|_| !days.contains(['M', 'm']));
+            parts.and_then(|parts| sum_of_parts(&parts.to_ascii_lowercase()))
+        }
+        None => sum_of_parts(text.strip_prefix('+').unwrap_or(text)),
+    };
+    found.ok_or_else(|| {
+        format!("{text:?} is not a duration; use a value such as 90s, 15m, 1h30m or 7d")
+    })
+}
+
+fn sum_of_parts(mut text: &str) -> Option<Duration> {
+    let mut total_ms = 0_u64;
+    loop {
+        let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+        let (unit, rest) =
+            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+        let unit_ms = match unit {
+            "ms" => 1,
+            "s" => 1_000,
+            "m" | "min" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            "w" => 604_800_000,
             _ => return None,
         };
-        let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        Some(Duration::from_secs(count.checked_mul(seconds)?))
+        total_ms = total_ms.checked_add(count.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
+        if rest.is_empty() {
+            return Some(Duration::from_millis(total_ms));
+        }
+        text = rest;
+    }
+}
+
+/// Parses a number of seconds, or a duration of whole seconds.
+///
+/// # Errors
+/// For any other text.
+pub fn seconds(text: &str) -> Result<u64, String> {
+    let whole = || span(text).ok().filter(|it| it.subsec_nanos() == 0).map(|it| it.as_secs());
+    let seconds = text.parse().ok().or_else(whole);
+    seconds.ok_or_else(|| "use whole seconds, or a duration such as 90s or 15m".to_owned())
+}
+
+/// Like [`seconds`], from one second to one day.
+///
+/// # Errors
+/// For any other text.
+pub fn timeout_seconds(text: &str) -> Result<u64, String> {
+    let seconds = Some(seconds(text)?).filter(|seconds| (1..=86_400).contains(seconds));
+    seconds.ok_or_else(|| "a timeout must be from 1s to 1d".to_owned())
+}
+
+/// Parses a point in time: milliseconds since 1970, an ISO 8601 time with its zone, a date (its
+/// start in UTC), or a duration before now.
+///
+/// # Errors
+/// For any other text. The message explains the syntax.
+pub fn instant(text: &str) -> Result<Timestamp, String> {
+    let ago = || {
+        let age = span(text.strip_prefix('-').unwrap_or(text)).ok()?;
+        Some(Timestamp(now().0.saturating_sub(i64::try_from(age.as_millis()).ok()?).max(0)))
     };
-    found().ok_or_else(|| {
-        format!("{text:?} is not a duration; use a value such as 90s, 15m, 2h or 7d")
+    let millis = text.parse::<i64>().ok().filter(|millis| *millis >= 0).map(Timestamp);
+    let found = millis
+        .or_else(|| timestamp::read(text))
+        .or_else(|| timestamp::read(&format!("{text}T00:00:00Z")))
+        .or_else(ago);
+    found.ok_or_else(|| {
+        format!(
+            "{text:?} is not a time; use 2026-02-05T19:14:42Z (with its zone), 2026-02-05, a \
+             duration before now such as 2h, or milliseconds since 1970"
+        )
     })
 }
 
@@ -38,9 +101,32 @@ mod tests {
 
     #[test]
     fn durations_are_read() {
-        assert_eq!(span("15m"), Ok(Duration::from_secs(900)));
-        for bad in ["", "h", "1", "-1h", "1.5h", "2 h", "99999999999999999999d", "5ü"] {
+        for text in ["90m", "90min", "1h30m", "5400000ms", "PT1H30M", "P0DT90M"] {
+            assert_eq!(span(text), Ok(Duration::from_secs(5_400)), "{text}");
+        }
+        for bad in ["", "h", "1", "-1h", "1.5h", "2 h", "99999999999999999999d", "5ü", "1h3", "P1M"]
+        {
             assert!(span(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn timeouts_are_whole_seconds_up_to_a_day() {
+        assert_eq!((timeout_seconds("120"), timeout_seconds("2m")), (Ok(120), Ok(120)));
+        for bad in ["0", "2d", "1500ms", "-1"] {
+            assert!(timeout_seconds(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn times_are_absolute_or_before_now() {
+        for text in ["1612483200000", "2021-02-05", "2021-02-05T01:00:00+01:00"] {
+            assert_eq!(instant(text), Ok(Timestamp(1_612_483_200_000)), "{text}");
+        }
+        let (before, ago, after) = (now(), instant("2h").unwrap(), now());
+        assert!((before.0..=after.0).contains(&(ago.0 + 7_200_000)));
+        for bad in ["", "-1", "2021-02-05T19:14:42", "2021-02-30"] {
+            assert!(instant(bad).is_err(), "{bad}");
         }
     }
 }

@@ -13,6 +13,7 @@ use milena_client::admin::{Admin, DelegationToken};
 use milena_protocol::ids::Timestamp;
 use serde_json::{Value, json};
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, write_json};
@@ -91,6 +92,8 @@ pub struct Expire {
     period: Option<Duration>,
     #[command(flatten)]
     shared: Shared,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -118,7 +121,8 @@ pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> 
                 let expires_at = await_controller(&admin, renewed).await?;
                 shared.print_expiry(&token, expires_at, out)
             }
-            TokenCommand::Expire(Expire { token, period, shared }) => {
+            TokenCommand::Expire(Expire { token, period, shared, confirmation }) => {
+                confirmation.ask(&shared.connect, &format!("Expire token {token}"))?;
                 let admin = shared.admin().await?;
                 let secret = find(&admin, &token).await?.secret;
                 let expired = admin.expire_token(&secret, period);

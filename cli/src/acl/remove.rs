@@ -7,6 +7,7 @@ use milena_admin::acls::parse_principal;
 use milena_client::admin::{AclFilter, AclOperation, AclPatternFilter, Admin};
 
 use super::arguments::Rights;
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 
@@ -21,10 +22,15 @@ pub struct Remove {
     permissions: Rights,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
     let filters = arguments.filters()?;
+    let which = if arguments.permissions.resources.named().is_empty() { "all" } else { "the" };
+    let question = format!("Remove {which} matching ACLs of {}", arguments.principal);
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     let results = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         Ok(admin.delete_acls(&filters).await?)

@@ -7,10 +7,11 @@ use clap::{Args, Subcommand};
 use milena_client::admin::{Admin, ConfigChange};
 use serde_json::json;
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use crate::setting::setting;
+use crate::setting::setting_with_unit;
 use crate::table::Table;
 
 /// The subcommands for client metrics subscriptions.
@@ -42,7 +43,7 @@ pub struct Set {
     /// The name of the subscription.
     name: String,
     /// The subscription settings to apply.
-    #[arg(value_name = "KEY=VALUE", value_parser = setting, required = true)]
+    #[arg(value_name = "KEY=VALUE", value_parser = setting_with_unit, required = true)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
     shared: Shared,
@@ -55,6 +56,8 @@ pub struct Remove {
     name: String,
     #[command(flatten)]
     shared: Shared,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -75,7 +78,8 @@ pub fn run(command: &MetricsCommand, out: &mut impl Write) -> Result<(), CliErro
                 let changes = set.map(|(key, value)| ConfigChange::Set(key, value)).collect();
                 shared.alter(name, changes, out).await
             }
-            MetricsCommand::Remove(Remove { name, shared }) => {
+            MetricsCommand::Remove(Remove { name, shared, confirmation }) => {
+                confirmation.ask(&shared.connect, &format!("Remove subscription {name}"))?;
                 let admin = Admin::new(shared.connect.client().await?);
                 if !admin.metrics_subscriptions().await?.contains(name) {
                     return Err(CliError::Cannot(format!(

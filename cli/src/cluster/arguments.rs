@@ -14,7 +14,7 @@ use milena_admin::format::node_ids::join_ids;
 #[derive(Args, Clone, Debug)]
 pub struct ClusterArguments {
     #[command(flatten)]
-    connect: Connect,
+    pub connect: Connect,
     /// Prints JSON.
     #[arg(long, global = true)]
     pub json: bool,

@@ -13,7 +13,7 @@ use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, ensure_complete, write_json};
-use crate::setting::{display_value, set_where, setting};
+use crate::setting::{display_value, set_where, setting_with_unit};
 use crate::table::Table;
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::format::node_ids::join_ids;
@@ -53,7 +53,7 @@ Examples:
   milena cluster config set 'cordoned.log.dirs=*' --broker 2")]
     Set {
         /// The settings to apply.
-        #[arg(value_name = "KEY=VALUE", value_parser = setting, required = true)]
+        #[arg(value_name = "KEY=VALUE", value_parser = setting_with_unit, required = true)]
         settings: Vec<(String, String)>,
         /// Validates the settings without applying them.
         #[arg(long)]

@@ -9,6 +9,7 @@ use milena_client::admin::{Admin, Reassignment};
 use milena_protocol::ids::NodeId;
 use serde_json::json;
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, format_bytes, print_failure, write_json};
 use milena_admin::format::node_ids::join_ids;
@@ -40,9 +41,13 @@ pub struct Leaving {
     /// Prints JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+    let question = format!("Reassign all replicas of broker {}", arguments.node);
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let moved = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

@@ -32,6 +32,8 @@ struct RemovalOutcome {
 }
 
 pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+    let question = format!("Permanently remove node {} from the cluster", arguments.node);
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let done = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

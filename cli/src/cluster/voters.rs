@@ -11,6 +11,7 @@ use milena_protocol::ids::NodeId;
 use super::arguments::ClusterArguments;
 use super::ca_client;
 use super::quorum;
+use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::{self, await_controller};
 use crate::output::{CliError, write_json};
@@ -42,10 +43,16 @@ enum Change {
     Remove {
         /// The node id.
         node: i32,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
 pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
+    if let Some(Change::Remove { node, confirmation }) = &arguments.change {
+        confirmation
+            .ask(&arguments.shared.connect, &format!("Remove node {node} from the voters"))?;
+    }
     let (status, already) = block_on(async {
         let admin = arguments.shared.admin().await?;
         let before = await_controller(&admin, admin.describe_quorum()).await?;
@@ -95,7 +102,7 @@ impl Change {
     ) -> Result<Option<VoterChange>, CliError> {
         let (node, address) = match self {
             Self::Add { node, address } => (NodeId(*node), address.as_ref()),
-            Self::Remove { node } => {
+            Self::Remove { node, .. } => {
                 return Ok(voter_to_remove(quorum, NodeId(*node))?.map(VoterChange::Remove));
             }
         };
@@ -119,7 +126,7 @@ impl Change {
     fn already_applied(&self) -> String {
         match self {
             Self::Add { node, .. } => format!("node {node} is already a voter"),
-            Self::Remove { node } => format!("node {node} is already an observer"),
+            Self::Remove { node, .. } => format!("node {node} is already an observer"),
         }
     }
 }

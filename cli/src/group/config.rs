@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use crate::setting::{display_value, setting};
+use crate::setting::{display_value, setting_with_unit};
 use crate::table::Table;
 
 /// The arguments of `milena group config`.
@@ -18,7 +18,7 @@ pub struct Config {
     /// The group id.
     group: String,
     /// Overrides a setting for this group.
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = setting_with_unit)]
     set: Vec<(String, String)>,
     /// Removes an override, so that the default applies.
     #[arg(short, long, value_name = "KEY")]

@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use milena_client::admin::Admin;
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_failure};
 
@@ -16,9 +17,13 @@ pub struct Delete {
     groups: Vec<String>,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
+    let question = format!("Delete group {} with all offsets", arguments.groups.join(", "));
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     let mut failed = false;
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

@@ -1,15 +1,25 @@
 //! `milena group list`.
 
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Args;
-use milena_admin::groups::{GroupListing, list_all};
-use milena_client::admin::Admin;
+use futures_util::future::join_all;
+use milena_admin::groups::lag::{self, PartitionLag};
+use milena_admin::groups::{self, GroupListing, list_all};
+use milena_client::admin::{Admin, ListedGroup};
+use milena_client::consumer::Isolation;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, ensure_complete, write_json};
+use crate::output::{CliError, ensure_complete, format_count, write_json};
 use crate::table::Table;
+
+/// The maximum number of groups whose offsets are requested concurrently.
+const MAX_REQUESTS: usize = 32;
+/// How long to wait for offsets. Without them, a group is listed without its lag.
+const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The arguments of `milena group list`.
 #[derive(Args, Clone, Debug)]
@@ -22,20 +32,24 @@ pub struct List {
 }
 
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
-    let GroupListing { groups, missing } = block_on(async {
+    let (GroupListing { groups, missing }, lags) = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        Ok(list_all(&admin).await?)
+        let listing = list_all(&admin).await?;
+        let lags = total_lags(&admin, &listing.groups).await;
+        Ok((listing, lags))
     })?;
     let whole = ensure_complete(&missing, "the groups that it coordinates are missing");
     if arguments.json {
         let told: Vec<_> = groups
             .iter()
-            .map(|group| {
+            .zip(&lags)
+            .map(|(group, lag)| {
                 json!({
                     "group": group.group,
                     "state": group.state,
                     "kind": group.kind,
                     "protocol_type": group.protocol_type,
+                    "lag": lag,
                 })
             })
             .collect();
@@ -46,12 +60,44 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
         writeln!(out, "there are no groups; a consumer with a `group.id` creates one")?;
         return Ok(());
     }
-    let mut table = Table::new(&["GROUP", "STATE", "KIND"]);
-    for group in &groups {
-        table.row([group.group.clone(), group.state.clone(), group.kind.clone()]);
+    let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG"]);
+    for (group, lag) in groups.iter().zip(lags) {
+        let lag = lag.map_or_else(|| "–".to_owned(), format_count);
+        table.row([group.group.clone(), group.state.clone(), group.kind.clone(), lag]);
     }
     if !groups.is_empty() {
         table.write("", out)?;
     }
     whole
+}
+
+/// Returns the lag of each group. It is `None` if the group has no offsets, or if the lag in one of
+/// its partitions is unknown, because the sum of the others could pass for no lag.
+async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
+    let (mut partitions, mut counts) = (Vec::new(), Vec::new());
+    for batch in groups.chunks(MAX_REQUESTS) {
+        let requests = batch.iter().map(|group| timeout(LAG_TIMEOUT, committed(admin, group)));
+        for response in join_all(requests).await {
+            let found = response.ok().flatten().unwrap_or_default();
+            counts.push(found.len());
+            partitions.extend(found);
+        }
+    }
+    // One request to each leader for all groups. A failure leaves the ranges unknown.
+    let ranges = lag::add_ranges(admin, &mut partitions, Isolation::ReadUncommitted);
+    let _ = timeout(LAG_TIMEOUT, ranges).await;
+    let mut partitions = partitions.into_iter();
+    let totals = counts.into_iter().map(|count| {
+        let own: Vec<PartitionLag> = partitions.by_ref().take(count).collect();
+        lag::total(&own).filter(|_| own.iter().all(|it| it.offsets().is_some()))
+    });
+    totals.collect()
+}
+
+/// Returns the partitions in which a group has an offset.
+async fn committed(admin: &Admin, group: &ListedGroup) -> Option<Vec<PartitionLag>> {
+    let described = groups::describe(admin, &group.group).await.ok()?.group;
+    let mut lags = lag::committed(admin, &described).await.ok()?;
+    lags.retain(|lag| lag.committed.is_some());
+    Some(lags)
 }

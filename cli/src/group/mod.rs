@@ -17,7 +17,7 @@ use super::output::CliError;
 /// The subcommands for groups.
 #[derive(Clone, Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List groups.
+    /// List groups with their consumer lag.
     #[command(after_help = "Example:\n  milena group list")]
     List(list::List),
     /// Show a group's members, offsets and consumer lag.

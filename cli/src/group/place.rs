@@ -6,16 +6,14 @@ use clap::Args;
 use milena_admin::offsets::Position;
 use milena_protocol::ids::{Offset, Timestamp};
 
-use milena_admin::format::timestamp;
-
-use crate::time::span;
+use crate::time::{instant, span};
 
 /// The position to which a group's offsets are reset.
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub struct Place {
-    /// The new position: beginning, end, an offset, or @ followed by a time, in milliseconds or as
-    /// 2021-02-05T19:14:42Z.
+    /// The new position: beginning, end, an offset, a time such as 2026-02-05T19:14:42Z or
+    /// 2026-02-05, or @ followed by milliseconds since 1970.
     #[arg(long, value_name = "POSITION", value_parser = target)]
     to: Option<Position>,
     /// Seeks to the first record within this long before now, such as 90s, 15m, 2h or 7d.
@@ -39,19 +37,21 @@ impl Place {
 
 fn target(text: &str) -> Result<Position, String> {
     let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
-    let instant = |text: &str| number(text).map(Timestamp).or_else(|| timestamp::read(text));
     let found = match text {
         "beginning" | "earliest" => Some(Position::Earliest),
         "end" | "latest" => Some(Position::Latest),
         _ => match text.strip_prefix('@') {
-            Some(time) => instant(time).map(Position::Timestamp),
-            None => number(text).map(|offset| Position::Offset(Offset(offset))),
+            Some(time) => Some(Position::Timestamp(instant(time)?)),
+            None => match number(text) {
+                Some(offset) => Some(Position::Offset(Offset(offset))),
+                None => instant(text).ok().map(Position::Timestamp),
+            },
         },
     };
     found.ok_or_else(|| {
         format!(
             "{text:?} is not a position; use beginning, end, OFFSET, @MILLISECONDS or \
-             @2021-02-05T19:14:42Z"
+             2026-02-05T19:14:42Z"
         )
     })
 }

@@ -11,6 +11,7 @@ use milena_protocol::ids::PartitionIndex;
 use serde_json::json;
 
 use super::place::Place;
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_stderr, write_json};
 use crate::table::Table;
@@ -40,10 +41,16 @@ pub struct Seek {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
     let Seek { group, topic, .. } = arguments;
+    if !arguments.dry_run {
+        let question = format!("Overwrite the offsets of group {group} in topic {topic}");
+        arguments.confirmation.ask(&arguments.connect, &question)?;
+    }
     let plan = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         let found = groups::find(&admin, group).await?;

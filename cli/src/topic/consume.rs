@@ -9,6 +9,7 @@ use milena_client::ClientError;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Key, Reset, Start};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
+use super::filter::RecordFilter;
 use super::format::RecordFormat;
 use super::group_reader::{self, GroupReadOptions};
 use super::position::ConsumePosition;
@@ -30,8 +31,9 @@ pub struct Consume {
     /// Consumes only these partitions.
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// Where to start: beginning, end, OFFSET, -COUNT before the end, s@TIMESTAMP. Where to stop:
-    /// e@TIMESTAMP.
+    /// Where to start: beginning, end, OFFSET, -COUNT before the end, s@TIME. Where to stop:
+    /// e@TIME. A time is 2026-02-05T19:14:42Z, 2026-02-05, a duration before now such as 2h, or
+    /// milliseconds since 1970.
     #[arg(
         short,
         long,
@@ -53,6 +55,8 @@ pub struct Consume {
         conflicts_with_all = ["partition", "group", "offset", "committed"]
     )]
     share: Option<String>,
+    #[command(flatten)]
+    filter: RecordFilter,
     /// Exits at the end of the log instead of waiting for more records.
     #[arg(short, long)]
     exit: bool,
@@ -69,7 +73,7 @@ pub struct Consume {
     /// Skips records of open and aborted transactions (read_committed).
     #[arg(long)]
     committed: bool,
-    /// Prints one line of JSON for each record.
+    /// Prints one line of JSON for each record, which `topic produce --input json` reads.
     #[arg(long)]
     json: bool,
     /// Decodes keys and values that reference an Avro or Protobuf schema and prints them as JSON.
@@ -157,6 +161,9 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
             let key = (record.topic.clone(), record.partition);
             if stops.get(&key).is_some_and(|stop| record.offset >= *stop) {
                 consumer.unassign(&key.0, key.1);
+                continue;
+            }
+            if !arguments.filter.matches(record) {
                 continue;
             }
             manner.write(record, out).await?;

@@ -8,6 +8,7 @@ use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::failure::print_topic_failure;
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, write_json};
@@ -26,9 +27,13 @@ pub struct Delete {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
+    let question = format!("Delete topic {} with all records", arguments.names.join(", "));
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
     let each = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

@@ -9,6 +9,8 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use super::text_input::TextInput;
+
 /// Available records are passed on together, up to this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The minimum size that a record counts as, so that many empty records also fill a chunk.
@@ -28,16 +30,34 @@ pub enum InputLine {
     },
 }
 
+impl InputLine {
+    fn remove_carriage_return(&mut self) {
+        if let Self::Whole(line) = self
+            && line.ends_with(b"\r")
+        {
+            line.truncate(line.len() - 1);
+        }
+    }
+}
+
 /// Reads standard input on a dedicated thread, until the input ends or the receiver is dropped.
+/// With `is_text`, UTF-16 is converted, a byte-order mark is removed, and CRLF ends a line too.
 pub fn read(
     delimiter: &[u8],
     max_bytes: usize,
+    is_text: bool,
 ) -> (mpsc::Receiver<Vec<InputLine>>, JoinHandle<io::Result<()>>) {
     let (lines, queue) = mpsc::channel(CHUNKS);
     let delimiter = delimiter.to_vec();
     let reader = std::thread::spawn(move || {
-        let mut lines_of = LineReader::new(io::stdin().lock(), &delimiter, max_bytes);
-        while let Some(chunk) = lines_of.chunk()? {
+        let stdin = io::stdin().lock();
+        let input: Box<dyn Read> =
+            if is_text { Box::new(TextInput::new(stdin)) } else { Box::new(stdin) };
+        let mut lines_of = LineReader::new(input, &delimiter, max_bytes);
+        while let Some(mut chunk) = lines_of.chunk()? {
+            if is_text && delimiter == b"\n" {
+                chunk.iter_mut().for_each(InputLine::remove_carriage_return);
+            }
             if lines.blocking_send(chunk).is_err() {
                 break;
             }

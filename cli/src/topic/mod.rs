@@ -7,8 +7,10 @@ mod dead_letters;
 mod delete;
 mod describe;
 mod failure;
+mod filter;
 mod format;
 mod group_reader;
+mod json_record;
 mod lines;
 mod list;
 mod position;
@@ -18,6 +20,7 @@ mod relocate;
 mod schemas;
 mod share_reader;
 mod skip_damaged;
+mod text_input;
 mod trim;
 
 use std::io::Write;
@@ -57,14 +60,16 @@ Examples:
     Delete(delete::Delete),
     /// Produce records, one per line of standard input.
     #[command(after_help = "\
-Example:
-  echo 'ann:tea' | milena topic produce orders --key-delimiter :")]
+Examples:
+  echo 'ann:tea' | milena topic produce orders --key-delimiter :
+  milena topic consume orders --exit --json | milena topic produce copy --input json")]
     Produce(produce::Produce),
     /// Consume records and print them.
     #[command(after_help = "\
 Examples:
   milena topic consume orders --exit
   milena topic consume orders --offset -10 --format '%p@%o %k: %s\\n'
+  milena topic consume orders --offset s@2h --key ann --header source=web
   milena topic consume orders --decode --json")]
     Consume(consume::Consume),
     /// Show dead-letter records, or send them back to their original topics.
@@ -76,7 +81,7 @@ Examples:
     /// Delete old records.
     #[command(after_help = "\
 Example:
-  milena topic trim orders --before-time 1700000000000")]
+  milena topic trim orders --before-time 7d")]
     Trim(trim::Trim),
     /// Skip damaged records that no replica has intact. They are lost.
     #[command(after_help = "\

@@ -5,6 +5,8 @@ use std::str::FromStr;
 use milena_client::consumer::Start;
 use milena_protocol::ids::{Offset, Timestamp};
 
+use crate::time::instant;
+
 /// One `-o` argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumePosition {
@@ -21,7 +23,7 @@ impl FromStr for ConsumePosition {
         let bad = || {
             format!(
                 "{text:?} is not a position; use beginning, end, OFFSET, -COUNT (before the end), \
-                 or s@TIMESTAMP to start and e@TIMESTAMP to stop at a time in milliseconds"
+                 or s@TIME to start and e@TIME to stop at a time such as 2026-02-05T19:14:42Z or 2h"
             )
         };
         let number = |text: &str| text.parse::<i64>().ok().filter(|number| *number >= 0);
@@ -30,11 +32,12 @@ impl FromStr for ConsumePosition {
             "end" | "latest" => Start::End,
             _ => match (text.strip_prefix('-'), text.strip_prefix("s@"), text.strip_prefix("e@")) {
                 (Some(count), _, _) => Start::BeforeEnd(count.parse().map_err(|_| bad())?),
-                (_, Some(time), _) => Start::Time(Timestamp(number(time).ok_or_else(bad)?)),
-                (_, _, Some(time)) => {
-                    return Ok(Self::Until(Timestamp(number(time).ok_or_else(bad)?)));
-                }
-                _ => Start::Offset(Offset(number(text).ok_or_else(bad)?)),
+                (_, Some(time), _) => Start::Time(instant(time)?),
+                (_, _, Some(time)) => return Ok(Self::Until(instant(time)?)),
+                _ => match number(text) {
+                    Some(offset) => Start::Offset(Offset(offset)),
+                    None => Start::Time(instant(text).map_err(|_| bad())?),
+                },
             },
         };
         Ok(Self::From(from))

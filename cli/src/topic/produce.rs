@@ -16,6 +16,7 @@ use milena_protocol::record::Compression;
 use serde_json::json;
 
 use super::format::separator;
+use super::json_record;
 use super::lines::{self, InputLine};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, print_failure, print_stderr};
@@ -41,10 +42,15 @@ pub struct Produce {
     /// The separator between key and value in a line.
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = one_separator)]
     key_delimiter: Option<RecordSeparator>,
-    /// The separator between records.
-    #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n",
-        value_parser = one_separator)]
-    delimiter: RecordSeparator,
+    /// The separator between records; a line break by default.
+    #[arg(short = 'D', long, value_name = "TEXT", value_parser = one_separator)]
+    delimiter: Option<RecordSeparator>,
+    /// How to read the input. The default is text, or raw with --delimiter.
+    #[arg(long, value_name = "FORMAT", value_enum)]
+    input: Option<InputFormat>,
+    /// With --input json, ignores the partitions in the input and chooses them by key.
+    #[arg(long, requires = "input", conflicts_with = "partition")]
+    repartition: bool,
     /// A header to add to every record.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = setting)]
     headers: Vec<(String, String)>,
@@ -65,6 +71,24 @@ pub struct Produce {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+}
+
+/// The format of standard input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum InputFormat {
+    /// Text, also from Windows: converts UTF-16, and removes a byte-order mark and the CR of CRLF.
+    Text,
+    /// Bytes, which are stored unchanged.
+    Raw,
+    /// The output of `topic consume --json`, with keys, headers, timestamps and partitions.
+    Json,
+}
+
+impl Produce {
+    fn input_format(&self) -> InputFormat {
+        let default = if self.delimiter.is_some() { InputFormat::Raw } else { InputFormat::Text };
+        self.input.unwrap_or(default)
+    }
 }
 
 /// A separator between records, or between key and value.
@@ -105,6 +129,12 @@ fn codec(text: &str) -> Result<Compression, String> {
 }
 
 pub fn run(arguments: &Produce, out: &mut impl Write) -> Result<(), CliError> {
+    if arguments.input_format() == InputFormat::Json
+        && (arguments.key_delimiter.is_some() || arguments.null)
+    {
+        let message = "JSON input has its own keys and nulls, so omit --key-delimiter and --null";
+        return Err(CliError::Usage(message.to_owned()));
+    }
     let counts = block_on(produce(arguments, out))?;
     let ProduceCounts { written, refused, .. } = counts;
     if refused > 0 {
@@ -151,8 +181,12 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         delivery_timeout: arguments.connect.response_timeout(),
         ..Default::default()
     };
+    let format = arguments.input_format();
+    let expansion = if format == InputFormat::Json { json_record::MAX_EXPANSION } else { 1 };
+    let delimiter = arguments.delimiter.as_ref().map_or(b"\n".as_slice(), |it| it.0.as_slice());
     // Read input on a separate thread, so that sending continues while the user types.
-    let (mut queue, reader) = lines::read(&arguments.delimiter.0, options.max_request_bytes);
+    let (mut queue, reader) =
+        lines::read(delimiter, options.max_request_bytes * expansion, format != InputFormat::Raw);
     let mut writer = RecordWriter {
         arguments,
         out,
@@ -184,7 +218,7 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
     }
     producer.close().await;
     match reader.join() {
-        Ok(read) => read?,
+        Ok(read) => read.inspect_err(|_| counts.print_unfinished())?,
         Err(_) => return Err(io::Error::other("reading standard input failed").into()),
     }
     Ok(counts)
@@ -220,10 +254,30 @@ impl<W: Write> RecordWriter<'_, W> {
                     continue;
                 }
             };
-            let sending = self.producer.send(record(self.arguments, template, line));
+            let is_json = self.arguments.input_format() == InputFormat::Json;
+            let parsed = match is_json {
+                true if line.trim_ascii().is_empty() => continue,
+                true => json_record::parse(&line, template),
+                false => Ok(record(self.arguments, template, line)),
+            };
+            let mut record = match parsed {
+                Ok(record) => record,
+                Err(why) => {
+                    self.rejected(self.number, why);
+                    continue;
+                }
+            };
+            if self.arguments.repartition {
+                record.partition = None;
+            }
+            let sending = self.producer.send(record);
             match await_replicas(&self.admin, "leaders of the topic", sending).await? {
                 Ok(delivery) => self.deliveries.push((self.number, delivery)),
                 Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
+                Err(error @ ClientError::NoSuchPartition { .. }) if is_json => {
+                    let step = "add partitions, or choose them by key with --repartition";
+                    return Err(CliError::Cannot(format!("{error}; {step}")));
+                }
                 Err(error) => return Err(error.into()),
             }
             if self.deliveries.len() >= MAX_PENDING {

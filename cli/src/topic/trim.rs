@@ -3,14 +3,17 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::format::timestamp;
 use milena_admin::offsets::{Position, trim};
 use milena_client::admin::Admin;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, format_count, print_failure, write_json};
 use crate::table::Table;
+use crate::time::instant;
 use crate::wait_notice::await_replicas;
 
 /// The arguments of `milena topic trim`.
@@ -26,10 +29,10 @@ pub struct Trim {
     #[arg(long, value_name = "OFFSET", group = "what",
         value_parser = clap::value_parser!(i64).range(0..))]
     before: Option<i64>,
-    /// Deletes the records before the first one with this timestamp or a later one, in milliseconds
-    /// since 1970.
-    #[arg(long, value_name = "TIMESTAMP", group = "what")]
-    before_time: Option<i64>,
+    /// Deletes the records before the first one with this timestamp or a later one:
+    /// 2026-02-05T19:14:42Z, 2026-02-05, a duration before now such as 7d, or milliseconds.
+    #[arg(long, value_name = "TIME", group = "what", value_parser = instant)]
+    before_time: Option<Timestamp>,
     /// Deletes all records that exist now.
     #[arg(long, group = "what")]
     all: bool,
@@ -38,12 +41,30 @@ pub struct Trim {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Trim {
+    fn question(&self) -> String {
+        let records = match (self.before, self.before_time) {
+            (Some(offset), _) => format!("the records before offset {offset}"),
+            (None, Some(time)) => {
+                let time = timestamp::write(time).unwrap_or_else(|| time.to_string());
+                format!("the records before {time}")
+            }
+            (None, None) => "all records".to_owned(),
+        };
+        let partition = self.partition.map(|index| format!("partition {index} of "));
+        format!("Delete {records} from {}topic {}", partition.unwrap_or_default(), self.name)
+    }
 }
 
 /// A partition and its new log start offset.
 type TrimmedPartition = (PartitionIndex, Offset);
 
 pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
+    arguments.confirmation.ask(&arguments.connect, &arguments.question())?;
     let (trimmed, ended) = block_on(trim(arguments))?;
     if arguments.json {
         let told: Vec<_> = trimmed
@@ -71,7 +92,7 @@ async fn trim(arguments: &Trim) -> Result<(Vec<TrimmedPartition>, Result<(), Cli
     let name = arguments.name.as_str();
     let before = match (arguments.before, arguments.before_time) {
         (Some(offset), _) => Position::Offset(Offset(offset)),
-        (None, Some(time)) => Position::Timestamp(Timestamp(time)),
+        (None, Some(time)) => Position::Timestamp(time),
         (None, None) => Position::Latest,
     };
     let planned = trim::plan(&admin, name, arguments.partition.map(PartitionIndex), before).await?;

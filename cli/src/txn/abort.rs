@@ -8,6 +8,7 @@ use milena_admin::transactions::{self, Aborted};
 use milena_client::admin::{Admin, HangingTransaction};
 use milena_protocol::ids::{Offset, PartitionIndex};
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 
@@ -28,9 +29,12 @@ pub struct Abort {
     start_offset: Option<i64>,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
+    arguments.confirmation.ask(&arguments.connect, "Abort the transaction")?;
     let place = arguments.topic.clone().zip(arguments.partition).zip(arguments.start_offset);
     let said = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, counted, ensure_complete, print_failure, write_json};
 use crate::table::Table;
-use crate::time::now;
+use crate::time::{now, seconds};
 
 /// The arguments of `milena txn list`.
 #[derive(Args, Clone, Debug)]
@@ -27,8 +27,8 @@ pub struct List {
     state: Vec<String>,
     /// Lists only transactions that have been open for more than this many seconds. With --hanging,
     /// only those whose producer has not written for that long; the default is then 900, the
-    /// brokers' default maximum transaction timeout.
-    #[arg(long, value_name = "SECONDS")]
+    /// brokers' default maximum transaction timeout. A duration such as 15m works too.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     open_for: Option<u64>,
     /// Lists hanging transactions: open in a partition, but unknown to any coordinator that could
     /// end them.

@@ -7,6 +7,7 @@ use milena_admin::users::{self, parse_mechanism};
 use milena_client::admin::{Admin, ScramMechanism};
 use serde_json::json;
 
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, print_failure, write_json};
@@ -25,9 +26,14 @@ pub struct Remove {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
+    let what = if arguments.mechanism.is_some() { "a password of user" } else { "user" };
+    let question = format!("Remove {what} {}", arguments.names.join(", "));
+    arguments.confirmation.ask(&arguments.connect, &question)?;
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         let mut told = Vec::new();

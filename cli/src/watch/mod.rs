@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use self::policy::{RestartAdvice, RestartPolicy};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_stderr};
+use crate::time::timeout_seconds;
 
 /// The interval between probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -30,10 +31,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Watch {
     #[command(flatten)]
     connect: Connect,
-    /// How long the broker may be unresponsive before it is killed and restarted, in seconds.
-    /// Applies only after its first response, since recovery can take a long time.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30,
-        value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// How long the broker may be unresponsive before it is killed and restarted, in seconds or
+    /// as a duration such as 2m. Applies only after its first response, since recovery can take a
+    /// long time.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = timeout_seconds)]
     patience: u64,
     /// The command to run, after `--`.
     #[arg(last = true, required = true, value_name = "COMMAND")]

@@ -1,10 +1,15 @@
 //! The command line against real nodes.
 
 mod basics;
+mod confirmation;
 mod dead_letters;
 mod loggers;
+mod manifest;
 mod manual;
 mod profiles;
+mod records;
+mod shell;
+mod shell_docs;
 mod start;
 mod transactions;
 mod watch;

@@ -1,9 +1,10 @@
 //! Writes the Debian package, which runs `milena` as a service with its own user and directories.
 
+use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use milena_programs::check::TaskResult;
+use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::program::ExternalProgram;
 
 use super::documents;
@@ -45,10 +46,42 @@ fn files(product: &ReleaseBuild) -> TaskResult<FileTree> {
     tree.copy(&format!("{DOCUMENTS}/copyright"), 0o644, &source("debian/copyright"))?;
     let changelog = gzip(template(product, "changelog")?.as_bytes())?;
     tree.file(&format!("{DOCUMENTS}/changelog.gz"), 0o644, changelog);
-    let manual_page = gzip(product.text("packaging/milena.1")?.as_bytes())?;
-    tree.file("usr/share/man/man1/milena.1.gz", 0o644, manual_page);
+    add_man_pages(&mut tree, product)?;
+    for (shell, path) in [
+        ("bash", "usr/share/bash-completion/completions/milena"),
+        ("zsh", "usr/share/zsh/vendor-completions/_milena"),
+        ("fish", "usr/share/fish/vendor_completions.d/milena.fish"),
+    ] {
+        tree.file(path, 0o644, milena(product).args(["completion", shell]).run_for_stdout()?);
+    }
     tree.copy("usr/share/lintian/overrides/milena", 0o644, &source("debian/lintian-overrides"))?;
     Ok(tree)
+}
+
+fn milena(product: &ReleaseBuild) -> ExternalProgram {
+    ExternalProgram::new(product.out.join("milena"), LIMIT)
+}
+
+/// Adds the generated page of each command. The main page is the package's own, because it names
+/// the files of the service.
+fn add_man_pages(tree: &mut FileTree, product: &ReleaseBuild) -> TaskResult {
+    let directory = product.out.join("man");
+    // An earlier build may have left pages of other commands.
+    let _ = fs::remove_dir_all(&directory);
+    milena(product).arg("man").arg(&directory).run_for_stdout()?;
+    let read_pages = || -> std::io::Result<Vec<(String, Vec<u8>)>> {
+        fs::copy(product.root.join("packaging/milena.1"), directory.join("milena.1"))?;
+        let mut pages = Vec::new();
+        for entry in fs::read_dir(&directory)? {
+            let entry = entry?;
+            pages.push((entry.file_name().to_string_lossy().into_owned(), fs::read(entry.path())?));
+        }
+        Ok(pages)
+    };
+    for (name, page) in read_pages().map_err(TaskError::context("cannot read the man pages"))? {
+        tree.file(&format!("usr/share/man/man1/{name}.gz"), 0o644, gzip(&page)?);
+    }
+    Ok(())
 }
 
 fn control(product: &ReleaseBuild, files: &FileTree) -> TaskResult<FileTree> {

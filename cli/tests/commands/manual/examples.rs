@@ -14,6 +14,11 @@ fn the_command_line_examples_work() {
 }
 
 #[test]
+fn the_topics_as_code_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/topics-as-code.md"));
+}
+
+#[test]
 fn the_group_and_transaction_examples_work() {
     let session = Session::single_node(&[]);
     session.follow(&Page::read("docs/groups.md"));

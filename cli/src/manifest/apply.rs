@@ -1,0 +1,167 @@
+//! `milena apply`: validates all changes, and makes them only if all are valid.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::Args;
+use milena_admin::format::controls::escape_controls;
+use milena_client::admin::Admin;
+use serde_json::json;
+
+use super::change::{Action, Change};
+use super::file::{self, Manifest, Problem};
+use super::plan::{Plan, Prune};
+use crate::confirmation::Confirmation;
+use crate::connect::{Connect, block_on};
+use crate::outage::await_controller;
+use crate::output::{CliError, counted, print_stderr, write_json};
+use crate::table::printable;
+
+/// The maximum number of problems printed; further ones are only counted.
+const MAX_REPORTED_PROBLEMS: usize = 50;
+
+/// The arguments of `milena apply`.
+#[derive(Args, Clone, Debug)]
+pub struct Apply {
+    /// A TOML file with topics, ACLs and quotas, as `milena export` prints it; - for standard
+    /// input.
+    #[arg(short, long, value_name = "FILE")]
+    file: PathBuf,
+    /// Validates and prints the changes without making them.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also deletes what the file omits, of these kinds, separated by commas.
+    #[arg(long, value_name = "KINDS", value_enum, value_delimiter = ',')]
+    prune: Vec<Prune>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
+    let manifest = file::parse(&file::read_text(&arguments.file)?)
+        .map_err(|problems| CliError::Usage(arguments.report(problems)))?;
+    for warning in &manifest.warnings {
+        print_stderr(format_args!("warning: {}", arguments.locate(warning)));
+    }
+    arguments.check_prune(&manifest)?;
+    block_on(async {
+        let admin = Admin::new(arguments.connect.client().await?);
+        let changes = arguments.validate(&admin, &manifest).await?;
+        if !arguments.dry_run {
+            arguments.confirm_deletions(&changes)?;
+        }
+        // Printed at the end, so that a closed pipe cannot stop the changes halfway.
+        let mut done = Vec::new();
+        for change in &changes {
+            if !arguments.dry_run
+                && let Err(error) = await_controller(&admin, change.send(&admin, false)).await
+            {
+                let _ = arguments.print(&done, false, out);
+                return Err(error.with_left_behind(format!(
+                    "stopped after {}; apply the file again to make the rest",
+                    counted(done.len(), "change")
+                )));
+            }
+            done.extend(change.describe());
+        }
+        arguments.print(&done, true, out)
+    })
+}
+
+impl Apply {
+    /// Rejects pruning of a kind that the file lacks: an empty or wrong file would delete it all.
+    fn check_prune(&self, manifest: &Manifest) -> Result<(), CliError> {
+        for kind in &self.prune {
+            let (key, is_declared) = match kind {
+                Prune::Topics | Prune::Configs => ("topic", manifest.topics.is_some()),
+                Prune::Acls => ("acl", manifest.acls.is_some()),
+                Prune::Quotas => ("quota", manifest.quotas.is_some()),
+            };
+            if !is_declared {
+                return Err(CliError::Usage(format!(
+                    "{} has no [[{key}]] to compare with; if there should be none, start the file \
+                     with `{key} = []`",
+                    self.file.display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the changes to make, if the controller would accept all of them.
+    async fn validate(&self, admin: &Admin, manifest: &Manifest) -> Result<Vec<Change>, CliError> {
+        let Plan { changes, mut problems } = Plan::new(admin, manifest, &self.prune).await?;
+        for (line, change) in &changes {
+            match await_controller(admin, change.send(admin, true)).await {
+                Err(CliError::Client(error)) if error.code().is_some() => {
+                    let message = CliError::Client(error).to_string();
+                    problems.push(Problem { line: *line, message });
+                }
+                other => other?,
+            }
+        }
+        if !problems.is_empty() {
+            return Err(CliError::Cannot(self.report(problems)));
+        }
+        Ok(changes.into_iter().map(|(_, change)| change).collect())
+    }
+
+    fn confirm_deletions(&self, changes: &[Change]) -> Result<(), CliError> {
+        let lines = changes.iter().flat_map(Change::describe);
+        let deletions: Vec<String> = lines
+            .filter(|(action, _)| *action == Action::Delete)
+            .map(|(_, what)| printable(what))
+            .collect();
+        if deletions.is_empty() {
+            return Ok(());
+        }
+        let question = format!("Delete the following?\n  {}\nContinue", deletions.join("\n  "));
+        self.confirmation.ask(&self.connect, &question)
+    }
+
+    fn print(
+        &self,
+        lines: &[(Action, String)],
+        is_complete: bool,
+        out: &mut impl Write,
+    ) -> Result<(), CliError> {
+        if self.json {
+            let changes = lines
+                .iter()
+                .map(|(action, what)| json!({ "action": action.name(), "description": what }));
+            let result = json!({ "changes": changes.collect::<Vec<_>>(),
+                "dry_run": self.dry_run, "complete": is_complete });
+            return Ok(write_json(&result, out)?);
+        }
+        for (action, what) in lines {
+            writeln!(out, "{:<6}  {}", action.name(), escape_controls(what, ""))?;
+        }
+        let count = counted(lines.len(), "change");
+        match (is_complete, lines.is_empty(), self.dry_run) {
+            (false, ..) => {}
+            (_, true, _) => writeln!(out, "the cluster already matches the file")?,
+            (_, _, true) => writeln!(out, "{count} to make; nothing was changed")?,
+            _ => writeln!(out, "{count} made")?,
+        }
+        Ok(())
+    }
+
+    fn report(&self, mut problems: Vec<Problem>) -> String {
+        problems.sort();
+        let mut lines =
+            vec![format!("{}; nothing was changed", counted(problems.len(), "problem"))];
+        lines.extend(problems.iter().take(MAX_REPORTED_PROBLEMS).map(|it| self.locate(it)));
+        lines.join("\n")
+    }
+
+    /// Formats a problem as `FILE:LINE: message`, which editors can follow.
+    fn locate(&self, problem: &Problem) -> String {
+        let line = problem.line.map(|line| format!(":{line}")).unwrap_or_default();
+        format!("{}{line}: {}", self.file.display(), escape_controls(&problem.message, "\n"))
+    }
+}

@@ -1,0 +1,153 @@
+//! One change that brings a cluster closer to its manifest.
+
+use milena_client::ClientError;
+use milena_client::admin::{Acl, AclFilter, Admin, ConfigChange, NewTopic, QuotaEntity, Resource};
+
+use crate::output::counted;
+
+/// A change that takes one request.
+#[derive(Debug)]
+pub enum Change {
+    CreateTopic(NewTopic),
+    Configure {
+        topic: String,
+        settings: Vec<ValueChange<String>>,
+    },
+    AddPartitions {
+        topic: String,
+        from: usize,
+        to: i32,
+    },
+    DeleteTopic(String),
+    Quota {
+        entity: QuotaEntity,
+        limits: Vec<ValueChange<f64>>,
+    },
+    /// Many at once, because the first ACL on a resource can lock the caller out.
+    AddAcls(Vec<Acl>),
+    RemoveAcls(Vec<Acl>),
+}
+
+/// A setting or a limit before and after a change; `None` if it is not set.
+#[derive(Debug)]
+pub struct ValueChange<T> {
+    pub name: String,
+    pub old: Option<T>,
+    pub new: Option<T>,
+}
+
+/// What a line of the output does to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Add,
+    Update,
+    Delete,
+}
+
+impl Action {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Add => "add",
+            Self::Update => "update",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+impl<T: std::fmt::Display> ValueChange<T> {
+    fn describe(&self, owner: &str) -> (Action, String) {
+        let name = &self.name;
+        match (&self.old, &self.new) {
+            (None, Some(new)) => (Action::Add, format!("{owner}: {name} = {new}")),
+            (Some(old), Some(new)) => {
+                (Action::Update, format!("{owner}: {name} = {new} (was {old})"))
+            }
+            (_, None) => (Action::Delete, format!("{owner}: {name}")),
+        }
+    }
+}
+
+impl Change {
+    /// Describes the change, with one line for each topic, setting, limit or ACL.
+    pub fn describe(&self) -> Vec<(Action, String)> {
+        match self {
+            Self::CreateTopic(topic) => {
+                let counts =
+                    [(topic.partitions, "partition"), (topic.replication_factor.into(), "replica")];
+                let counts = counts.into_iter().filter_map(|(count, noun): (i32, &str)| {
+                    Some(counted(usize::try_from(count).ok()?, noun))
+                });
+                let settings = topic.configs.iter().map(|(key, value)| format!("{key} = {value}"));
+                let details = counts.chain(settings).collect::<Vec<_>>().join(", ");
+                let colon = if details.is_empty() { "" } else { ": " };
+                vec![(Action::Add, format!("topic {}{colon}{details}", topic.name))]
+            }
+            Self::Configure { topic, settings } => {
+                settings.iter().map(|it| it.describe(&format!("setting of {topic}"))).collect()
+            }
+            Self::AddPartitions { topic, from, to } => {
+                vec![(Action::Update, format!("topic {topic}: {to} partitions (was {from})"))]
+            }
+            Self::DeleteTopic(topic) => {
+                vec![(Action::Delete, format!("topic {topic} with all its records"))]
+            }
+            Self::Quota { entity, limits } => {
+                limits.iter().map(|it| it.describe(&format!("quota of {entity}"))).collect()
+            }
+            Self::AddAcls(acls) => {
+                acls.iter().map(|acl| (Action::Add, format!("ACL {acl}"))).collect()
+            }
+            Self::RemoveAcls(acls) => {
+                acls.iter().map(|acl| (Action::Delete, format!("ACL {acl}"))).collect()
+            }
+        }
+    }
+
+    /// Makes the change, or only has the controller validate it. The protocol has no validation for
+    /// ACLs and for the deletion of a topic.
+    pub async fn send(&self, admin: &Admin, validate_only: bool) -> Result<(), ClientError> {
+        match self {
+            Self::CreateTopic(topic) => {
+                let topics = std::slice::from_ref(topic);
+                for (name, result) in admin.create_topics(topics, validate_only).await? {
+                    result.map_err(|refused| refused.of(format!("topic {name}")))?;
+                }
+            }
+            Self::Configure { topic, settings } => {
+                let change = |setting: &ValueChange<String>| match &setting.new {
+                    Some(value) => ConfigChange::Set(setting.name.clone(), value.clone()),
+                    None => ConfigChange::Delete(setting.name.clone()),
+                };
+                let changes: Vec<_> = settings.iter().map(change).collect();
+                admin
+                    .alter_configs(&Resource::Topic(topic.clone()), &changes, validate_only)
+                    .await?;
+            }
+            Self::AddPartitions { topic, to, .. } => {
+                admin.grow_topic(topic, *to, validate_only).await?;
+            }
+            Self::Quota { entity, limits } => {
+                let changes: Vec<_> = limits.iter().map(|it| (it.name.clone(), it.new)).collect();
+                admin.alter_quotas(entity, &changes, validate_only).await?;
+            }
+            Self::DeleteTopic(_) | Self::AddAcls(_) | Self::RemoveAcls(_) if validate_only => {}
+            Self::DeleteTopic(topic) => {
+                for (name, result) in admin.delete_topics(&[topic.as_str()]).await? {
+                    result.map_err(|refused| refused.of(format!("topic {name}")))?;
+                }
+            }
+            Self::AddAcls(acls) => {
+                for (acl, result) in acls.iter().zip(admin.create_acls(acls).await?) {
+                    result.map_err(|refused| refused.of(format!("ACL {acl}")))?;
+                }
+            }
+            Self::RemoveAcls(acls) => {
+                let filters: Vec<_> = acls.iter().map(AclFilter::only).collect();
+                for (acl, result) in acls.iter().zip(admin.delete_acls(&filters).await?) {
+                    result.map_err(|refused| refused.of(format!("ACL {acl}")))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,142 @@
+//! `milena export`: prints a cluster's topics, ACLs and quotas as a manifest.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::{Args, ValueEnum};
+use milena_admin::format::setting::with_unit;
+use milena_client::admin::{
+    Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, QuotaEntity, Quotas,
+};
+use milena_protocol::acl::WILDCARD;
+use milena_protocol::error_code::ErrorCode;
+
+use super::state;
+use crate::connect::{Connect, block_on};
+use crate::output::CliError;
+
+/// The arguments of `milena export`.
+#[derive(Args, Clone, Debug)]
+pub struct Export {
+    /// Exports only these kinds, separated by commas.
+    #[arg(long, value_name = "KINDS", value_enum, value_delimiter = ',')]
+    only: Vec<Kind>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    Topics,
+    Acls,
+    Quotas,
+}
+
+/// Prints nothing unless everything could be read: pruning with half a file would delete the rest.
+pub fn run(arguments: &Export, out: &mut impl Write) -> Result<(), CliError> {
+    let includes = |kind| arguments.only.is_empty() || arguments.only.contains(&kind);
+    let mut text = Vec::new();
+    writeln!(text, "# Apply this file with `milena apply -f FILE`.")?;
+    block_on(async {
+        let admin = Admin::new(arguments.connect.client().await?);
+        if includes(Kind::Topics) {
+            write_topics(&admin, &mut text).await?;
+        }
+        if includes(Kind::Acls) {
+            match admin.describe_acls(&AclFilter::default()).await {
+                // Without an authorizer there are no ACLs.
+                Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {}
+                acls => write_acls(acls?, &mut text)?,
+            }
+        }
+        if includes(Kind::Quotas) {
+            for (entity, limits) in admin.quotas().await? {
+                write_quota(&entity, &limits, &mut text)?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(out.write_all(&text)?)
+}
+
+async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> Result<(), CliError> {
+    for topic in admin.list_topics().await? {
+        // Brokers create these themselves, but do not mark all of them as internal.
+        if topic.is_internal || topic.name.starts_with("__") {
+            continue;
+        }
+        writeln!(text, "\n[[topic]]\nname = {}", quote(&topic.name))?;
+        writeln!(text, "partitions = {}", topic.partitions.len())?;
+        writeln!(text, "replication_factor = {}", state::replication_factor(&topic))?;
+        for (key, value) in state::overrides(admin, &topic.name).await? {
+            let value = with_unit(&key, &value).unwrap_or(value);
+            writeln!(text, "config.{} = {}", quote(&key), quote(&value))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes one entry for the ACLs that differ only in their operation.
+fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> Result<(), CliError> {
+    acls.sort();
+    let mut entries: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for acl in acls {
+        let Acl { principal, resource_type, resource_name, pattern, permission, host, operation } =
+            acl;
+        let entry = (principal, resource_type, resource_name, pattern, permission, host);
+        entries.entry(entry).or_default().push(quote(&operation.name().to_ascii_lowercase()));
+    }
+    for ((principal, resource_type, name, pattern, permission, host), operations) in entries {
+        writeln!(text, "\n[[acl]]\nprincipal = {}", quote(&principal))?;
+        writeln!(text, "operations = [{}]", operations.join(", "))?;
+        let name = quote(&name);
+        match resource_type {
+            AclResourceType::Topic => writeln!(text, "topics = [{name}]")?,
+            AclResourceType::Group => writeln!(text, "groups = [{name}]")?,
+            AclResourceType::TransactionalId => writeln!(text, "transactional_ids = [{name}]")?,
+            AclResourceType::User => writeln!(text, "users = [{name}]")?,
+            AclResourceType::DelegationToken => writeln!(text, "tokens = [{name}]")?,
+            AclResourceType::Cluster => writeln!(text, "cluster = true")?,
+        }
+        if pattern == AclPatternType::Prefixed {
+            writeln!(text, "prefixed = true")?;
+        }
+        if permission == AclPermission::Deny {
+            writeln!(text, "deny = true")?;
+        }
+        if host != WILDCARD {
+            writeln!(text, "host = {}", quote(&host))?;
+        }
+    }
+    Ok(())
+}
+
+fn write_quota(entity: &QuotaEntity, limits: &Quotas, text: &mut Vec<u8>) -> Result<(), CliError> {
+    writeln!(text, "\n[[quota]]")?;
+    for (subject, name) in &entity.0 {
+        let key = subject.name().replace('-', "_");
+        match name {
+            Some(name) => writeln!(text, "{key} = {}", quote(name))?,
+            None => writeln!(text, "default_{key} = true")?,
+        }
+    }
+    for (name, value) in limits {
+        // TOML's integers have 64 bits, so a larger number needs an exponent.
+        let number = if *value < 1e15 { value.to_string() } else { format!("{value:e}") };
+        writeln!(text, "limits.{name} = {number}")?;
+    }
+    Ok(())
+}
+
+/// Formats a TOML string.
+fn quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => quoted.extend(['\\', character]),
+            _ if character.is_control() => quoted += &format!("\\u{:04X}", u32::from(character)),
+            _ => quoted.push(character),
+        }
+    }
+    quoted + "\""
+}

@@ -1,0 +1,285 @@
+//! Reads and validates a manifest: the TOML file that declares topics, ACLs and quotas.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use milena_admin::acls::{Grant, parse_host, parse_principal};
+use milena_admin::format::setting::{missing_unit_warning, parse_size, remove_unit};
+use milena_auth::text;
+use milena_client::admin::{Acl, AclOperation, AclResourceType, QuotaEntity, QuotaSubject, Quotas};
+use milena_protocol::acl::CLUSTER_NAME;
+use serde::Deserialize;
+use toml::{Spanned, Value};
+
+use crate::output::CliError;
+
+/// A problem with an entry of the manifest.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Problem {
+    /// The line, from 1. `None` if the problem concerns something that the file omits.
+    pub line: Option<usize>,
+    pub message: String,
+}
+
+impl Problem {
+    pub fn at(line: usize, message: impl Into<String>) -> Self {
+        Self { line: Some(line), message: message.into() }
+    }
+}
+
+/// What a file declares, each entry with its line. `None` for a kind that it does not mention.
+#[derive(Debug, Default)]
+pub struct Manifest {
+    pub topics: Option<BTreeMap<String, DeclaredTopic>>,
+    pub acls: Option<BTreeMap<Acl, usize>>,
+    pub quotas: Option<BTreeMap<QuotaEntity, (usize, Quotas)>>,
+    pub warnings: Vec<Problem>,
+}
+
+/// A topic in a manifest. A count that is `None` is left to the cluster.
+#[derive(Debug)]
+pub struct DeclaredTopic {
+    pub line: usize,
+    pub partitions: Option<i32>,
+    pub replication_factor: Option<i16>,
+    /// The settings, without units.
+    pub config: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    topic: Option<Vec<Spanned<TopicEntry>>>,
+    acl: Option<Vec<Spanned<AclEntry>>>,
+    quota: Option<Vec<Spanned<QuotaEntry>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TopicEntry {
+    name: String,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    #[serde(default)]
+    config: BTreeMap<Spanned<String>, Value>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct AclEntry {
+    principal: String,
+    operations: Vec<String>,
+    producer: bool,
+    consumer: bool,
+    topics: Vec<String>,
+    groups: Vec<String>,
+    transactional_ids: Vec<String>,
+    users: Vec<String>,
+    tokens: Vec<String>,
+    cluster: bool,
+    prefixed: bool,
+    deny: bool,
+    host: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct QuotaEntry {
+    user: Option<String>,
+    default_user: bool,
+    client_id: Option<String>,
+    default_client_id: bool,
+    ip: Option<String>,
+    default_ip: bool,
+    limits: BTreeMap<String, Value>,
+}
+
+/// Reads a file, or standard input for `-`, as UTF-8 with Unix line endings.
+pub fn read_text(path: &Path) -> Result<String, CliError> {
+    let read = if path == Path::new("-") { text::read_from(io::stdin()) } else { text::read(path) };
+    read.map_err(|error| CliError::Usage(format!("cannot read {}: {error}", path.display())))
+}
+
+/// Parses a manifest.
+///
+/// # Errors
+/// The first syntax error, or else the problems of all entries.
+pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let line_of = |offset: usize| 1 + line_ends.partition_point(|end| *end < offset);
+    let document: Document = toml::from_str(text).map_err(|error: toml::de::Error| {
+        let line = error.span().map(|span| line_of(span.start));
+        vec![Problem { line, message: error.message().to_owned() }]
+    })?;
+    let (mut manifest, mut problems) = (Manifest::default(), Vec::new());
+    if let Some(entries) = document.topic {
+        let topics = manifest.topics.insert(BTreeMap::new());
+        for entry in entries {
+            let (line, entry) = (line_of(entry.span().start), entry.into_inner());
+            let TopicEntry { name, partitions, replication_factor, .. } = entry;
+            if partitions.is_some_and(|it| it < 1) || replication_factor.is_some_and(|it| it < 1) {
+                problems.push(Problem::at(line, "partitions and replication_factor start at 1"));
+            }
+            let mut config = BTreeMap::new();
+            for (key, value) in entry.config {
+                let line = line_of(key.span().start);
+                let added = add_setting(key.into_inner(), value, &mut config);
+                problems.extend(added.err().map(|message| Problem::at(line, message)));
+            }
+            for (key, value) in &mut config {
+                let warning = missing_unit_warning(key, value);
+                manifest.warnings.extend(warning.map(|message| Problem::at(line, message)));
+                *value = remove_unit(key, value).unwrap_or_else(|_| value.clone());
+            }
+            let topic = DeclaredTopic { line, partitions, replication_factor, config };
+            if let Some(first) = topics.insert(name.clone(), topic) {
+                let message = format!("topic {name} is already declared in line {}", first.line);
+                problems.push(Problem::at(line, message));
+            }
+        }
+    }
+    if let Some(entries) = document.acl {
+        let acls = manifest.acls.insert(BTreeMap::new());
+        for entry in entries {
+            let line = line_of(entry.span().start);
+            match entry.get_ref().acls() {
+                Ok(found) => acls.extend(found.into_iter().map(|acl| (acl, line))),
+                Err(message) => problems.push(Problem::at(line, message)),
+            }
+        }
+    }
+    if let Some(entries) = document.quota {
+        let quotas = manifest.quotas.insert(BTreeMap::new());
+        for entry in entries {
+            let line = line_of(entry.span().start);
+            let added = entry.into_inner().quota().and_then(|(entity, limits)| {
+                match quotas.insert(entity.clone(), (line, limits)) {
+                    Some((first, _)) => {
+                        Err(format!("{entity} already has a quota in line {first}"))
+                    }
+                    None => Ok(()),
+                }
+            });
+            problems.extend(added.err().map(|message| Problem::at(line, message)));
+        }
+    }
+    if problems.is_empty() { Ok(manifest) } else { Err(problems) }
+}
+
+/// Adds a setting as text. TOML reads an unquoted `retention.ms` as the key `ms` in a table.
+fn add_setting(
+    key: String,
+    value: Value,
+    config: &mut BTreeMap<String, String>,
+) -> Result<(), String> {
+    let text = match value {
+        Value::Table(table) => {
+            let mut parts = table.into_iter();
+            return parts
+                .try_for_each(|(part, value)| add_setting(format!("{key}.{part}"), value, config));
+        }
+        Value::String(text) => Some(text),
+        Value::Integer(number) => Some(number.to_string()),
+        Value::Float(number) => Some(number.to_string()),
+        Value::Boolean(flag) => Some(flag.to_string()),
+        Value::Array(items) => {
+            let items: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
+            items.map(|items| items.join(","))
+        }
+        Value::Datetime(_) => None,
+    };
+    let text = text.ok_or_else(|| format!("write the value of {key} as a string"))?;
+    remove_unit(&key, &text)?;
+    match config.insert(key.clone(), text) {
+        Some(_) => Err(format!("{key} is set twice")),
+        None => Ok(()),
+    }
+}
+
+impl AclEntry {
+    fn acls(&self) -> Result<Vec<Acl>, String> {
+        let principal = parse_principal(&self.principal)?;
+        let host = self.host.as_deref().map(parse_host).transpose()?;
+        if self.deny && (self.producer || self.consumer) {
+            return Err("deny needs operations instead of producer or consumer".to_owned());
+        }
+        let mut operations = Vec::new();
+        for name in &self.operations {
+            operations.push(AclOperation::from_name(name).ok_or_else(|| {
+                let known: Vec<&str> = AclOperation::ALL.iter().map(|it| it.name()).collect();
+                format!("unknown operation {name:?}; the operations are {}", known.join(", "))
+            })?);
+        }
+        if self.users.iter().any(|user| user != "*" && !user.contains(':')) {
+            return Err("write users as principals, such as \"User:alice\"".to_owned());
+        }
+        let mut resources = Vec::new();
+        for (resource_type, names) in [
+            (AclResourceType::Topic, &self.topics),
+            (AclResourceType::Group, &self.groups),
+            (AclResourceType::TransactionalId, &self.transactional_ids),
+            (AclResourceType::User, &self.users),
+            (AclResourceType::DelegationToken, &self.tokens),
+        ] {
+            resources.extend(names.iter().map(|name| (resource_type, name.as_str())));
+        }
+        resources.extend(self.cluster.then_some((AclResourceType::Cluster, CLUSTER_NAME)));
+        if resources.iter().any(|(_, name)| name.is_empty()) {
+            return Err("a resource name cannot be empty; \"*\" stands for all".to_owned());
+        }
+        let grant = Grant {
+            principal: &principal,
+            resources,
+            operations: &operations,
+            producer: self.producer,
+            consumer: self.consumer,
+            is_prefixed: self.prefixed,
+            denies: self.deny,
+            host: host.as_deref(),
+        };
+        let acls = grant.acls()?;
+        if acls.is_empty() {
+            return Err("an ACL needs operations, producer = true or consumer = true".to_owned());
+        }
+        Ok(acls)
+    }
+}
+
+impl QuotaEntry {
+    fn quota(self) -> Result<(QuotaEntity, Quotas), String> {
+        let mut entity = QuotaEntity::default();
+        for (subject, name, is_default) in [
+            (QuotaSubject::User, self.user, self.default_user),
+            (QuotaSubject::ClientId, self.client_id, self.default_client_id),
+            (QuotaSubject::Ip, self.ip, self.default_ip),
+        ] {
+            if name.is_some() && is_default {
+                let subject = subject.name();
+                return Err(format!("a quota is for one {subject} or for the default, not both"));
+            }
+            if name.is_some() || is_default {
+                entity.0.insert(subject, name);
+            }
+        }
+        if entity.0.is_empty() || self.limits.is_empty() {
+            return Err("a quota needs limits, and a user, client_id or ip".to_owned());
+        }
+        let mut limits = Quotas::new();
+        for (name, value) in self.limits {
+            let number = match value {
+                Value::Integer(number) => Some(number as f64),
+                Value::Float(number) => Some(number).filter(|number| number.is_finite()),
+                Value::String(size) if name.ends_with("_byte_rate") => {
+                    parse_size(&size).map(|bytes| bytes as f64)
+                }
+                _ => None,
+            };
+            let number = number.ok_or_else(|| {
+                format!("{name} must be a number; a byte rate can also be a size such as \"1MiB\"")
+            })?;
+            limits.insert(name, number);
+        }
+        Ok((entity, limits))
+    }
+}

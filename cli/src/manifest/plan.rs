@@ -1,0 +1,197 @@
+//! Compares a manifest with a cluster, and lists the changes that make them equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+use milena_client::ClientError;
+use milena_client::admin::{Acl, AclFilter, Admin, NewTopic, QuotaEntity, Quotas};
+use milena_client::metadata::Topic;
+
+use super::change::{Change, ValueChange};
+use super::file::{DeclaredTopic, Manifest, Problem};
+use super::state;
+use crate::output::CliError;
+
+/// The most ACLs in one request, well below the controller's limit of records per operation.
+const MAX_ACLS: usize = 1_000;
+
+/// What may be deleted if the manifest omits it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Prune {
+    /// Topics with all their records, except those whose name starts with an underscore.
+    Topics,
+    /// The settings of the topics in the file, which return to their defaults.
+    Configs,
+    /// The ACLs of all principals.
+    Acls,
+    /// The limits of all clients.
+    Quotas,
+}
+
+/// The differences between a manifest and a cluster.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The changes in the order in which to make them, each with its line in the manifest.
+    pub changes: Vec<(Option<usize>, Change)>,
+    /// The differences that cannot be removed.
+    pub problems: Vec<Problem>,
+}
+
+impl Plan {
+    /// Reads only the kinds that the manifest mentions, so that it needs no other permissions. ACLs
+    /// come last, because they can take away the caller's permission for the other changes.
+    pub async fn new(
+        admin: &Admin,
+        manifest: &Manifest,
+        prune: &[Prune],
+    ) -> Result<Self, ClientError> {
+        let mut plan = Self::default();
+        if let Some(topics) = &manifest.topics {
+            plan.compare_topics(admin, topics, prune).await?;
+        }
+        if let Some(quotas) = &manifest.quotas {
+            let existing = admin.quotas().await?.into_iter().collect();
+            plan.compare_quotas(quotas, &existing, prune.contains(&Prune::Quotas));
+        }
+        if let Some(acls) = &manifest.acls {
+            let existing = admin.describe_acls(&AclFilter::default()).await?.into_iter().collect();
+            plan.compare_acls(acls, &existing, prune.contains(&Prune::Acls));
+        }
+        Ok(plan)
+    }
+
+    async fn compare_topics(
+        &mut self,
+        admin: &Admin,
+        declared: &BTreeMap<String, DeclaredTopic>,
+        prune: &[Prune],
+    ) -> Result<(), ClientError> {
+        let listed = admin.list_topics().await?;
+        let existing: BTreeMap<&str, &Topic> =
+            listed.iter().map(|topic| (&*topic.name, &**topic)).collect();
+        let prunes_configs = prune.contains(&Prune::Configs);
+        for (name, wanted) in declared {
+            let line = Some(wanted.line);
+            let Some(topic) = existing.get(name.as_str()) else {
+                let topic = NewTopic {
+                    partitions: wanted.partitions.unwrap_or(-1),
+                    replication_factor: wanted.replication_factor.unwrap_or(-1),
+                    configs: wanted.config.clone().into_iter().collect(),
+                    ..NewTopic::new(name)
+                };
+                self.changes.push((line, Change::CreateTopic(topic)));
+                continue;
+            };
+            self.compare_counts(name, wanted, topic);
+            if wanted.config.is_empty() && !prunes_configs {
+                continue;
+            }
+            match state::overrides(admin, name).await {
+                Ok(old) => {
+                    let mut settings = differences(&old, &wanted.config, prunes_configs);
+                    settings.retain(|setting| !is_only_respelled(setting));
+                    if !settings.is_empty() {
+                        let topic = name.clone();
+                        self.changes.push((line, Change::Configure { topic, settings }));
+                    }
+                }
+                Err(error) if error.code().is_some() => {
+                    self.problems.push(Problem::at(wanted.line, CliError::from(error).to_string()));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if prune.contains(&Prune::Topics) {
+            for (name, topic) in existing {
+                // By convention, such topics belong to tools, as `_schemas` does.
+                if !topic.is_internal && !name.starts_with('_') && !declared.contains_key(name) {
+                    self.changes.push((None, Change::DeleteTopic(name.to_owned())));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn compare_counts(&mut self, name: &str, wanted: &DeclaredTopic, topic: &Topic) {
+        let from = topic.partitions.len();
+        if let Some(to) = wanted.partitions {
+            let count = usize::try_from(to).unwrap_or(0);
+            if count > from {
+                let change = Change::AddPartitions { topic: name.to_owned(), from, to };
+                self.changes.push((Some(wanted.line), change));
+            } else if count < from {
+                let message =
+                    format!("topic {name} has {from} partitions, which cannot be reduced to {to}");
+                self.problems.push(Problem::at(wanted.line, message));
+            }
+        }
+        let replicas = state::replication_factor(topic);
+        if let Some(factor) = wanted.replication_factor
+            && usize::try_from(factor) != Ok(replicas)
+        {
+            let message = format!(
+                "topic {name} has replication factor {replicas}; changing it reassigns partitions, \
+                 so run `milena topic alter {name} --replicas {factor}` first"
+            );
+            self.problems.push(Problem::at(wanted.line, message));
+        }
+    }
+
+    fn compare_quotas(
+        &mut self,
+        declared: &BTreeMap<QuotaEntity, (usize, Quotas)>,
+        existing: &BTreeMap<QuotaEntity, Quotas>,
+        prunes: bool,
+    ) {
+        let none = Quotas::new();
+        for entity in declared.keys().chain(existing.keys()).collect::<BTreeSet<_>>() {
+            let entry = declared.get(entity);
+            let wanted = entry.map_or(&none, |(_, limits)| limits);
+            let limits = differences(existing.get(entity).unwrap_or(&none), wanted, prunes);
+            if !limits.is_empty() {
+                let change = Change::Quota { entity: entity.clone(), limits };
+                self.changes.push((entry.map(|(line, _)| *line), change));
+            }
+        }
+    }
+
+    fn compare_acls(
+        &mut self,
+        declared: &BTreeMap<Acl, usize>,
+        existing: &BTreeSet<Acl>,
+        prunes: bool,
+    ) {
+        let added: Vec<Acl> =
+            declared.keys().filter(|acl| !existing.contains(*acl)).cloned().collect();
+        for acls in added.chunks(MAX_ACLS) {
+            self.changes.push((None, Change::AddAcls(acls.to_vec())));
+        }
+        let removed: Vec<Acl> =
+            existing.iter().filter(|acl| prunes && !declared.contains_key(*acl)).cloned().collect();
+        for acls in removed.chunks(MAX_ACLS) {
+            self.changes.push((None, Change::RemoveAcls(acls.to_vec())));
+        }
+    }
+}
+
+fn differences<T: Clone + PartialEq>(
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+    prunes: bool,
+) -> Vec<ValueChange<T>> {
+    let names: BTreeSet<&String> = new.keys().chain(old.keys().filter(|_| prunes)).collect();
+    let changes = names.into_iter().map(|name| ValueChange {
+        name: name.clone(),
+        old: old.get(name).cloned(),
+        new: new.get(name).cloned(),
+    });
+    changes.filter(|change| change.old != change.new).collect()
+}
+
+/// Brokers report values in their own spelling, such as `1.0` for `1` and `a,b` for `a, b`.
+fn is_only_respelled(setting: &ValueChange<String>) -> bool {
+    let (Some(old), Some(new)) = (&setting.old, &setting.new) else { return false };
+    let is_same_ratio = old.contains('.')
+        && old.parse::<f64>().is_ok_and(|old| new.parse::<f64>().ok() == Some(old));
+    is_same_ratio || old.split(',').map(str::trim).eq(new.split(',').map(str::trim))
+}

@@ -1,0 +1,84 @@
+//! Parses the lines that `milena topic consume --json` prints, for `produce --input json`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use milena_client::producer::NewRecord;
+use milena_protocol::ids::{PartitionIndex, Timestamp};
+use serde_json::Value;
+
+/// The most bytes that JSON needs for one byte of a record, as in `\u0000`.
+pub const MAX_EXPANSION: usize = 6;
+
+/// Parses a line. The key and the partition of `template` take precedence over those in the line,
+/// and its headers follow those in the line.
+///
+/// # Errors
+/// A message that names the invalid field.
+pub fn parse(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
+    let Ok(Value::Object(fields)) = serde_json::from_slice(line) else {
+        return Err("it is not a JSON object such as `topic consume --json` prints".to_owned());
+    };
+    // Otherwise a misspelled field would make a tombstone.
+    if !fields.contains_key("payload") {
+        return Err("it has no \"payload\"; write \"payload\": null for a tombstone".to_owned());
+    }
+    let mut record = NewRecord::new(template.topic.clone());
+    for (name, value) in fields {
+        match name.as_str() {
+            "key" => record.key = bytes(&name, value)?,
+            "payload" => record.value = bytes(&name, value)?,
+            "headers" => record.headers = headers(value)?,
+            "ts" => {
+                let time = value.as_i64().filter(|time| *time >= Timestamp::NONE.0);
+                let time = time.ok_or("\"ts\" must be milliseconds since 1970")?;
+                record.timestamp = Some(Timestamp(time));
+            }
+            "partition" => {
+                let index = value.as_u64().and_then(|index| i32::try_from(index).ok());
+                let index = index.ok_or("\"partition\" must be a partition number")?;
+                record.partition = Some(PartitionIndex(index));
+            }
+            // Where the record was read. kcat adds the broker.
+            "topic" | "offset" | "tstype" | "broker" => {}
+            _ => {
+                return Err(format!(
+                    "unknown field {name:?}; use key, payload, headers, ts and partition"
+                ));
+            }
+        }
+    }
+    record.key = template.key.clone().or(record.key);
+    record.partition = template.partition.or(record.partition);
+    record.headers.extend(template.headers.iter().cloned());
+    Ok(record)
+}
+
+fn bytes(field: &str, value: Value) -> Result<Option<Bytes>, String> {
+    let decoded = match value {
+        Value::Null => return Ok(None),
+        Value::String(text) => Some(text.into_bytes()),
+        Value::Object(object) if object.len() == 1 => {
+            let encoded = object.get("base64").and_then(Value::as_str);
+            encoded.and_then(|text| STANDARD.decode(text).ok())
+        }
+        _ => None,
+    };
+    decoded.map(|bytes| Some(Bytes::from(bytes))).ok_or_else(|| {
+        format!("{field:?} must be a string, null or {{\"base64\": …}}; consume without --decode")
+    })
+}
+
+fn headers(value: Value) -> Result<Vec<(String, Option<Bytes>)>, String> {
+    let invalid = || "\"headers\" must be an array of alternating names and values".to_owned();
+    let Value::Array(items) = value else { return Err(invalid()) };
+    let mut items = items.into_iter();
+    let mut headers = Vec::new();
+    while let Some(name) = items.next() {
+        let (Value::String(name), Some(value)) = (name, items.next()) else {
+            return Err(invalid());
+        };
+        headers.push((name, bytes("headers", value)?));
+    }
+    Ok(headers)
+}

@@ -1,0 +1,71 @@
+//! Destructive commands ask on a terminal, and only there.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::process::Command;
+
+use milena_harness::milena;
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+
+use crate::shell::Shell;
+
+/// Runs a command on a pseudo-terminal. Returns whether it succeeded, and what the terminal shows.
+fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
+    let screen = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    grantpt(&screen).unwrap();
+    unlockpt(&screen).unwrap();
+    let path = ptsname(&screen, Vec::new()).unwrap().into_string().unwrap();
+    let terminal = File::options().read(true).write(true).open(path).unwrap();
+    let mut screen = File::from(screen);
+    screen.write_all(typed.as_bytes()).unwrap();
+    let output = Command::new(milena())
+        .args(line.split(' '))
+        .args(["-b", &shell.node.address])
+        .stdin(terminal.try_clone().unwrap())
+        .stderr(terminal)
+        .output()
+        .unwrap();
+    let mut shown = Vec::new();
+    // Linux reports the end of a terminal's output as an error.
+    let _ = screen.read_to_end(&mut shown);
+    (output.status.success(), String::from_utf8(shown).unwrap())
+}
+
+#[test]
+fn destructive_commands_stop_unless_the_user_agrees() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    let file = shell.write("none.toml", "topic = []");
+    let prune = format!("apply -f {} --prune topics", file.display());
+    for line in [
+        "topic delete t",
+        "topic trim t --all",
+        "group delete g",
+        "group seek g --topic t --to end",
+        "acl remove bob",
+        "user remove bob",
+        "quota remove --user bob",
+        "token expire id",
+        "txn abort id",
+        "client metrics remove name",
+        "cluster drain 1",
+        "cluster remove 1",
+        "cluster voters remove 1",
+        prune.as_str(),
+    ] {
+        let (succeeded, shown) = on_terminal(&shell, line, "\n");
+        let expected = format!("on {}? [y/N] milena: nothing was changed", shell.node.address);
+        assert!(!succeeded && shown.contains(&expected), "{line}: {shown}");
+    }
+    assert_eq!(shell.out("topic delete t"), "t deleted\n", "without a terminal");
+}
+
+#[test]
+fn a_typed_yes_or_the_option_confirms() {
+    let shell = Shell::start();
+    shell.out("topic create a b");
+    let (succeeded, shown) = on_terminal(&shell, "topic delete a", "y\n");
+    assert!(succeeded, "{shown}");
+    let (succeeded, shown) = on_terminal(&shell, "topic delete b --yes", "n\n");
+    assert!(succeeded && !shown.contains("[y/N]"), "{shown}");
+}

@@ -1,0 +1,139 @@
+//! `milena apply` and `milena export`.
+
+use milena_harness::process::broker::until;
+
+use crate::shell::{Shell, assert_failed, succeeded, windows_files};
+
+const MATCHES: &str = "the cluster already matches the file\n";
+const FILE: &str = r#"# The shop.
+[[topic]]
+name = "orders"
+partitions = 2
+config.retention.ms = "7d"
+config."cleanup.policy" = ["compact", "delete"]
+config.min.cleanable.dirty.ratio = 1.0
+
+[[acl]]
+principal = "grün \"a\\b\""
+consumer = true
+topics = ["orders"]
+groups = ["billing"]
+
+[[acl]]
+principal = "*"
+operations = ["delete"]
+topics = ["pay-"]
+prefixed = true
+deny = true
+host = "10.0.0.7"
+
+[[quota]]
+user = "alice"
+default_client_id = true
+limits = { producer_byte_rate = "1MiB", request_percentage = 12.5 }
+"#;
+
+/// Starts a node and applies [`FILE`], which is `shop.toml`.
+fn applied() -> Shell {
+    let shell = Shell::start();
+    shell.write("shop.toml", FILE);
+    assert!(shell.out("apply -f shop.toml").ends_with("7 changes made\n"));
+    until("the file is applied", || shell.out("apply -f shop.toml --dry-run") == MATCHES);
+    shell
+}
+
+#[test]
+fn a_dry_run_lists_the_changes_and_makes_none() {
+    let shell = Shell::start();
+    let before = shell.out("export");
+    let plan = succeeded(shell.run_with_input("apply -f - --dry-run", FILE));
+    assert!(plan.starts_with("add     topic orders: 2 partitions, "), "{plan}");
+    assert!(plan.contains("retention.ms = 604800000"), "{plan}");
+    assert!(plan.ends_with("7 changes to make; nothing was changed\n"), "{plan}");
+    assert_eq!(shell.out("export"), before);
+}
+
+#[test]
+fn an_export_recreates_the_cluster() {
+    let (source, copy) = (applied(), Shell::start());
+    let exported = source.out("export");
+    succeeded(copy.run_with_input("apply -f -", &exported));
+    until("the exports are equal", || copy.out("export") == exported);
+    let again = copy.run_with_input("apply -f - --prune topics,configs,acls,quotas", FILE);
+    assert_eq!(succeeded(again), MATCHES);
+}
+
+#[test]
+fn windows_files_mean_the_same() {
+    let shell = applied();
+    for file in windows_files(FILE) {
+        let output = shell.run_with_input("apply -f - --prune topics,configs,acls,quotas", file);
+        assert_eq!(succeeded(output), MATCHES);
+    }
+}
+
+#[test]
+fn only_the_pruned_kinds_are_deleted() {
+    let shell = applied();
+    shell.out("topic create other _schemas");
+    shell.out("topic alter orders --set segment.ms=1d");
+    shell.out("acl add carol read --topic other");
+    shell.out("quota set consumer_byte_rate=1000 --user carol");
+    until("the quota is set", || shell.out("quota list").contains("carol"));
+    assert_eq!(shell.out("apply -f shop.toml"), MATCHES);
+    for (kind, deleted) in [
+        ("configs", "setting of orders: segment.ms"),
+        ("acls", "ACL ALLOW User:carol READ on TOPIC:LITERAL:other"),
+        ("quotas", "quota of user carol: consumer_byte_rate"),
+        ("topics", "topic other with all its records"),
+    ] {
+        let line = format!("apply -f shop.toml --prune {kind}");
+        assert_eq!(shell.out(&line), format!("delete  {deleted}\n1 change made\n"));
+        until("it is deleted", || shell.out(&format!("{line} --dry-run")) == MATCHES);
+    }
+    let empty = shell.run_with_input("apply -f - --prune topics", "");
+    assert_failed(&empty, 2, &["has no [[topic]]"]);
+}
+
+#[test]
+fn an_invalid_file_is_reported_with_its_line() {
+    let shell = Shell::start();
+    for (rest, expected) in [
+        ("partitons = 3", "bad.toml:4: unknown field `partitons`"),
+        ("partitions = \"3\"", "bad.toml:4: invalid type"),
+        ("partitions 3", "bad.toml:4: "),
+        ("config.\"retention.ms\" = \"7GB\"", "bad.toml:4: retention.ms must be a duration"),
+        ("[[topic]]\nname = \"a\"", "bad.toml:4: topic a is already declared in line 2"),
+        ("[[acl]]\nprincipal = \"a\"\noperations = [\"fly\"]", "bad.toml:4: unknown operation"),
+        ("[[quota]]\nuser = \"a\"", "bad.toml:4: a quota needs limits"),
+    ] {
+        let [_, file, _] = windows_files(&format!("\n[[topic]]\nname = \"a\"\n{rest}\n"));
+        shell.write("bad.toml", file);
+        assert_failed(&shell.run("apply -f bad.toml"), 2, &[expected]);
+    }
+}
+
+#[test]
+fn one_rejected_change_prevents_all() {
+    let shell = applied();
+    let before = shell.out("export");
+    let file = "[[topic]]\nname = 'a'\n[[topic]]\nname = 'b'\nconfig.no.such.key = 1\n\
+                [[topic]]\nname = 'orders'\npartitions = 1\nreplication_factor = 2\n";
+    let expected = ["-:3: ", "no.such.key", "-:6: ", "cannot be reduced", "--replicas 2"];
+    assert_failed(&shell.run_with_input("apply -f -", file), 1, &expected);
+    assert_eq!(shell.out("export"), before);
+}
+
+#[test]
+fn a_user_applies_and_exports_only_what_is_permitted() {
+    let shell = applied();
+    shell.write("bob.toml", "[[topic]]\nname = 'bob-1'\n");
+    assert_failed(&shell.run_as_bob("apply -f bob.toml"), 1, &["bob.toml:1: ", "milena acl add"]);
+    shell.out("acl add bob all --topic bob- --prefixed");
+    until("bob may create it", || shell.run_as_bob("apply -f bob.toml").status.success());
+    let denied = shell.run_as_bob("export");
+    assert_failed(&denied, 1, &["milena acl add"]);
+    assert_eq!(denied.stdout, b"");
+    let own = succeeded(shell.run_as_bob("export --only topics"));
+    assert!(own.contains("bob-1") && !own.contains("orders"), "{own}");
+}
