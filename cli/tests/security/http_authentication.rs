@@ -157,7 +157,7 @@ fn the_console_checks_permissions() {
     rest.find_cluster();
     rest.create("orders", 1);
     let permissions = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
-    assert!(permissions.body.contains("no ACL allows it"), "{}", permissions.body);
+    assert!(permissions.body.contains("no entry allows it"), "{}", permissions.body);
     log_in(&mut rest, "alice", "canary2");
     for path in ["/console", "/console/topics/orders", "/console/nodes", "/console/clients"] {
         let rejected = get(&rest, path);

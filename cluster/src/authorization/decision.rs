@@ -281,8 +281,8 @@ impl fmt::Display for AuthorizationReason<'_> {
         match self {
             Self::SuperUser => f.write_str("super user"),
             Self::MatchingAcl(acl) => write!(f, "{acl}"),
-            Self::DefaultDeny => f.write_str("no ACL allows it"),
-            Self::DefaultAllow => f.write_str("no ACL applies to the resource"),
+            Self::DefaultDeny => f.write_str("no entry allows it"),
+            Self::DefaultAllow => f.write_str("no entry applies to the resource"),
         }
     }
 }

@@ -154,7 +154,7 @@ fn an_event_is_a_json_object() {
     let denied = AuditedDeed::Denied {
         operation: AclOperation::Write,
         resource: "TOPIC:LITERAL:orders".to_owned(),
-        rule: "no ACL allows it".to_owned(),
+        rule: "no entry allows it".to_owned(),
         repeated: 3,
     };
     let written = event("bob", denied).to_json(NodeId(7));
@@ -163,7 +163,7 @@ fn an_event_is_a_json_object() {
         json!({
             "time": "1970-01-01T00:00:00Z", "node": 7, "event": "denied", "principal": "User:bob",
             "host": "127.0.0.1", "api": "Produce", "operation": "WRITE",
-            "resource": "TOPIC:LITERAL:orders", "rule": "no ACL allows it", "repeated": 3,
+            "resource": "TOPIC:LITERAL:orders", "rule": "no entry allows it", "repeated": 3,
         })
     );
     let changed = AuditedDeed::Changed(AuditedChange::new("BROKER:1".to_owned(), "unregistered"));
