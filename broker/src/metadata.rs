@@ -35,7 +35,6 @@ pub struct MetadataCache {
 pub struct UncleanElection {
     pub topic: Text,
     pub partition: PartitionIndex,
-    /// The new leader.
     pub leader: NodeId,
 }
 

@@ -30,6 +30,5 @@ impl MonotonicTime {
 pub struct ClockReading {
     /// For timers.
     pub instant: MonotonicTime,
-    /// For timestamps.
     pub wall: Timestamp,
 }

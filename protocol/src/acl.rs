@@ -115,9 +115,7 @@ codes! {
 codes! {
     /// A type of resource.
     AclResourceType {
-        /// A topic.
         Topic = 2 "TOPIC",
-        /// A group.
         Group = 3 "GROUP",
         /// The whole cluster, whose name is always [`CLUSTER_NAME`].
         Cluster = 4 "CLUSTER",

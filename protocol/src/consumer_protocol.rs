@@ -14,7 +14,6 @@ use crate::message::Shape;
 message! {
     /// The subscription of a classic consumer.
     pub struct ConsumerProtocolSubscription: 0..=3, flexible none {
-        /// The subscribed topics.
         topics: Vec<Text> [0..],
         /// Opaque data for the assignor.
         user_data: Option<Bytes> [0.., nullable 0..],

@@ -21,10 +21,8 @@ message! {
         granting_voters: Vec<LeaderChangeVoter> [0..],
     }
 
-    /// A voter.
     pub struct LeaderChangeVoter {
         voter_id: NodeId [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [1..],
     }
 
@@ -57,10 +55,8 @@ message! {
         voters: Vec<VotersVoter> [0..],
     }
 
-    /// A voter.
     pub struct VotersVoter {
         voter_id: NodeId [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
         /// The voter's listeners.
         endpoints: Vec<VotersEndpoint> [0..],

@@ -8,7 +8,6 @@ use crate::ids::{PartitionIndex, Uuid};
 /// A partition, by topic name. A clone shares the name. Displays as `orders-3`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic name.
     pub topic: Text,
     /// The index within the topic.
     pub partition: PartitionIndex,

@@ -65,7 +65,6 @@ pub enum Kind {
     Float64,
     /// Sixteen bytes.
     Uuid,
-    /// A string.
     String,
     /// A byte string.
     Bytes,
@@ -73,6 +72,5 @@ pub enum Kind {
     Records,
     /// An array with elements of one type.
     Array(&'static Kind),
-    /// A struct.
     Struct(&'static Schema),
 }

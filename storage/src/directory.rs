@@ -83,7 +83,6 @@ impl DirectoryOptions {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FoundPartition {
     pub topic: String,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The topic id, if the log's directory records one.
     pub topic_id: Option<Uuid>,

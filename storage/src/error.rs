@@ -89,7 +89,6 @@ pub enum AppendError {
     /// The producer's sequence does not follow its last one.
     #[error("producer {producer_id} sent sequence {found} after {last}")]
     OutOfOrderSequence {
-        /// The producer id.
         producer_id: ProducerId,
         /// The last sequence known, −1 for none.
         last: Sequence,
@@ -99,7 +98,6 @@ pub enum AppendError {
     /// A newer incarnation of the producer has written already.
     #[error("producer {producer_id} has epoch {found}, but the current epoch is {current}")]
     InvalidProducerEpoch {
-        /// The producer id.
         producer_id: ProducerId,
         /// The newest epoch known.
         current: ProducerEpoch,
@@ -108,16 +106,10 @@ pub enum AppendError {
     },
     /// A non-transactional write inside an open transaction.
     #[error("producer {producer_id} has an open transaction")]
-    InvalidTransactionState {
-        /// The producer id.
-        producer_id: ProducerId,
-    },
+    InvalidTransactionState { producer_id: ProducerId },
     /// A marker came from a coordinator with an older epoch.
     #[error("an older coordinator wrote a marker for producer {producer_id}")]
-    TransactionCoordinatorFenced {
-        /// The producer id.
-        producer_id: ProducerId,
-    },
+    TransactionCoordinatorFenced { producer_id: ProducerId },
     /// Offsets of a follower's batches do not continue the log.
     #[error("cannot append a batch at offset {found} to a log that ends at {log_end_offset}")]
     UnexpectedOffset {

@@ -45,7 +45,6 @@ const fn machine(target: &'static str, prefixes: &'static [&'static str]) -> Mut
     MutationSuite { target, package: "milena-cluster", prefixes, seeds: 1_000 }
 }
 
-/// The result for one bug.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 struct PlantedBugResult {
     suite: String,

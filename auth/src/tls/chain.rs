@@ -32,7 +32,6 @@ const MAX_INTERMEDIATES: c_int = 6;
 /// The role in which a peer presents its certificate.
 #[derive(Clone, Copy, Debug)]
 pub enum PeerRole<'a> {
-    /// A client.
     Client,
     /// A server, which must have this name. `None` accepts any name.
     Server(Option<&'a ServerName<'a>>),

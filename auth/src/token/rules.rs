@@ -35,7 +35,6 @@ pub struct TokenRules {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenOwner {
     pub name: String,
-    /// The scopes of the token.
     pub scopes: Vec<String>,
     /// When the session must end, in milliseconds since 1970. It is always in the future.
     pub valid_until_ms: i64,

@@ -40,15 +40,9 @@ pub enum CaCommand {
         replaced: u32,
     },
     /// Confirms that clients trust the new CA.
-    ConfirmClients {
-        /// The generation of the new CA.
-        generation: u32,
-    },
+    ConfirmClients { generation: u32 },
     /// Revokes a node that is neither a registered broker nor a voter.
-    Revoke {
-        /// The node.
-        node_id: i32,
-    },
+    Revoke { node_id: i32 },
 }
 
 type Failure = (ErrorCode, String);

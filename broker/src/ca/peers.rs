@@ -29,7 +29,6 @@ const MAX_PEERS: usize = 12;
 pub struct CaPeers<'a> {
     /// This node.
     pub broker: &'a Broker,
-    /// Its files.
     pub files: &'a SecureFiles,
     /// The certificate in these files.
     pub certificate: &'a NodeCertificate,
@@ -39,7 +38,7 @@ impl CaPeers<'_> {
     /// Sends a request until a node decides it with a response that `is_usable`.
     ///
     /// # Errors
-    /// Why the last node did not.
+    /// The error of the last node that was tried.
     pub async fn call(
         &self,
         request: MemberRequest,

@@ -26,7 +26,6 @@ use crate::system::blocking::run_blocking_in_place;
 /// The client of a request.
 #[derive(Clone, Debug)]
 pub struct CaCaller {
-    /// Its address.
     pub address: IpAddr,
     /// The certificate whose key it has. Nothing else about the certificate is verified.
     pub certificate: Option<NodeCertificate>,

@@ -198,7 +198,6 @@ pub enum ConfigWarning {
     },
     /// A security setting that protects less than it seems to.
     Weak {
-        /// The key.
         key: &'static str,
         /// Where it was set.
         source: SettingSource,

@@ -81,7 +81,6 @@ pub(super) enum ControllerEvent {
 /// The state of the quorum as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumView {
-    /// The leader's epoch.
     pub epoch: LeaderEpoch,
     /// The leader; −1 if none is known.
     pub leader: NodeId,

@@ -47,7 +47,6 @@ pub struct RestoreOptions<'a> {
     pub me: Voter,
     /// The configured voters, which apply until the log names others.
     pub voters: VoterSet,
-    /// The quorum's timeouts.
     pub timing: QuorumTimeouts,
     /// The seed of the quorum's random timeouts, different at each start.
     pub seed: u64,

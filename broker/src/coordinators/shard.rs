@@ -38,7 +38,6 @@ pub type EffectHandler<M> =
 
 type ShardReplySender<A> = oneshot::Sender<Result<A, ErrorCode>>;
 
-/// One coordinator.
 pub struct CoordinatorShard<M: CoordinatorMachine> {
     partition: Arc<Partition>,
     /// The leader epoch in which the partition was replayed.

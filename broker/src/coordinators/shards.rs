@@ -66,7 +66,6 @@ enum LoadError {
 /// The coordinators that could be loaded.
 #[derive(Debug)]
 pub struct LoadedShards<M: CoordinatorMachine> {
-    /// The loaded coordinators.
     pub shards: Vec<Arc<CoordinatorShard<M>>>,
     /// Why another one could not be loaded, if that happened.
     pub missing: Option<ErrorCode>,

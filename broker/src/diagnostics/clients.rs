@@ -16,7 +16,6 @@ const MAX_CONNECTIONS: usize = 20_000;
 /// A client application, as its connections describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientProgram {
-    /// Its client id.
     pub client_id: String,
     /// Its library; empty for clients before Kafka 2.4.
     pub software: String,

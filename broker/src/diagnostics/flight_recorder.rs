@@ -36,7 +36,6 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 /// A completed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedRequest {
-    /// Its API.
     pub api: ApiKey,
     /// The first 32 bytes of its client id.
     pub client: String,
@@ -62,7 +61,6 @@ pub enum Stage {
 /// An in-flight request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRequest {
-    /// Its API.
     pub api: ApiKey,
     /// The client id of its connection.
     pub client: Text,

@@ -36,7 +36,6 @@ pub struct VoterCandidacy {
     /// The node applies while there are fewer voters than this, and steps down if concurrent joins
     /// exceed it. Without a limit it always joins as a voter (KIP-1186).
     pub limit: Option<usize>,
-    /// The active controller.
     pub channel: ActiveController,
     /// The cluster id and listener name used in quorum messages.
     pub link: WireContext,

@@ -20,7 +20,6 @@ pub enum StartError {
     Bind {
         /// The key that names it.
         key: &'static str,
-        /// The listener.
         listener: String,
         /// The underlying I/O error.
         error: io::Error,

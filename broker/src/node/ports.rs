@@ -41,7 +41,6 @@ pub(super) struct NodePorts {
 /// A bound socket for HTTP.
 #[derive(Debug)]
 pub struct BoundHttpListener {
-    /// The socket.
     pub socket: std::net::TcpListener,
     /// How it serves, with the address that is bound.
     pub listener: HttpListener,

@@ -10,7 +10,6 @@ pub trait BatchedRequest: Send + Sync + 'static {
     type Item: Send + 'static;
     /// Identifies an item within a request, where each key occurs once.
     type Key: Ord + Send + 'static;
-    /// The result for one item.
     type Reply: Send + 'static;
     /// The request that holds the items.
     type Request: Request + Send + Sync;

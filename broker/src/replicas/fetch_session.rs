@@ -319,7 +319,6 @@ pub enum FetchContext {
 pub struct FetchSessionRequest {
     /// The session's id; 0 for none.
     pub id: i32,
-    /// The session epoch of the request.
     pub epoch: i32,
     /// Whether the request has topics by id.
     pub by_id: bool,

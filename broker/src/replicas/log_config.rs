@@ -19,9 +19,7 @@ use super::replication_quotas::ThrottledReplicaCache;
 /// A topic's effective configuration.
 #[derive(Clone, Debug)]
 pub struct TopicConfig {
-    /// For the log.
     pub log: LogConfig,
-    /// For the leader.
     pub leader: LeaderSettings,
     /// The partitions that followers fetch from this broker at a limited rate.
     pub throttled_as_leader: Arc<ThrottledPartitions>,

@@ -18,7 +18,6 @@ pub struct TxnMarker {
     pub producer: ProducerIdentity,
     /// Whether the transaction is committed; else it is aborted.
     pub is_commit: bool,
-    /// The epoch of the coordinator.
     pub coordinator_epoch: LeaderEpoch,
     /// Whether the end of the transaction raised the producer's epoch (KIP-890).
     pub is_raised: bool,

@@ -261,7 +261,6 @@ pub struct ServedApi {
     pub key: ApiKey,
     /// The versions that are accepted.
     pub versions: Versions,
-    /// The versions advertised in ApiVersions.
     pub advertised: Versions,
     /// The node that responds.
     pub handled_by: RespondingNode,

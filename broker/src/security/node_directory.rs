@@ -14,7 +14,6 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 /// The registry as this node knows it.
 #[derive(Debug, Default)]
 pub struct TrustView {
-    /// The registry.
     pub registry: TrustRegistry,
     /// Whether `milena.version` is high enough for nodes to have their own identities.
     pub is_enabled: bool,

@@ -39,7 +39,6 @@ pub struct DeadLetterWriter {
 
 /// The source and destination of dead-letter records.
 pub(super) struct DeadLetterAddress<'a> {
-    /// The share partition.
     pub(super) from: &'a SharePartitionKey,
     /// The name of its topic.
     pub(super) topic: &'a str,

@@ -59,7 +59,6 @@ struct ShareSession {
 pub struct ShareSessionRequest<'a> {
     /// The requesting member.
     pub member: &'a ShareMember,
-    /// The session epoch.
     pub epoch: i32,
     /// Partitions that join the session.
     pub added: Vec<TopicIdPartition>,

@@ -52,15 +52,12 @@ impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
 /// Clients of share coordinators on other brokers.
 #[derive(Debug)]
 pub struct ShareStateClients {
-    /// Creates states.
     pub initialize: BatchingClient<ShareStateBatch<InitializeShareGroupStateRequest>>,
-    /// Reads states.
     pub read: BatchingClient<ShareStateBatch<ReadShareGroupStateRequest>>,
     /// Changes states.
     pub write: BatchingClient<ShareStateBatch<WriteShareGroupStateRequest>>,
     /// Reads states for administrators.
     pub summary: BatchingClient<ShareStateBatch<ReadShareGroupStateSummaryRequest>>,
-    /// Deletes states.
     pub delete: BatchingClient<ShareStateBatch<DeleteShareGroupStateRequest>>,
 }
 

@@ -50,7 +50,6 @@ impl MonotonicCounter {
 /// The counters of one API.
 #[derive(Debug, Default)]
 pub struct ApiCounts {
-    /// Requests.
     pub requests: MonotonicCounter,
     /// Requests that failed as a whole, with a top-level error or without a response.
     pub errors: MonotonicCounter,

@@ -22,7 +22,6 @@ pub struct Observed {
     pub stalls: StallBoard,
     /// Damaged logs.
     pub damage: DamageBoard,
-    /// The metrics of clients.
     pub clients: ClientMetrics,
     ca_warnings: Mutex<Vec<String>>,
     sampled: Mutex<NodeObservations>,

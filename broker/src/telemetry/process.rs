@@ -16,11 +16,9 @@ pub struct ProcessMetrics {
     pub resident_bytes: Option<u64>,
     /// Virtual memory.
     pub virtual_bytes: Option<u64>,
-    /// Open descriptors.
     pub open_descriptors: Option<u64>,
     /// The limit of open descriptors.
     pub max_descriptors: Option<u64>,
-    /// Threads.
     pub threads: Option<u64>,
     /// Bytes that this process has read from disks.
     pub disk_read_bytes: Option<u64>,

@@ -52,7 +52,6 @@ struct Stalls {
 /// The changes since the last check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StallChanges {
-    /// The new stalls.
     pub begun: Vec<Stall>,
     /// The stalls that have ended.
     pub ended: Vec<Stall>,

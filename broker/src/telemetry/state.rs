@@ -49,7 +49,6 @@ pub struct NodeState {
     pub directory_moves: DirectoryMovesState,
     /// The records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
-    /// The certificates of this node.
     pub certificates: Vec<CertificateState>,
     /// The partitions that this node hosts.
     pub partitions: Vec<PartitionState>,
@@ -107,7 +106,6 @@ pub struct ThrottledClient {
 pub struct QuorumState {
     /// The leader; −1 if there is none.
     pub leader: NodeId,
-    /// The leader's epoch.
     pub epoch: LeaderEpoch,
     /// The node that this one voted for; −1 if it did not vote.
     pub voted_for: NodeId,
@@ -206,7 +204,6 @@ pub struct PartitionState {
     pub leader: NodeId,
     /// Whether this node is the leader.
     pub is_leader: bool,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// Whether the leader is the first of the replicas.
     pub leader_is_preferred: bool,

@@ -90,7 +90,6 @@ impl PatternTree {
         }
     }
 
-    /// The entries of one pattern.
     pub(super) fn pattern(&self, name: &str, is_prefixed: bool) -> Option<&PatternRules> {
         if is_wildcard(name, is_prefixed) {
             return Some(&self.wildcard);

@@ -68,7 +68,6 @@ fn hash_of(principal: &[u8]) -> u64 {
     hash(HASH_OF_NOTHING, principal)
 }
 
-/// The entries of one pattern.
 #[derive(Clone, Debug)]
 pub(super) enum PatternRules {
     One(Acl),

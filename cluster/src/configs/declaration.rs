@@ -55,7 +55,6 @@ pub struct ConfigDeclaration {
     pub kind: ConfigType,
     /// The default; none if there is none, or if it comes from a coarser key.
     pub default: Option<&'static str>,
-    /// The valid values.
     pub valid: ValueConstraint,
     /// Alternative spellings of its words, each with the canonical word.
     pub aliases: &'static [(&'static str, &'static str)],

@@ -34,7 +34,6 @@ pub struct ConfigDescription {
     pub name: String,
     /// The effective value; none if it has none or is a secret.
     pub value: Option<String>,
-    /// The source of the value.
     pub source: ConfigValueSource,
     /// Whether it can only be set at start.
     pub is_read_only: bool,

@@ -24,7 +24,6 @@ pub struct AppendedBatch {
     pub base_offset: Offset,
     /// The offset after its last record.
     pub end_offset: Offset,
-    /// The epoch of the leader that appended it.
     pub epoch: LeaderEpoch,
     /// Its records; empty for a control batch, which only takes up offsets.
     pub records: Vec<MetadataRecord>,

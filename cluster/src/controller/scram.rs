@@ -64,7 +64,6 @@ impl CredentialChange {
     }
 }
 
-/// The result for each user.
 pub type CredentialResults = Vec<(Text, Result<(), ControllerError>)>;
 
 impl Controller {

@@ -44,7 +44,6 @@ pub struct GroupRequestContext {
     pub client_id: Text,
     /// The client's host, as in Kafka: `/127.0.0.1`.
     pub host: Text,
-    /// The version of the request.
     pub version: i16,
     /// An unused id for a new member.
     pub fresh_id: Uuid,
@@ -134,7 +133,6 @@ pub struct GroupProgress {
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedPosition {
-    /// The topic name.
     pub topic: Text,
     /// The topic id at the time of the commit; zero if unknown.
     pub topic_id: Uuid,

@@ -49,7 +49,6 @@ pub enum ReplayError {
 pub struct MetadataChanges {
     /// New and changed partitions, by topic id; all partitions of a new topic.
     pub partitions: BTreeMap<Uuid, BTreeSet<PartitionIndex>>,
-    /// New topics.
     pub created_topics: BTreeSet<Uuid>,
     /// Deleted topics with their names.
     pub removed_topics: BTreeMap<Uuid, Text>,

@@ -30,7 +30,6 @@ pub enum QuorumRole {
     Prospective(ProspectiveVoter),
     /// A voter that requests votes.
     Candidate(ElectionCandidate),
-    /// The leader.
     Leader(Box<QuorumLeader>),
     /// A voter that follows a leader.
     Follower(QuorumFollower),

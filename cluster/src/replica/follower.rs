@@ -31,7 +31,6 @@ pub struct LeaderAndEpoch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
     pub start_offset: Offset,
-    /// The log end offset.
     pub end_offset: Offset,
     /// The epoch of the last record, even if that is deleted; −1 if unknown.
     pub last_epoch: LeaderEpoch,
@@ -93,7 +92,6 @@ pub enum ReplicaFetchResult {
 pub enum FollowerOutput {
     /// Fetch from the leader.
     Fetch {
-        /// The leader and its epoch.
         from: LeaderAndEpoch,
         /// The log end offset, from which to fetch.
         fetch_offset: Offset,

@@ -38,7 +38,6 @@ const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
 pub struct LogExtent {
     /// The epoch of the last record; −1 if there is none.
     pub last_epoch: LeaderEpoch,
-    /// The log end offset.
     pub end_offset: Offset,
 }
 

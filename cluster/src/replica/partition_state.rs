@@ -10,7 +10,6 @@ use crate::metadata::image::MetadataImage;
 /// The broker of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaBroker {
-    /// Its broker epoch.
     pub epoch: BrokerEpoch,
     /// Whether it may join an ISR: it is neither fenced nor shutting down (KIP-841).
     pub is_active: bool,

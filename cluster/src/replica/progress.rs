@@ -18,7 +18,6 @@ pub struct FollowerFetch {
     pub leader_epoch: LeaderEpoch,
     /// The first offset wanted: the follower's log end offset.
     pub fetch_offset: Offset,
-    /// The follower's log start offset.
     pub log_start_offset: Offset,
     /// The leader's log end offset when it responded.
     pub leader_end_offset: Offset,
@@ -34,7 +33,6 @@ pub struct FollowerProgress {
     pub broker_epoch: Option<BrokerEpoch>,
     /// Its log end offset; none before its first fetch.
     pub end_offset: Option<Offset>,
-    /// Its log start offset.
     pub log_start_offset: Offset,
     /// The time of its last fetch.
     pub fetched_at: Option<MonotonicTime>,

@@ -76,7 +76,6 @@ impl DeliveryState {
 /// The same state for a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
-    /// The first offset.
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,
@@ -134,7 +133,6 @@ pub struct ShareStateSummary {
 pub struct ShareStateChange {
     /// As in the state that the leader has read.
     pub state_epoch: i32,
-    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
     /// The first offset whose delivery is not complete; none leaves it as it is.
     pub start: Option<Offset>,

@@ -5,7 +5,6 @@ use milena_protocol::ids::{LeaderEpoch, Offset};
 /// An attempt to write markers. Reports about other attempts are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkerAttempt {
-    /// The coordinator epoch.
     pub coordinator_epoch: LeaderEpoch,
     /// The end offset of the coordinator's log at the time of the decision, which identifies the
     /// decision.

@@ -28,9 +28,7 @@ pub struct TransactionMetadata {
     pub next_producer_id: ProducerId,
     /// The timeout in milliseconds after which an open transaction is aborted.
     pub timeout_ms: i32,
-    /// The state of the transaction.
     pub state: TransactionState,
-    /// The partitions in the transaction.
     pub partitions: BTreeSet<TopicPartition>,
     /// When the transaction started; −1 if there is none.
     pub started_at: Timestamp,

@@ -118,11 +118,9 @@ pub struct TransactionMarkers {
 pub struct MarkerReport {
     pub transactional_id: Text,
     pub attempt: MarkerAttempt,
-    /// The result for each partition.
     pub outcomes: Vec<(TopicPartition, MarkerOutcome)>,
 }
 
-/// The result of one marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkerOutcome {
     /// The marker is committed in the partition's log.

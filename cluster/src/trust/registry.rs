@@ -66,7 +66,6 @@ pub enum RotationStage {
 pub struct CaState {
     /// Increases with every change.
     pub revision: u64,
-    /// The newest CA.
     pub newest: CaCertificate,
     /// The CA that a rotation in progress replaces.
     pub previous: Option<CaCertificate>,

@@ -89,7 +89,6 @@ pub fn alter_partition_request(
     AlterPartitionRequest { broker_id, broker_epoch, topics }
 }
 
-/// The result of one proposal.
 pub type AlteredPartition = (Uuid, PartitionIndex, Result<LeaderAndIsr, ErrorCode>);
 
 /// The results of the proposals in a request.

@@ -19,7 +19,6 @@ message! {
     pub struct AddOffsetsToTxnResponse: 0..=4, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

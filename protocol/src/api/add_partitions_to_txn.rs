@@ -22,7 +22,6 @@ message! {
         v3_and_below_topics: Vec<AddPartitionsToTxnTopic> [0..=3],
     }
 
-    /// A transaction.
     pub struct AddPartitionsToTxnTransaction {
         transactional_id: Text [4..],
         producer_id: ProducerId [4..],
@@ -32,18 +31,14 @@ message! {
         topics: Vec<AddPartitionsToTxnTopic> [4..],
     }
 
-    /// The entries of one topic.
     pub struct AddPartitionsToTxnTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// The result for each partition.
     pub struct AddPartitionsToTxnResponse: 0..=5, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [4..],
         /// The transactions, from version 4 on.
         results_by_transaction: Vec<AddPartitionsToTxnResult> [4..],
@@ -51,22 +46,16 @@ message! {
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult> [0..=3],
     }
 
-    /// The result for one transaction.
     pub struct AddPartitionsToTxnResult {
         transactional_id: Text [4..],
-        /// The result for each topic.
         topic_results: Vec<AddPartitionsToTxnTopicResult> [4..],
     }
 
-    /// The response for one topic.
     pub struct AddPartitionsToTxnTopicResult {
-        /// The topic name.
         name: Text [0..],
-        /// The result for each partition.
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct AddPartitionsToTxnPartitionResult {
         partition_index: PartitionIndex [0..],
         /// The error of the partition, or NONE.

@@ -15,7 +15,6 @@ message! {
         /// How long to wait for the change to complete, in milliseconds.
         timeout_ms: i32 [0..],
         voter_id: NodeId [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
         /// The node's listeners.
         listeners: Vec<AddRaftVoterListener> [0..],
@@ -25,7 +24,6 @@ message! {
 
     /// A named listener and its address.
     pub struct AddRaftVoterListener {
-        /// The listener name.
         name: Text [0..],
         host: Text [0..],
         port: u16 [0..],
@@ -35,7 +33,6 @@ message! {
     pub struct AddRaftVoterResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

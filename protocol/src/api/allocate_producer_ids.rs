@@ -16,7 +16,6 @@ message! {
     pub struct AllocateProducerIdsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The first id of the block.
         producer_id_start: ProducerId [0..],

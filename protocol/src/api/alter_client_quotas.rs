@@ -38,16 +38,13 @@ message! {
         remove: bool [0..],
     }
 
-    /// The result for each entity.
     pub struct AlterClientQuotasResponse: 0..=1, flexible 1 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         entries: Vec<AlterClientQuotasEntryResponse> [0..],
     }
 
-    /// The response for one entity.
     pub struct AlterClientQuotasEntryResponse {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

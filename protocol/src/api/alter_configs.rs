@@ -13,12 +13,10 @@ message! {
         validate_only: bool [0..],
     }
 
-    /// A resource.
     pub struct AlterConfigsResource {
         /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
         resource_name: Text [0..],
-        /// The configuration entries.
         configs: Vec<AlterConfigsConfig> [0..],
     }
 
@@ -29,17 +27,13 @@ message! {
         value: Option<Text> [0.., nullable 0..],
     }
 
-    /// The result for each resource.
     pub struct AlterConfigsResponse: 0..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The result for each resource.
         responses: Vec<AlterConfigsResourceResponse> [0..],
     }
 
-    /// The response for one resource.
     pub struct AlterConfigsResourceResponse {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -16,13 +16,11 @@ message! {
         topics: Vec<AlterPartitionTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct AlterPartitionTopic {
         topic_id: Uuid [2..],
         partitions: Vec<AlterPartitionPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct AlterPartitionPartition {
         partition_index: PartitionIndex [0..],
         leader_epoch: LeaderEpoch [0..],
@@ -46,21 +44,17 @@ message! {
     pub struct AlterPartitionResponse: 2..=3, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         topics: Vec<AlterPartitionTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct AlterPartitionTopicResponse {
         topic_id: Uuid [2..],
         partitions: Vec<AlterPartitionPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct AlterPartitionPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],

@@ -19,45 +19,35 @@ message! {
         topics: Vec<AlterPartitionReassignmentsTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct AlterPartitionReassignmentsTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<AlterPartitionReassignmentsPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct AlterPartitionReassignmentsPartition {
         partition_index: PartitionIndex [0..],
         /// The new replicas; null cancels.
         replicas: Option<Vec<NodeId>> [0.., nullable 0..],
     }
 
-    /// The result for each partition.
     pub struct AlterPartitionReassignmentsResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         /// Whether the replication factor may change.
         allow_replication_factor_change: bool [1.., default true],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The result for each topic.
         responses: Vec<AlterPartitionReassignmentsTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct AlterPartitionReassignmentsTopicResponse {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<AlterPartitionReassignmentsPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct AlterPartitionReassignmentsPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -21,30 +21,24 @@ message! {
         topics: Vec<AlterReplicaLogDirsTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct AlterReplicaLogDirsTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// The result for each replica.
     pub struct AlterReplicaLogDirsResponse: 1..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         results: Vec<AlterReplicaLogDirsTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct AlterReplicaLogDirsTopicResult {
         topic_name: Text [0..],
         partitions: Vec<AlterReplicaLogDirsPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct AlterReplicaLogDirsPartitionResult {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

@@ -14,42 +14,34 @@ message! {
         topics: Vec<AlterShareGroupOffsetsRequestTopic> [0..],
     }
 
-    /// A requested topic.
     pub struct AlterShareGroupOffsetsRequestTopic {
         topic_name: Text [0..],
         partitions: Vec<AlterShareGroupOffsetsRequestPartition> [0..],
     }
 
-    /// A requested partition.
     pub struct AlterShareGroupOffsetsRequestPartition {
         partition_index: PartitionIndex [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
     }
 
-    /// The result for each item of the request.
     pub struct AlterShareGroupOffsetsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The result for each topic.
         responses: Vec<AlterShareGroupOffsetsResponseTopic> [0..],
     }
 
-    /// The response for one topic.
     pub struct AlterShareGroupOffsetsResponseTopic {
         topic_name: Text [0..],
         topic_id: Uuid [0..],
         partitions: Vec<AlterShareGroupOffsetsResponsePartition> [0..],
     }
 
-    /// The response for one partition.
     pub struct AlterShareGroupOffsetsResponsePartition {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -16,7 +16,6 @@ message! {
 
     /// A credential to remove.
     pub struct AlterUserScramCredentialsDeletion {
-        /// The user name.
         name: Text [0..],
         /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
@@ -24,7 +23,6 @@ message! {
 
     /// A credential to set.
     pub struct AlterUserScramCredentialsUpsertion {
-        /// The user name.
         name: Text [0..],
         /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
@@ -35,7 +33,6 @@ message! {
         salted_password: SecretBytes [0..],
     }
 
-    /// The result for each user.
     pub struct AlterUserScramCredentialsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
@@ -43,10 +40,8 @@ message! {
         results: Vec<AlterUserScramCredentialsResult> [0..],
     }
 
-    /// The result for one user.
     pub struct AlterUserScramCredentialsResult {
         user: Text [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

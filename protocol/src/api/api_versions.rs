@@ -15,7 +15,6 @@ message! {
     pub struct ApiVersionsRequest: 0..=5, flexible 3 {
         /// The client's software, such as `apache-kafka-java`.
         client_software_name: Text [3..],
-        /// The version of the client software.
         client_software_version: Text [3..],
         /// The cluster id that the client expects, or null if unknown.
         cluster_id: Option<Text> [5.., nullable 5..],
@@ -62,7 +61,6 @@ message! {
 
     /// The level of one feature in the cluster.
     pub struct FinalizedFeature {
-        /// The feature name.
         name: Text [3..],
         /// The highest level in use.
         max_version_level: i16 [3..],

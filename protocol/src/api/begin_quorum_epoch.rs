@@ -18,7 +18,6 @@ message! {
         leader_endpoints: Vec<BeginQuorumEpochLeaderEndpoint> [1..],
     }
 
-    /// The entries of one topic.
     pub struct BeginQuorumEpochTopic {
         topic_name: Text [0..],
         partitions: Vec<BeginQuorumEpochPartition> [0..],
@@ -32,10 +31,8 @@ message! {
         port: u16 [1..],
     }
 
-    /// The entry of one partition.
     pub struct BeginQuorumEpochPartition {
         partition_index: PartitionIndex [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [1..],
         /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],
@@ -44,14 +41,12 @@ message! {
 
     /// A voter's response to a new leader.
     pub struct BeginQuorumEpochResponse: 0..=1, flexible 1 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         topics: Vec<BeginQuorumEpochTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<BeginQuorumEpochNodeEndpoint> [1.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct BeginQuorumEpochTopicResponse {
         topic_name: Text [0..],
         partitions: Vec<BeginQuorumEpochPartitionResponse> [0..],
@@ -64,10 +59,8 @@ message! {
         port: u16 [1..],
     }
 
-    /// The response for one partition.
     pub struct BeginQuorumEpochPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],

@@ -9,7 +9,6 @@ use crate::ids::{BrokerEpoch, NodeId, Offset, Uuid};
 use crate::message;
 
 message! {
-    /// A heartbeat.
     pub struct BrokerHeartbeatRequest: 0..=2, flexible 0 {
         broker_id: NodeId [0..],
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
@@ -29,7 +28,6 @@ message! {
     pub struct BrokerHeartbeatResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// Whether the broker has applied enough of the metadata log.
         is_caught_up: bool [0..],

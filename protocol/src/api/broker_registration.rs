@@ -50,7 +50,6 @@ message! {
     pub struct BrokerRegistrationResponse: 0..=4, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         broker_epoch: BrokerEpoch [0.., default BrokerEpoch(-1)],
     }

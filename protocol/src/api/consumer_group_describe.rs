@@ -9,7 +9,6 @@ use crate::ids::{PartitionIndex, Uuid};
 use crate::message;
 
 message! {
-    /// The groups.
     pub struct ConsumerGroupDescribeRequest: 0..=1, flexible 0 {
         group_ids: Vec<Text> [0..],
         /// Whether to include the operations that the caller is authorized to perform.
@@ -23,9 +22,7 @@ message! {
         groups: Vec<ConsumerGroupDescribeGroup> [0..],
     }
 
-    /// A group.
     pub struct ConsumerGroupDescribeGroup {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -42,7 +39,6 @@ message! {
         authorized_operations: i32 [0.., default i32::MIN],
     }
 
-    /// A member.
     pub struct ConsumerGroupDescribeMember {
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.
@@ -52,13 +48,11 @@ message! {
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
         /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [0.., nullable 0..],
         /// The member's current assignment.
         assignment: ConsumerGroupDescribeAssignment [0..],
-        /// The member's target assignment.
         target_assignment: ConsumerGroupDescribeAssignment [0..],
         /// −1 unknown, 0 classic, 1 consumer.
         member_type: i8 [1.., default -1],

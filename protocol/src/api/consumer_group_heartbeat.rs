@@ -20,7 +20,6 @@ message! {
         rack_id: Option<Text> [0.., nullable 0..],
         /// How long a member may take to revoke its partitions, in milliseconds.
         rebalance_timeout_ms: i32 [0.., default -1],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0.., nullable 0..],
         /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [1.., nullable 1..],
@@ -40,7 +39,6 @@ message! {
     pub struct ConsumerGroupHeartbeatResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

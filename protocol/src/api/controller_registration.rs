@@ -9,7 +9,6 @@ use crate::message;
 message! {
     /// Registers a controller with its capabilities.
     pub struct ControllerRegistrationRequest: 0..=0, flexible 0 {
-        /// The node id of the controller.
         controller_id: NodeId [0..],
         /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],
@@ -39,11 +38,9 @@ message! {
         max_supported_version: i16 [0..],
     }
 
-    /// The result of the registration.
     pub struct ControllerRegistrationResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -31,7 +31,6 @@ message! {
         permission_type: i8 [0..],
     }
 
-    /// The result for each entry.
     pub struct CreateAclsResponse: 1..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
@@ -40,7 +39,6 @@ message! {
 
     /// The result for one ACL.
     pub struct CreateAclsResult {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

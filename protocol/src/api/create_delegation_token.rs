@@ -28,9 +28,7 @@ message! {
         principal_name: Text [0..],
     }
 
-    /// The token.
     pub struct CreateDelegationTokenResponse: 1..=3, flexible 2 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
@@ -46,7 +44,6 @@ message! {
         /// The time beyond which the token cannot be renewed.
         max_timestamp_ms: Timestamp [0..],
         token_id: Text [0..],
-        /// The secret of the token.
         hmac: SecretBytes [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],

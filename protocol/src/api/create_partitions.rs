@@ -16,9 +16,7 @@ message! {
         validate_only: bool [0..],
     }
 
-    /// The entries of one topic.
     pub struct CreatePartitionsTopic {
-        /// The topic name.
         name: Text [0..],
         /// The new total number of partitions.
         count: i32 [0..],
@@ -32,18 +30,14 @@ message! {
         broker_ids: Vec<NodeId> [0..],
     }
 
-    /// The result for each topic.
     pub struct CreatePartitionsResponse: 0..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         results: Vec<CreatePartitionsTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct CreatePartitionsTopicResult {
-        /// The topic name.
         name: Text [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

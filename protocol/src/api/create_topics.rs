@@ -19,7 +19,6 @@ message! {
         validate_only: bool [1..],
     }
 
-    /// The entries of one topic.
     pub struct CreateTopicsTopic {
         name: Text [0..],
         /// The number of partitions; −1 for the default or if `assignments` is set.
@@ -28,7 +27,6 @@ message! {
         replication_factor: i16 [0..],
         /// Which brokers get the replicas; empty leaves it to the controller.
         assignments: Vec<CreateTopicsReplicaAssignment> [0..],
-        /// The configuration entries.
         configs: Vec<CreateTopicsConfig> [0..],
     }
 
@@ -45,7 +43,6 @@ message! {
         value: Option<Text> [0.., nullable 0..],
     }
 
-    /// The result for each topic.
     pub struct CreateTopicsResponse: 2..=7, flexible 5 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [2..],
@@ -56,7 +53,6 @@ message! {
     pub struct CreateTopicsTopicResult {
         name: Text [0..],
         topic_id: Uuid [7..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [1.., nullable 0..],

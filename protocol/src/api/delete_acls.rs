@@ -41,7 +41,6 @@ message! {
 
     /// The entries that a filter matched.
     pub struct DeleteAclsFilterResult {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -51,7 +50,6 @@ message! {
 
     /// An access control entry.
     pub struct DeleteAclsMatchingAcl {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

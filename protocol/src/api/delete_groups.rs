@@ -13,17 +13,14 @@ message! {
         groups_names: Vec<Text> [0..],
     }
 
-    /// The result for each group.
     pub struct DeleteGroupsResponse: 0..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         results: Vec<DeleteGroupsResult> [0..],
     }
 
-    /// The result for one group.
     pub struct DeleteGroupsResult {
         group_id: Text [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [3.., nullable 3..],

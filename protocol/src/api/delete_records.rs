@@ -14,14 +14,11 @@ message! {
         timeout_ms: i32 [0..],
     }
 
-    /// The entries of one topic.
     pub struct DeleteRecordsTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<DeleteRecordsPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct DeleteRecordsPartition {
         partition_index: PartitionIndex [0..],
         /// Records before this offset are deleted; −1 for all up to the high watermark.
@@ -35,19 +32,15 @@ message! {
         topics: Vec<DeleteRecordsTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct DeleteRecordsTopicResult {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<DeleteRecordsPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct DeleteRecordsPartitionResult {
         partition_index: PartitionIndex [0..],
         /// The smallest log start offset of the replicas.
         low_watermark: Offset [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

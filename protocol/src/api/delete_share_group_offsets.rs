@@ -14,28 +14,22 @@ message! {
         topics: Vec<DeleteShareGroupOffsetsRequestTopic> [0..],
     }
 
-    /// A requested topic.
     pub struct DeleteShareGroupOffsetsRequestTopic {
         topic_name: Text [0..],
     }
 
-    /// The result for each item of the request.
     pub struct DeleteShareGroupOffsetsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The result for each topic.
         responses: Vec<DeleteShareGroupOffsetsResponseTopic> [0..],
     }
 
-    /// The response for one topic.
     pub struct DeleteShareGroupOffsetsResponseTopic {
         topic_name: Text [0..],
         topic_id: Uuid [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -13,32 +13,26 @@ message! {
         topics: Vec<DeleteShareGroupStateTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct DeleteShareGroupStateTopic {
         topic_id: Uuid [0..],
         partitions: Vec<DeleteShareGroupStatePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct DeleteShareGroupStatePartition {
         partition: PartitionIndex [0..],
     }
 
-    /// The result for each item of the request.
     pub struct DeleteShareGroupStateResponse: 0..=0, flexible 0 {
         results: Vec<DeleteShareGroupStateTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct DeleteShareGroupStateTopicResult {
         topic_id: Uuid [0..],
         partitions: Vec<DeleteShareGroupStatePartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct DeleteShareGroupStatePartitionResult {
         partition: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

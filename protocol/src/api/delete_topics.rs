@@ -17,27 +17,20 @@ message! {
         timeout_ms: i32 [0..],
     }
 
-    /// The entries of one topic.
     pub struct DeleteTopicsTopic {
-        /// The topic name.
         name: Option<Text> [6.., nullable 6..],
         topic_id: Uuid [6..],
     }
 
-    /// The result for each topic.
     pub struct DeleteTopicsResponse: 1..=6, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The result for each topic.
         responses: Vec<DeleteTopicsResult> [0..],
     }
 
-    /// The result for one topic.
     pub struct DeleteTopicsResult {
-        /// The topic name.
         name: Option<Text> [0.., nullable 6..],
         topic_id: Uuid [6..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [5.., nullable 5..],

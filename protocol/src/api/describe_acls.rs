@@ -30,14 +30,12 @@ message! {
     pub struct DescribeAclsResponse: 1..=3, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         resources: Vec<DescribeAclsResource> [0..],
     }
 
-    /// A resource.
     pub struct DescribeAclsResource {
         /// The `AclResourceType` code.
         resource_type: i8 [0..],

@@ -24,11 +24,9 @@ message! {
         match_value: Option<Text> [0.., nullable 0..],
     }
 
-    /// The quotas.
     pub struct DescribeClientQuotasResponse: 0..=1, flexible 1 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -50,7 +48,6 @@ message! {
         entity_name: Option<Text> [0.., nullable 0..],
     }
 
-    /// A quota.
     pub struct DescribeClientQuotasValue {
         /// The quota key, such as `producer_byte_rate`.
         key: Text [0..],

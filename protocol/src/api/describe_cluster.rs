@@ -20,11 +20,9 @@ message! {
         include_fenced_brokers: bool [2..],
     }
 
-    /// The cluster.
     pub struct DescribeClusterResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -38,7 +36,6 @@ message! {
         cluster_authorized_operations: i32 [0.., default i32::MIN],
     }
 
-    /// A broker.
     pub struct DescribeClusterBroker {
         broker_id: NodeId [0..],
         host: Text [0..],

@@ -17,7 +17,6 @@ message! {
         include_documentation: bool [3..],
     }
 
-    /// A resource.
     pub struct DescribeConfigsResource {
         /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
@@ -35,14 +34,12 @@ message! {
 
     /// A resource and its configuration.
     pub struct DescribeConfigsResult {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
         resource_name: Text [0..],
-        /// The configuration entries.
         configs: Vec<DescribeConfigsConfig> [0..],
     }
 

@@ -22,9 +22,7 @@ message! {
         principal_name: Text [0..],
     }
 
-    /// The tokens.
     pub struct DescribeDelegationTokenResponse: 1..=3, flexible 2 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         tokens: Vec<DescribeDelegationTokenToken> [0..],
         /// How long the client is throttled, in milliseconds.
@@ -47,7 +45,6 @@ message! {
         /// The time beyond which the token cannot be renewed.
         max_timestamp: Timestamp [0..],
         token_id: Text [0..],
-        /// The secret of the token.
         hmac: SecretBytes [0..],
         /// The principals that may renew it, in addition to the owner.
         renewers: Vec<DescribeDelegationTokenRenewer> [0..],

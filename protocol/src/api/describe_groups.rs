@@ -17,16 +17,13 @@ message! {
         include_authorized_operations: bool [3..],
     }
 
-    /// The groups.
     pub struct DescribeGroupsResponse: 0..=6, flexible 5 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
         groups: Vec<DescribeGroupsGroup> [0..],
     }
 
-    /// A group.
     pub struct DescribeGroupsGroup {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [6.., nullable 6..],
@@ -42,7 +39,6 @@ message! {
         authorized_operations: i32 [3.., default i32::MIN],
     }
 
-    /// A member.
     pub struct DescribeGroupsMember {
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.

@@ -15,7 +15,6 @@ message! {
         topics: Option<Vec<DescribeLogDirsRequestTopic>> [0.., nullable 0..],
     }
 
-    /// A requested topic.
     pub struct DescribeLogDirsRequestTopic {
         topic: Text [0..],
         partitions: Vec<PartitionIndex> [0..],
@@ -25,14 +24,12 @@ message! {
     pub struct DescribeLogDirsResponse: 1..=5, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [3..],
         results: Vec<DescribeLogDirsResult> [0..],
     }
 
     /// A log directory.
     pub struct DescribeLogDirsResult {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The absolute path of the log directory.
         log_dir: Text [0..],
@@ -47,7 +44,6 @@ message! {
 
     /// A topic with replicas in the directory.
     pub struct DescribeLogDirsTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<DescribeLogDirsPartition> [0..],
     }

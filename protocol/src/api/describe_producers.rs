@@ -12,9 +12,7 @@ message! {
         topics: Vec<DescribeProducersTopicRequest> [0..],
     }
 
-    /// A requested topic.
     pub struct DescribeProducersTopicRequest {
-        /// The topic name.
         name: Text [0..],
         partition_indexes: Vec<PartitionIndex> [0..],
     }
@@ -26,25 +24,19 @@ message! {
         topics: Vec<DescribeProducersTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct DescribeProducersTopicResponse {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<DescribeProducersPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct DescribeProducersPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The producers.
         active_producers: Vec<DescribeProducersProducer> [0..],
     }
 
-    /// A producer.
     pub struct DescribeProducersProducer {
         producer_id: ProducerId [0..],
         producer_epoch: i32 [0..],

@@ -14,20 +14,17 @@ message! {
         topics: Vec<DescribeQuorumTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct DescribeQuorumTopic {
         topic_name: Text [0..],
         partitions: Vec<DescribeQuorumPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct DescribeQuorumPartition {
         partition_index: PartitionIndex [0..],
     }
 
     /// The state of the quorum, as its leader sees it.
     pub struct DescribeQuorumResponse: 0..=2, flexible 0 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [2.., nullable 2..],
@@ -36,23 +33,18 @@ message! {
         nodes: Vec<DescribeQuorumNode> [2..],
     }
 
-    /// The response for one topic.
     pub struct DescribeQuorumTopicResponse {
         topic_name: Text [0..],
         partitions: Vec<DescribeQuorumPartitionResponse> [0..],
     }
 
-    /// A node.
     pub struct DescribeQuorumNode {
         node_id: NodeId [2..],
-        /// The node's listeners.
         listeners: Vec<DescribeQuorumListener> [2..],
     }
 
-    /// The response for one partition.
     pub struct DescribeQuorumPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [2.., nullable 2..],
@@ -68,7 +60,6 @@ message! {
 
     /// A named listener and its address.
     pub struct DescribeQuorumListener {
-        /// The listener name.
         name: Text [2..],
         host: Text [2..],
         port: u16 [2..],
@@ -77,9 +68,7 @@ message! {
     /// The state of a voter or observer.
     pub struct DescribeQuorumReplicaState {
         replica_id: NodeId [0..],
-        /// The directory id of the replica.
         replica_directory_id: Uuid [2..],
-        /// The end offset of its log.
         log_end_offset: Offset [0..],
         /// When it last fetched, or −1 if unknown.
         last_fetch_timestamp: Timestamp [1.., default Timestamp::NONE],

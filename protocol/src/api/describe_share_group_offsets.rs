@@ -14,13 +14,11 @@ message! {
         groups: Vec<DescribeShareGroupOffsetsRequestGroup> [0..],
     }
 
-    /// A requested group.
     pub struct DescribeShareGroupOffsetsRequestGroup {
         group_id: Text [0..],
         topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>> [0.., nullable 0..],
     }
 
-    /// A requested topic.
     pub struct DescribeShareGroupOffsetsRequestTopic {
         topic_name: Text [0..],
         partitions: Vec<PartitionIndex> [0..],
@@ -33,24 +31,20 @@ message! {
         groups: Vec<DescribeShareGroupOffsetsResponseGroup> [0..],
     }
 
-    /// The response for one group.
     pub struct DescribeShareGroupOffsetsResponseGroup {
         group_id: Text [0..],
         topics: Vec<DescribeShareGroupOffsetsResponseTopic> [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
     }
 
-    /// The response for one topic.
     pub struct DescribeShareGroupOffsetsResponseTopic {
         topic_name: Text [0..],
         topic_id: Uuid [0..],
         partitions: Vec<DescribeShareGroupOffsetsResponsePartition> [0..],
     }
 
-    /// The response for one partition.
     pub struct DescribeShareGroupOffsetsResponsePartition {
         partition_index: PartitionIndex [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
@@ -58,7 +52,6 @@ message! {
         leader_epoch: LeaderEpoch [0..],
         /// Records not delivered yet, or −1 if unknown.
         lag: i64 [1.., default -1],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -17,9 +17,7 @@ message! {
         cursor: Option<DescribeTopicPartitionsCursor> [0.., nullable 0..],
     }
 
-    /// A requested topic.
     pub struct DescribeTopicPartitionsTopicRequest {
-        /// The topic name.
         name: Text [0..],
     }
 
@@ -38,11 +36,8 @@ message! {
         next_cursor: Option<DescribeTopicPartitionsResponseCursor> [0.., nullable 0..],
     }
 
-    /// The response for one topic.
     pub struct DescribeTopicPartitionsResponseTopic {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The topic name.
         name: Option<Text> [0.., nullable 0..],
         topic_id: Uuid [0..],
         /// Whether it is an internal topic.
@@ -58,9 +53,7 @@ message! {
         partition_index: PartitionIndex [0..],
     }
 
-    /// The response for one partition.
     pub struct DescribeTopicPartitionsResponsePartition {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         partition_index: PartitionIndex [0..],
         /// The node id of the leader, or −1 if there is none.

@@ -19,9 +19,7 @@ message! {
         transaction_states: Vec<DescribeTransactionsTransaction> [0..],
     }
 
-    /// A transaction.
     pub struct DescribeTransactionsTransaction {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         transactional_id: Text [0..],
         /// The name of the transaction state.
@@ -35,7 +33,6 @@ message! {
         topics: Vec<DescribeTransactionsTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct DescribeTransactionsTopic {
         topic: Text [0..],
         partitions: Vec<PartitionIndex> [0..],

@@ -6,15 +6,12 @@ use crate::error_code::ErrorCode;
 use crate::message;
 
 message! {
-    /// The users.
     pub struct DescribeUserScramCredentialsRequest: 0..=0, flexible 0 {
         /// The users; null or empty means all.
         users: Option<Vec<DescribeUserScramCredentialsUser>> [0.., nullable 0..],
     }
 
-    /// A user.
     pub struct DescribeUserScramCredentialsUser {
-        /// The user name.
         name: Text [0..],
     }
 
@@ -22,25 +19,20 @@ message! {
     pub struct DescribeUserScramCredentialsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         results: Vec<DescribeUserScramCredentialsResult> [0..],
     }
 
-    /// The result for one user.
     pub struct DescribeUserScramCredentialsResult {
         user: Text [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The user's credentials.
         credential_infos: Vec<DescribeUserScramCredentialsCredential> [0..],
     }
 
-    /// A credential.
     pub struct DescribeUserScramCredentialsCredential {
         /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],

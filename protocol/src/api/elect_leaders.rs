@@ -25,27 +25,20 @@ message! {
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// The result for each partition.
     pub struct ElectLeadersResponse: 0..=2, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [1..],
-        /// The result for each topic.
         replica_election_results: Vec<ElectLeadersTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct ElectLeadersTopicResult {
         topic: Text [0..],
-        /// The result for each partition.
         partition_result: Vec<ElectLeadersPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct ElectLeadersPartitionResult {
         partition_id: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -17,7 +17,6 @@ message! {
         leader_endpoints: Vec<EndQuorumEpochLeaderEndpoint> [1..],
     }
 
-    /// The entries of one topic.
     pub struct EndQuorumEpochTopic {
         topic_name: Text [0..],
         partitions: Vec<EndQuorumEpochPartition> [0..],
@@ -31,7 +30,6 @@ message! {
         port: u16 [1..],
     }
 
-    /// The entry of one partition.
     pub struct EndQuorumEpochPartition {
         partition_index: PartitionIndex [0..],
         /// The node id of the leader, or −1 if there is none.
@@ -46,20 +44,17 @@ message! {
     /// A preferred successor.
     pub struct EndQuorumEpochCandidate {
         candidate_id: NodeId [1..],
-        /// The directory id of the candidate.
         candidate_directory_id: Uuid [1..],
     }
 
     /// A voter's response to the leader's resignation.
     pub struct EndQuorumEpochResponse: 0..=1, flexible 1 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         topics: Vec<EndQuorumEpochTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<EndQuorumEpochNodeEndpoint> [1.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct EndQuorumEpochTopicResponse {
         topic_name: Text [0..],
         partitions: Vec<EndQuorumEpochPartitionResponse> [0..],
@@ -72,10 +67,8 @@ message! {
         port: u16 [1..],
     }
 
-    /// The response for one partition.
     pub struct EndQuorumEpochPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],

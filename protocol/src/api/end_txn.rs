@@ -22,7 +22,6 @@ message! {
     pub struct EndTxnResponse: 0..=5, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         producer_id: ProducerId [5.., default ProducerId::NONE],
         producer_epoch: ProducerEpoch [5.., default ProducerEpoch::NONE],

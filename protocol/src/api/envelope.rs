@@ -22,7 +22,6 @@ message! {
     pub struct EnvelopeResponse: 0..=0, flexible 0 {
         /// The response with its header; null after an error.
         response_data: Option<Bytes> [0.., nullable 0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 
@@ -30,7 +29,6 @@ message! {
     pub struct DefaultPrincipalData: 0..=0, flexible 0 {
         /// The principal's type, such as `User`.
         principal_type: Text [0..],
-        /// The principal name.
         name: Text [0..],
         /// Whether it authenticated by delegation token.
         token_authenticated: bool [0..],

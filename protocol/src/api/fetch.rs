@@ -39,7 +39,6 @@ message! {
         rack_id: Text [11..],
     }
 
-    /// A replica.
     pub struct FetchReplicaState {
         /// The broker id of the follower; −1 for a consumer, −2 for a tool that reads up to the log
         /// end.
@@ -75,7 +74,6 @@ message! {
         log_start_offset: Offset [5.., default Offset::NONE],
         /// The maximum number of bytes to return for this partition.
         partition_max_bytes: i32 [0..],
-        /// The directory id of the replica.
         replica_directory_id: Uuid [17.., tag 0],
         /// The high watermark that the replica knows; the largest integer if it sends none.
         high_watermark: Offset [18.., tag 1, default Offset(i64::MAX)],
@@ -85,17 +83,14 @@ message! {
     pub struct FetchResponse: 4..=18, flexible 12 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [7..],
         /// The fetch session id, or 0 if there is no session.
         session_id: i32 [7..],
-        /// The result for each topic.
         responses: Vec<FetchTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<FetchNodeEndpoint> [16.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct FetchTopicResponse {
         topic: Text [0..=12],
         topic_id: Uuid [13..],
@@ -110,10 +105,8 @@ message! {
         rack: Option<Text> [16.., nullable 16..],
     }
 
-    /// The response for one partition.
     pub struct FetchPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The offset up to which records are committed, exclusive.
         high_watermark: Offset [0..],
@@ -139,7 +132,6 @@ message! {
 
     /// An epoch and its end offset.
     pub struct FetchEpochEndOffset {
-        /// The leader epoch.
         epoch: LeaderEpoch [12.., default LeaderEpoch::NONE],
         /// The end offset, exclusive.
         end_offset: Offset [12.., default Offset::NONE],
@@ -156,14 +148,12 @@ message! {
     pub struct FetchSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0.., default Offset::NONE],
-        /// The leader epoch.
         epoch: LeaderEpoch [0.., default LeaderEpoch::NONE],
     }
 
     /// An aborted transaction.
     pub struct FetchAbortedTransaction {
         producer_id: ProducerId [4..],
-        /// The first offset.
         first_offset: Offset [4..],
     }
 }

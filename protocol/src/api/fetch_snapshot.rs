@@ -21,12 +21,10 @@ message! {
 
     /// A topic whose snapshot to fetch.
     pub struct FetchSnapshotTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<FetchSnapshotPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct FetchSnapshotPartition {
         partition: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
@@ -35,7 +33,6 @@ message! {
         snapshot_id: FetchSnapshotRequestSnapshotId [0..],
         /// The position in the snapshot, in bytes.
         position: i64 [0..],
-        /// The directory id of the replica.
         replica_directory_id: Uuid [1.., tag 0],
     }
 
@@ -43,7 +40,6 @@ message! {
     pub struct FetchSnapshotRequestSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0..],
-        /// The leader epoch.
         epoch: LeaderEpoch [0..],
     }
 
@@ -51,16 +47,13 @@ message! {
     pub struct FetchSnapshotResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         topics: Vec<FetchSnapshotTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<FetchSnapshotNodeEndpoint> [1.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct FetchSnapshotTopicResponse {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<FetchSnapshotPartitionResponse> [0..],
     }
@@ -72,10 +65,8 @@ message! {
         port: u16 [1..],
     }
 
-    /// The response for one partition.
     pub struct FetchSnapshotPartitionResponse {
         index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The snapshot that the follower needs.
         snapshot_id: FetchSnapshotResponseSnapshotId [0..],
@@ -93,7 +84,6 @@ message! {
     pub struct FetchSnapshotResponseSnapshotId {
         /// The end offset, exclusive.
         end_offset: Offset [0..],
-        /// The leader epoch.
         epoch: LeaderEpoch [0..],
     }
 

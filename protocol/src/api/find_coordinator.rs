@@ -20,11 +20,9 @@ message! {
         coordinator_keys: Vec<Text> [4..],
     }
 
-    /// The coordinators.
     pub struct FindCoordinatorResponse: 0..=6, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..=3],
         /// The error message; null if there is none.
         error_message: Option<Text> [1..=3, nullable 1..=3],
@@ -35,14 +33,12 @@ message! {
         coordinators: Vec<FindCoordinatorCoordinator> [4..],
     }
 
-    /// A coordinator.
     pub struct FindCoordinatorCoordinator {
         /// The group id, transactional id or share partition key.
         key: Text [4..],
         node_id: NodeId [4..],
         host: Text [4..],
         port: i32 [4..],
-        /// The error, or NONE.
         error_code: ErrorCode [4..],
         /// The error message; null if there is none.
         error_message: Option<Text> [4.., nullable 4..],

@@ -10,7 +10,6 @@ use crate::message;
 message! {
     /// The client.
     pub struct GetTelemetrySubscriptionsRequest: 0..=0, flexible 0 {
-        /// The id of this instance of the client.
         client_instance_id: Uuid [0..],
     }
 
@@ -18,9 +17,7 @@ message! {
     pub struct GetTelemetrySubscriptionsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
-        /// The id of this instance of the client.
         client_instance_id: Uuid [0..],
         /// The id of the subscription; changes with the requested metrics.
         subscription_id: i32 [0..],

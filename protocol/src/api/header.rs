@@ -10,7 +10,6 @@ use crate::codec::{Context, DecodeError, Nullable, Reader, Text, Wire, Writer};
 pub struct RequestHeader {
     /// The API key as sent; the API may not exist.
     pub api_key: i16,
-    /// The version of the API.
     pub api_version: i16,
     /// An id that the response echoes.
     pub correlation_id: i32,

@@ -8,7 +8,6 @@ use crate::error_code::ErrorCode;
 use crate::message;
 
 message! {
-    /// A heartbeat.
     pub struct HeartbeatRequest: 0..=4, flexible 4 {
         group_id: Text [0..],
         /// The generation, or −1 if there is none.
@@ -22,7 +21,6 @@ message! {
     pub struct HeartbeatResponse: 0..=4, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

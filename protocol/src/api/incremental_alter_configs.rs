@@ -14,12 +14,10 @@ message! {
         validate_only: bool [0..],
     }
 
-    /// A resource.
     pub struct IncrementalAlterConfigsResource {
         /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8 [0..],
         resource_name: Text [0..],
-        /// The configuration entries.
         configs: Vec<IncrementalAlterConfigsConfig> [0..],
     }
 
@@ -33,17 +31,13 @@ message! {
         value: Option<Text> [0.., nullable 0..],
     }
 
-    /// The result for each resource.
     pub struct IncrementalAlterConfigsResponse: 0..=1, flexible 1 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The result for each resource.
         responses: Vec<IncrementalAlterConfigsResourceResponse> [0..],
     }
 
-    /// The response for one resource.
     pub struct IncrementalAlterConfigsResourceResponse {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -24,7 +24,6 @@ message! {
     pub struct InitProducerIdResponse: 0..=5, flexible 2 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         producer_id: ProducerId [0.., default ProducerId::NONE],
         producer_epoch: ProducerEpoch [0..],

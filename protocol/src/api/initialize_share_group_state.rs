@@ -13,36 +13,29 @@ message! {
         topics: Vec<InitializeShareGroupStateTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct InitializeShareGroupStateTopic {
         topic_id: Uuid [0..],
         partitions: Vec<InitializeShareGroupStatePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct InitializeShareGroupStatePartition {
         partition: PartitionIndex [0..],
-        /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
     }
 
-    /// The result for each item of the request.
     pub struct InitializeShareGroupStateResponse: 0..=0, flexible 0 {
         results: Vec<InitializeShareGroupStateTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct InitializeShareGroupStateTopicResult {
         topic_id: Uuid [0..],
         partitions: Vec<InitializeShareGroupStatePartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct InitializeShareGroupStatePartitionResult {
         partition: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -31,7 +31,6 @@ message! {
 
     /// A protocol and the member's metadata for it.
     pub struct JoinGroupRequestProtocol {
-        /// The protocol name.
         name: Text [0..],
         /// The member's metadata, encoded by the group protocol.
         metadata: Bytes [0..],
@@ -41,7 +40,6 @@ message! {
     pub struct JoinGroupResponse: 0..=9, flexible 6 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [2..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The generation, or −1 if there is none.
         generation_id: i32 [0.., default -1],
@@ -58,7 +56,6 @@ message! {
         members: Vec<JoinGroupResponseMember> [0..],
     }
 
-    /// A member.
     pub struct JoinGroupResponseMember {
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.

@@ -15,7 +15,6 @@ message! {
         members: Vec<LeaveGroupMember> [3..],
     }
 
-    /// A member.
     pub struct LeaveGroupMember {
         member_id: Text [3..],
         /// The instance id of a static member; null for a dynamic one.
@@ -24,21 +23,17 @@ message! {
         reason: Option<Text> [5.., nullable 5..],
     }
 
-    /// The result for each member.
     pub struct LeaveGroupResponse: 0..=5, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         members: Vec<LeaveGroupMemberResponse> [3..],
     }
 
-    /// The response for one member.
     pub struct LeaveGroupMemberResponse {
         member_id: Text [3..],
         /// The instance id of a static member; null for a dynamic one.
         group_instance_id: Option<Text> [3.., nullable 3..],
-        /// The error, or NONE.
         error_code: ErrorCode [3..],
     }
 }

@@ -14,16 +14,13 @@ message! {
         resource_types: Vec<i8> [1..],
     }
 
-    /// The resources.
     pub struct ListConfigResourcesResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         config_resources: Vec<ListConfigResourcesResource> [0..],
     }
 
-    /// A resource.
     pub struct ListConfigResourcesResource {
         resource_name: Text [0..],
         /// The resource type: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.

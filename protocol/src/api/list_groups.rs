@@ -16,16 +16,13 @@ message! {
         types_filter: Vec<Text> [5..],
     }
 
-    /// The groups.
     pub struct ListGroupsResponse: 0..=5, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         groups: Vec<ListGroupsGroup> [0..],
     }
 
-    /// A group.
     pub struct ListGroupsGroup {
         group_id: Text [0..],
         /// The type of the protocol, such as `consumer`.

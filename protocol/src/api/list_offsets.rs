@@ -21,14 +21,11 @@ message! {
         timeout_ms: i32 [10..],
     }
 
-    /// The entries of one topic.
     pub struct ListOffsetsTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<ListOffsetsPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ListOffsetsPartition {
         partition_index: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
@@ -45,17 +42,13 @@ message! {
         topics: Vec<ListOffsetsTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct ListOffsetsTopicResponse {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<ListOffsetsPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct ListOffsetsPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The timestamp associated with the returned offset, or −1.
         timestamp: Timestamp [1.., default Timestamp::NONE],

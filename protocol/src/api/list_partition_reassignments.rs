@@ -15,32 +15,25 @@ message! {
         topics: Option<Vec<ListPartitionReassignmentsTopic>> [0.., nullable 0..],
     }
 
-    /// The entries of one topic.
     pub struct ListPartitionReassignmentsTopic {
-        /// The topic name.
         name: Text [0..],
         partition_indexes: Vec<PartitionIndex> [0..],
     }
 
-    /// The reassignments.
     pub struct ListPartitionReassignmentsResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         topics: Vec<ListPartitionReassignmentsTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct ListPartitionReassignmentsTopicResponse {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<ListPartitionReassignmentsPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct ListPartitionReassignmentsPartitionResponse {
         partition_index: PartitionIndex [0..],
         /// The replicas, the preferred leader first.

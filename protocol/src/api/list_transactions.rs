@@ -21,18 +21,15 @@ message! {
         transactional_id_pattern: Option<Text> [2.., nullable 2..],
     }
 
-    /// The transactions.
     pub struct ListTransactionsResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The requested states that do not exist.
         unknown_state_filters: Vec<Text> [0..],
         transaction_states: Vec<ListTransactionsTransaction> [0..],
     }
 
-    /// A transaction.
     pub struct ListTransactionsTransaction {
         transactional_id: Text [0..],
         producer_id: ProducerId [0..],

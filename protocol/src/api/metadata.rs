@@ -58,9 +58,7 @@ message! {
         rack: Option<Text> [1.., nullable 1.., default None],
     }
 
-    /// The entries of one topic.
     pub struct MetadataTopic {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The topic name, or null if an unknown topic id was requested.
         name: Option<Text> [0.., nullable 12..],
@@ -72,9 +70,7 @@ message! {
         topic_authorized_operations: i32 [8.., default i32::MIN],
     }
 
-    /// The entry of one partition.
     pub struct MetadataPartition {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         partition_index: PartitionIndex [0..],
         /// The node id of the leader, or −1 if there is none.

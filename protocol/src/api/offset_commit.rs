@@ -23,15 +23,12 @@ message! {
         topics: Vec<OffsetCommitRequestTopic> [0..],
     }
 
-    /// A requested topic.
     pub struct OffsetCommitRequestTopic {
-        /// The topic name.
         name: Text [0..=9],
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitRequestPartition> [0..],
     }
 
-    /// A requested partition.
     pub struct OffsetCommitRequestPartition {
         partition_index: PartitionIndex [0..],
         /// The next offset to consume.
@@ -42,25 +39,20 @@ message! {
         committed_metadata: Option<Text> [0.., nullable 0..],
     }
 
-    /// The result for each offset.
     pub struct OffsetCommitResponse: 2..=10, flexible 8 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [3..],
         topics: Vec<OffsetCommitResponseTopic> [0..],
     }
 
-    /// The response for one topic.
     pub struct OffsetCommitResponseTopic {
-        /// The topic name.
         name: Text [0..=9],
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitResponsePartition> [0..],
     }
 
-    /// The response for one partition.
     pub struct OffsetCommitResponsePartition {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

@@ -13,38 +13,29 @@ message! {
         topics: Vec<OffsetDeleteRequestTopic> [0..],
     }
 
-    /// A requested topic.
     pub struct OffsetDeleteRequestTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<OffsetDeleteRequestPartition> [0..],
     }
 
-    /// A requested partition.
     pub struct OffsetDeleteRequestPartition {
         partition_index: PartitionIndex [0..],
     }
 
-    /// The result for each partition.
     pub struct OffsetDeleteResponse: 0..=0, flexible none {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         topics: Vec<OffsetDeleteResponseTopic> [0..],
     }
 
-    /// The response for one topic.
     pub struct OffsetDeleteResponseTopic {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<OffsetDeleteResponsePartition> [0..],
     }
 
-    /// The response for one partition.
     pub struct OffsetDeleteResponsePartition {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

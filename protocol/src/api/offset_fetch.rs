@@ -20,14 +20,11 @@ message! {
         require_stable: bool [7..],
     }
 
-    /// A requested topic.
     pub struct OffsetFetchRequestTopic {
-        /// The topic name.
         name: Text [0..=7],
         partition_indexes: Vec<PartitionIndex> [0..=7],
     }
 
-    /// A requested group.
     pub struct OffsetFetchRequestGroup {
         group_id: Text [8..],
         member_id: Option<Text> [9.., nullable 9..],
@@ -36,9 +33,7 @@ message! {
         topics: Option<Vec<OffsetFetchRequestTopics>> [8.., nullable 8..],
     }
 
-    /// A requested topic.
     pub struct OffsetFetchRequestTopics {
-        /// The topic name.
         name: Text [8..=9],
         topic_id: Uuid [10..],
         partition_indexes: Vec<PartitionIndex> [8..],
@@ -49,27 +44,21 @@ message! {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [3..],
         topics: Vec<OffsetFetchResponseTopic> [0..=7],
-        /// The error, or NONE.
         error_code: ErrorCode [2..=7],
         groups: Vec<OffsetFetchResponseGroup> [8..],
     }
 
-    /// The response for one topic.
     pub struct OffsetFetchResponseTopic {
-        /// The topic name.
         name: Text [0..=7],
         partitions: Vec<OffsetFetchResponsePartition> [0..=7],
     }
 
-    /// The response for one group.
     pub struct OffsetFetchResponseGroup {
         group_id: Text [8..],
         topics: Vec<OffsetFetchResponseTopics> [8..],
-        /// The error, or NONE.
         error_code: ErrorCode [8..],
     }
 
-    /// The response for one partition.
     pub struct OffsetFetchResponsePartition {
         partition_index: PartitionIndex [0..=7],
         /// The next offset to consume.
@@ -78,19 +67,15 @@ message! {
         committed_leader_epoch: LeaderEpoch [5..=7, default LeaderEpoch::NONE],
         /// Text that the client stores with the offset.
         metadata: Option<Text> [0..=7, nullable 0..=7],
-        /// The error, or NONE.
         error_code: ErrorCode [0..=7],
     }
 
-    /// The response for one topic.
     pub struct OffsetFetchResponseTopics {
-        /// The topic name.
         name: Text [8..=9],
         topic_id: Uuid [10..],
         partitions: Vec<OffsetFetchResponsePartitions> [8..],
     }
 
-    /// The response for one partition.
     pub struct OffsetFetchResponsePartitions {
         partition_index: PartitionIndex [8..],
         /// The next offset to consume.
@@ -99,7 +84,6 @@ message! {
         committed_leader_epoch: LeaderEpoch [8.., default LeaderEpoch::NONE],
         /// Text that the client stores with the offset.
         metadata: Option<Text> [8.., nullable 8..],
-        /// The error, or NONE.
         error_code: ErrorCode [8..],
     }
 }

@@ -16,13 +16,11 @@ message! {
         topics: Vec<OffsetForLeaderEpochTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct OffsetForLeaderEpochTopic {
         topic: Text [0..],
         partitions: Vec<OffsetForLeaderEpochPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct OffsetForLeaderEpochPartition {
         partition: PartitionIndex [0..],
         /// The leader epoch that the client knows; −1 to skip the check.
@@ -38,15 +36,12 @@ message! {
         topics: Vec<OffsetForLeaderEpochTopicResponse> [0..],
     }
 
-    /// The response for one topic.
     pub struct OffsetForLeaderEpochTopicResponse {
         topic: Text [0..],
         partitions: Vec<OffsetForLeaderEpochPartitionResponse> [0..],
     }
 
-    /// The response for one partition.
     pub struct OffsetForLeaderEpochPartitionResponse {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         partition: PartitionIndex [0..],
         leader_epoch: LeaderEpoch [1.., default LeaderEpoch::NONE],

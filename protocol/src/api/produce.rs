@@ -24,7 +24,6 @@ message! {
 
     /// A topic to append to.
     pub struct ProduceTopicData {
-        /// The topic name.
         name: Text [0..=12],
         topic_id: Uuid [13..],
         partition_data: Vec<ProducePartitionData> [0..],
@@ -39,7 +38,6 @@ message! {
 
     /// The offsets of the appended batches, or the errors.
     pub struct ProduceResponse: 3..=13, flexible 9 {
-        /// The result for each topic.
         responses: Vec<ProduceTopicResponse> [0..],
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
@@ -47,12 +45,9 @@ message! {
         node_endpoints: Vec<ProduceNodeEndpoint> [10.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct ProduceTopicResponse {
-        /// The topic name.
         name: Text [0..=12],
         topic_id: Uuid [13..],
-        /// The result for each partition.
         partition_responses: Vec<ProducePartitionResponse> [0..],
     }
 
@@ -64,10 +59,8 @@ message! {
         rack: Option<Text> [10.., nullable 10..],
     }
 
-    /// The response for one partition.
     pub struct ProducePartitionResponse {
         index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The offset of the first record; −1 if nothing was appended.
         base_offset: Offset [0..],

@@ -10,7 +10,6 @@ use crate::message;
 message! {
     /// The metrics.
     pub struct PushTelemetryRequest: 0..=0, flexible 0 {
-        /// The id of this instance of the client.
         client_instance_id: Uuid [0..],
         /// The id of the subscription; changes with the requested metrics.
         subscription_id: i32 [0..],
@@ -22,11 +21,9 @@ message! {
         metrics: Bytes [0..],
     }
 
-    /// The result of the push.
     pub struct PushTelemetryResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

@@ -13,13 +13,11 @@ message! {
         topics: Vec<ReadShareGroupStateTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct ReadShareGroupStateTopic {
         topic_id: Uuid [0..],
         partitions: Vec<ReadShareGroupStatePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ReadShareGroupStatePartition {
         partition: PartitionIndex [0..],
         leader_epoch: LeaderEpoch [0..],
@@ -30,20 +28,16 @@ message! {
         results: Vec<ReadShareGroupStateTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct ReadShareGroupStateTopicResult {
         topic_id: Uuid [0..],
         partitions: Vec<ReadShareGroupStatePartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct ReadShareGroupStatePartitionResult {
         partition: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
@@ -53,7 +47,6 @@ message! {
 
     /// The state of a range of records.
     pub struct ReadShareGroupStateBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],

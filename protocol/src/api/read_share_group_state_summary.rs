@@ -16,13 +16,11 @@ message! {
         topics: Vec<ReadShareGroupStateSummaryTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct ReadShareGroupStateSummaryTopic {
         topic_id: Uuid [0..],
         partitions: Vec<ReadShareGroupStateSummaryPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ReadShareGroupStateSummaryPartition {
         partition: PartitionIndex [0..],
         leader_epoch: LeaderEpoch [0..],
@@ -33,20 +31,16 @@ message! {
         results: Vec<ReadShareGroupStateSummaryTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct ReadShareGroupStateSummaryTopicResult {
         topic_id: Uuid [0..],
         partitions: Vec<ReadShareGroupStateSummaryPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct ReadShareGroupStateSummaryPartitionResult {
         partition: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
-        /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.

@@ -7,11 +7,9 @@ use crate::ids::{NodeId, Uuid};
 use crate::message;
 
 message! {
-    /// The voter.
     pub struct RemoveRaftVoterRequest: 0..=0, flexible 0 {
         cluster_id: Option<Text> [0.., nullable 0..],
         voter_id: NodeId [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
     }
 
@@ -19,7 +17,6 @@ message! {
     pub struct RemoveRaftVoterResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

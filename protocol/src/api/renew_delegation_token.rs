@@ -7,9 +7,7 @@ use crate::ids::Timestamp;
 use crate::message;
 
 message! {
-    /// The token.
     pub struct RenewDelegationTokenRequest: 1..=2, flexible 2 {
-        /// The secret of the token.
         hmac: SecretBytes [0..],
         /// The renewal period in milliseconds, or −1 for the broker's default.
         renew_period_ms: i64 [0..],
@@ -17,7 +15,6 @@ message! {
 
     /// The token's new expiry time.
     pub struct RenewDelegationTokenResponse: 1..=2, flexible 2 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// When it expires unless renewed.
         expiry_timestamp_ms: Timestamp [0..],

@@ -18,7 +18,6 @@ message! {
 
     /// The server's SASL message, or the reason why authentication failed.
     pub struct SaslAuthenticateResponse: 0..=2, flexible 2 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -14,7 +14,6 @@ message! {
 
     /// Whether the mechanism is available, and the list of those that are.
     pub struct SaslHandshakeResponse: 0..=1, flexible none {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The mechanisms available.
         mechanisms: Vec<Text> [0..],

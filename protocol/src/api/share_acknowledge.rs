@@ -20,13 +20,11 @@ message! {
         topics: Vec<ShareAcknowledgeTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct ShareAcknowledgeTopic {
         topic_id: Uuid [0..],
         partitions: Vec<ShareAcknowledgePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ShareAcknowledgePartition {
         partition_index: PartitionIndex [0..],
         /// Acknowledgements of records delivered earlier.
@@ -35,7 +33,6 @@ message! {
 
     /// A range of records.
     pub struct ShareAcknowledgeBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],
@@ -43,23 +40,19 @@ message! {
         acknowledge_types: Vec<i8> [0..],
     }
 
-    /// The result for each partition.
     pub struct ShareAcknowledgeResponse: 1..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         /// Milliseconds for which acquired records stay locked.
         acquisition_lock_timeout_ms: i32 [2..],
-        /// The result for each topic.
         responses: Vec<ShareAcknowledgeTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<ShareAcknowledgeNodeEndpoint> [0..],
     }
 
-    /// The response for one topic.
     pub struct ShareAcknowledgeTopicResponse {
         topic_id: Uuid [0..],
         partitions: Vec<ShareAcknowledgePartitionResponse> [0..],
@@ -73,10 +66,8 @@ message! {
         rack: Option<Text> [0.., nullable 0..],
     }
 
-    /// The response for one partition.
     pub struct ShareAcknowledgePartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -35,7 +35,6 @@ message! {
         forgotten_topics_data: Vec<ShareFetchForgottenTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct ShareFetchTopic {
         topic_id: Uuid [0..],
         partitions: Vec<ShareFetchPartition> [0..],
@@ -47,7 +46,6 @@ message! {
         partitions: Vec<PartitionIndex> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ShareFetchPartition {
         partition_index: PartitionIndex [0..],
         /// The maximum number of bytes to return for this partition.
@@ -58,7 +56,6 @@ message! {
 
     /// A range of records.
     pub struct ShareFetchAcknowledgementBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],
@@ -70,19 +67,16 @@ message! {
     pub struct ShareFetchResponse: 1..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         /// Milliseconds for which acquired records stay locked.
         acquisition_lock_timeout_ms: i32 [1..],
-        /// The result for each topic.
         responses: Vec<ShareFetchTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<ShareFetchNodeEndpoint> [0..],
     }
 
-    /// The response for one topic.
     pub struct ShareFetchTopicResponse {
         topic_id: Uuid [0..],
         partitions: Vec<ShareFetchPartitionResponse> [0..],
@@ -96,10 +90,8 @@ message! {
         rack: Option<Text> [0.., nullable 0..],
     }
 
-    /// The response for one partition.
     pub struct ShareFetchPartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -124,7 +116,6 @@ message! {
 
     /// A range of records that was acquired.
     pub struct ShareFetchAcquiredRecords {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],

@@ -7,7 +7,6 @@ use crate::ids::{PartitionIndex, Uuid};
 use crate::message;
 
 message! {
-    /// The groups.
     pub struct ShareGroupDescribeRequest: 1..=1, flexible 0 {
         group_ids: Vec<Text> [0..],
         /// Whether to include the operations that the caller is authorized to perform.
@@ -21,9 +20,7 @@ message! {
         groups: Vec<ShareGroupDescribeGroup> [0..],
     }
 
-    /// A group.
     pub struct ShareGroupDescribeGroup {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -40,7 +37,6 @@ message! {
         authorized_operations: i32 [0.., default i32::MIN],
     }
 
-    /// A member.
     pub struct ShareGroupDescribeMember {
         member_id: Text [0..],
         rack_id: Option<Text> [0.., nullable 0..],
@@ -48,7 +44,6 @@ message! {
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
         /// The member's current assignment.
         assignment: ShareGroupDescribeAssignment [0..],

@@ -14,7 +14,6 @@ message! {
         member_id: Text [0..],
         member_epoch: i32 [0..],
         rack_id: Option<Text> [0.., nullable 0..],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Option<Vec<Text>> [0.., nullable 0..],
     }
 
@@ -22,7 +21,6 @@ message! {
     pub struct ShareGroupHeartbeatResponse: 1..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -10,7 +10,6 @@ use crate::ids::{Offset, PartitionIndex};
 use crate::message;
 
 message! {
-    /// The groups.
     pub struct StreamsGroupDescribeRequest: 0..=1, flexible 0 {
         group_ids: Vec<Text> [0..],
         /// Whether to include the operations that the caller is authorized to perform.
@@ -26,9 +25,7 @@ message! {
         groups: Vec<StreamsGroupDescribeGroup> [0..],
     }
 
-    /// A group.
     pub struct StreamsGroupDescribeGroup {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
@@ -52,13 +49,11 @@ message! {
 
     /// The topology that the members run.
     pub struct StreamsGroupDescribeTopology {
-        /// The topology epoch.
         epoch: i32 [0..],
         /// The subtopologies, which run as tasks of their own.
         subtopologies: Option<Vec<StreamsGroupDescribeSubtopology>> [0.., nullable 0..],
     }
 
-    /// A member.
     pub struct StreamsGroupDescribeMember {
         member_id: Text [0..],
         member_epoch: i32 [0..],
@@ -81,7 +76,6 @@ message! {
         task_end_offsets: Vec<StreamsGroupDescribeTaskOffset> [0..],
         /// The member's current assignment.
         assignment: StreamsGroupDescribeAssignment [0..],
-        /// The member's target assignment.
         target_assignment: StreamsGroupDescribeAssignment [0..],
         /// Whether the member uses the classic protocol.
         is_classic: bool [0..],
@@ -131,7 +125,6 @@ message! {
 
     /// An internal topic of the topology.
     pub struct StreamsGroupDescribeTopicInfo {
-        /// The topic name.
         name: Text [0..],
         /// The number of partitions.
         partitions: PartitionIndex [0..],

@@ -46,7 +46,6 @@ message! {
 
     /// The topology that the members run.
     pub struct StreamsGroupHeartbeatTopology {
-        /// The topology epoch.
         epoch: i32 [0..],
         /// The subtopologies, which run as tasks of their own.
         subtopologies: Vec<StreamsGroupHeartbeatSubtopology> [0..],
@@ -96,7 +95,6 @@ message! {
 
     /// An internal topic of the topology.
     pub struct StreamsGroupHeartbeatTopicInfo {
-        /// The topic name.
         name: Text [0..],
         /// The number of partitions.
         partitions: PartitionIndex [0..],
@@ -120,7 +118,6 @@ message! {
     pub struct StreamsGroupHeartbeatResponse: 0..=1, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

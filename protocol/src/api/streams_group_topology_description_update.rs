@@ -7,7 +7,6 @@ use crate::error_code::ErrorCode;
 use crate::message;
 
 message! {
-    /// The description.
     pub struct StreamsGroupTopologyDescriptionUpdateRequest: 0..=0, flexible 0 {
         group_id: Text [0..],
         member_id: Text [0..],
@@ -32,7 +31,6 @@ message! {
     pub struct StreamsGroupTopologyDescriptionUpdateGlobalStore {
         /// The node that reads its topic.
         source: StreamsGroupTopologyDescriptionUpdateNode [0..],
-        /// The node that updates the store.
         processor: StreamsGroupTopologyDescriptionUpdateNode [0..],
     }
 
@@ -55,7 +53,6 @@ message! {
     pub struct StreamsGroupTopologyDescriptionUpdateResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -36,7 +36,6 @@ message! {
     pub struct SyncGroupResponse: 0..=5, flexible 4 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [1..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The type of the protocol, such as `consumer`.
         protocol_type: Option<Text> [5.., nullable 5..],

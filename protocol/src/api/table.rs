@@ -8,11 +8,8 @@ use crate::message::Shape;
 /// The messages of an API.
 #[derive(Clone, Copy, Debug)]
 pub struct Api {
-    /// The API key.
     pub key: ApiKey,
-    /// The shape of the request.
     pub request: Shape,
-    /// The shape of the response.
     pub response: Shape,
 }
 

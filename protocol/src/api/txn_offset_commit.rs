@@ -24,15 +24,12 @@ message! {
         topics: Vec<TxnOffsetCommitRequestTopic> [0..],
     }
 
-    /// A requested topic.
     pub struct TxnOffsetCommitRequestTopic {
-        /// The topic name.
         name: Text [0..=5],
         topic_id: Uuid [6..],
         partitions: Vec<TxnOffsetCommitRequestPartition> [0..],
     }
 
-    /// A requested partition.
     pub struct TxnOffsetCommitRequestPartition {
         partition_index: PartitionIndex [0..],
         /// The next offset to consume.
@@ -43,25 +40,20 @@ message! {
         committed_metadata: Option<Text> [0.., nullable 0..],
     }
 
-    /// The result for each offset.
     pub struct TxnOffsetCommitResponse: 0..=6, flexible 3 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
         topics: Vec<TxnOffsetCommitResponseTopic> [0..],
     }
 
-    /// The response for one topic.
     pub struct TxnOffsetCommitResponseTopic {
-        /// The topic name.
         name: Text [0..=5],
         topic_id: Uuid [6..],
         partitions: Vec<TxnOffsetCommitResponsePartition> [0..],
     }
 
-    /// The response for one partition.
     pub struct TxnOffsetCommitResponsePartition {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

@@ -7,16 +7,13 @@ use crate::ids::NodeId;
 use crate::message;
 
 message! {
-    /// The broker.
     pub struct UnregisterBrokerRequest: 0..=0, flexible 0 {
         broker_id: NodeId [0..],
     }
 
-    /// The result of the removal.
     pub struct UnregisterBrokerResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

@@ -34,18 +34,15 @@ message! {
     pub struct UpdateFeaturesResponse: 0..=2, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],
         results: Vec<UpdateFeaturesResult> [0..=1],
     }
 
-    /// The result for one feature.
     pub struct UpdateFeaturesResult {
         /// The feature name.
         feature: Text [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

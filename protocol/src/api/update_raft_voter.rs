@@ -7,13 +7,11 @@ use crate::ids::{LeaderEpoch, NodeId, Uuid};
 use crate::message;
 
 message! {
-    /// The voter.
     pub struct UpdateRaftVoterRequest: 0..=0, flexible 0 {
         cluster_id: Option<Text> [0.., nullable 0..],
         /// The leader epoch that the client knows; −1 to skip the check.
         current_leader_epoch: LeaderEpoch [0..],
         voter_id: NodeId [0..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [0..],
         /// The node's listeners.
         listeners: Vec<UpdateRaftVoterListener> [0..],
@@ -23,7 +21,6 @@ message! {
 
     /// A named listener and its address.
     pub struct UpdateRaftVoterListener {
-        /// The listener name.
         name: Text [0..],
         host: Text [0..],
         port: u16 [0..],
@@ -37,11 +34,9 @@ message! {
         max_supported_version: i16 [0..],
     }
 
-    /// The result of the update.
     pub struct UpdateRaftVoterResponse: 0..=0, flexible 0 {
         /// How long the client is throttled, in milliseconds.
         throttle_time_ms: i32 [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The leader and its epoch, if another broker leads the partition.
         current_leader: UpdateRaftVoterCurrentLeader [0.., tag 0],

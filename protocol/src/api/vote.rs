@@ -16,13 +16,11 @@ message! {
         topics: Vec<VoteTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct VoteTopic {
         topic_name: Text [0..],
         partitions: Vec<VotePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct VotePartition {
         partition_index: PartitionIndex [0..],
         /// The epoch of the candidate.
@@ -31,7 +29,6 @@ message! {
         replica_id: NodeId [0..],
         /// The directory id of the candidate.
         replica_directory_id: Uuid [1..],
-        /// The directory id of the voter.
         voter_directory_id: Uuid [1..],
         /// The epoch of the last record of the candidate's log.
         last_offset_epoch: LeaderEpoch [0..],
@@ -43,14 +40,12 @@ message! {
 
     /// Whether the vote is granted.
     pub struct VoteResponse: 0..=2, flexible 0 {
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         topics: Vec<VoteTopicResponse> [0..],
         /// The addresses of the leaders in this response.
         node_endpoints: Vec<VoteNodeEndpoint> [1.., tag 0],
     }
 
-    /// The response for one topic.
     pub struct VoteTopicResponse {
         topic_name: Text [0..],
         partitions: Vec<VotePartitionResponse> [0..],
@@ -63,10 +58,8 @@ message! {
         port: u16 [1..],
     }
 
-    /// The response for one partition.
     pub struct VotePartitionResponse {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The node id of the leader, or −1 if there is none.
         leader_id: NodeId [0..],

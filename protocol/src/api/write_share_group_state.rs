@@ -15,16 +15,13 @@ message! {
         topics: Vec<WriteShareGroupStateTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct WriteShareGroupStateTopic {
         topic_id: Uuid [0..],
         partitions: Vec<WriteShareGroupStatePartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct WriteShareGroupStatePartition {
         partition: PartitionIndex [0..],
-        /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
@@ -37,7 +34,6 @@ message! {
 
     /// The state of a range of records.
     pub struct WriteShareGroupStateBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],
@@ -47,21 +43,17 @@ message! {
         delivery_count: i16 [0..],
     }
 
-    /// The result for each item of the request.
     pub struct WriteShareGroupStateResponse: 0..=1, flexible 0 {
         results: Vec<WriteShareGroupStateTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct WriteShareGroupStateTopicResult {
         topic_id: Uuid [0..],
         partitions: Vec<WriteShareGroupStatePartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct WriteShareGroupStatePartitionResult {
         partition: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
         /// The error message; null if there is none.
         error_message: Option<Text> [0.., nullable 0..],

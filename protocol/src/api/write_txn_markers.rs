@@ -28,35 +28,27 @@ message! {
         transaction_version: i8 [2..],
     }
 
-    /// The entries of one topic.
     pub struct WriteTxnMarkersTopic {
-        /// The topic name.
         name: Text [0..],
         partition_indexes: Vec<PartitionIndex> [0..],
     }
 
-    /// The result for each marker.
     pub struct WriteTxnMarkersResponse: 1..=2, flexible 1 {
         markers: Vec<WriteTxnMarkersMarkerResult> [0..],
     }
 
-    /// The response for one marker.
     pub struct WriteTxnMarkersMarkerResult {
         producer_id: ProducerId [0..],
         topics: Vec<WriteTxnMarkersTopicResult> [0..],
     }
 
-    /// The response for one topic.
     pub struct WriteTxnMarkersTopicResult {
-        /// The topic name.
         name: Text [0..],
         partitions: Vec<WriteTxnMarkersPartitionResult> [0..],
     }
 
-    /// The response for one partition.
     pub struct WriteTxnMarkersPartitionResult {
         partition_index: PartitionIndex [0..],
-        /// The error, or NONE.
         error_code: ErrorCode [0..],
     }
 }

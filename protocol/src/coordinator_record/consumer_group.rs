@@ -14,7 +14,6 @@ message! {
 
     /// The epoch of a consumer group.
     pub struct ConsumerGroupMetadataValue: 0..=0, flexible 0 {
-        /// The group epoch.
         epoch: i32 [0..],
         /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0.., tag 0],
@@ -30,7 +29,6 @@ message! {
         topics: Vec<ConsumerGroupPartitionMetadataTopic> [0..],
     }
 
-    /// The entries of one topic.
     pub struct ConsumerGroupPartitionMetadataTopic {
         topic_id: Uuid [0..],
         topic_name: Text [0..],
@@ -40,7 +38,6 @@ message! {
         partition_metadata: Vec<ConsumerGroupPartitionMetadataPartition> [0..],
     }
 
-    /// The entry of one partition.
     pub struct ConsumerGroupPartitionMetadataPartition {
         partition: PartitionIndex [0..],
         /// The racks of the replicas.
@@ -61,7 +58,6 @@ message! {
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
         /// The regular expression that the member subscribes to.
         subscribed_topic_regex: Option<Text> [0.., nullable 0..],
@@ -84,7 +80,6 @@ message! {
 
     /// A protocol and the member's metadata for it.
     pub struct ConsumerGroupMemberMetadataClassicProtocol {
-        /// The protocol name.
         name: Text [0..],
         /// The member's metadata, encoded by the group protocol.
         metadata: Bytes [0..],

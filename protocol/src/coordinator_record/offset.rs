@@ -66,7 +66,6 @@ message! {
         members: Vec<GroupMetadataMember> [0..],
     }
 
-    /// A member.
     pub struct GroupMetadataMember {
         member_id: Text [0..],
         /// The instance id of a static member; null for a dynamic one.

@@ -17,7 +17,6 @@ message! {
         client_id: Text [0..],
         /// The host that the client connects from.
         client_host: Text [0..],
-        /// The names of the subscribed topics.
         subscribed_topic_names: Vec<Text> [0..],
     }
 
@@ -28,7 +27,6 @@ message! {
 
     /// The epoch of a share group.
     pub struct ShareGroupMetadataValue: 0..=0, flexible 0 {
-        /// The group epoch.
         epoch: i32 [0..],
         /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0..],

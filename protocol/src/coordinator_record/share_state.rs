@@ -16,7 +16,6 @@ message! {
     pub struct ShareSnapshotValue: 0..=0, flexible 0 {
         /// The number of snapshots of this state so far.
         snapshot_epoch: i32 [0..],
-        /// The epoch of the share partition's state.
         state_epoch: i32 [0..],
         leader_epoch: LeaderEpoch [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
@@ -33,7 +32,6 @@ message! {
 
     /// The state of a range of records.
     pub struct ShareSnapshotStateBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],
@@ -65,7 +63,6 @@ message! {
 
     /// The state of a range of records.
     pub struct ShareUpdateStateBatch {
-        /// The first offset.
         first_offset: Offset [0..],
         /// The last offset, inclusive.
         last_offset: Offset [0..],

@@ -12,7 +12,6 @@ message! {
 
     /// The epoch of a streams group.
     pub struct StreamsGroupMetadataValue: 0..=0, flexible 0 {
-        /// The epoch.
         epoch: i32 [0..],
         /// A hash of the subscribed topics, or 0 if there is none.
         metadata_hash: i64 [0..],
@@ -146,7 +145,6 @@ message! {
 
     /// A streams group's topology.
     pub struct StreamsGroupTopologyValue: 0..=0, flexible 0 {
-        /// The epoch.
         epoch: i32 [0..],
         /// The subtopologies, which run as tasks of their own.
         subtopologies: Vec<StreamsGroupTopologySubtopology> [0..],
@@ -171,7 +169,6 @@ message! {
 
     /// An internal topic of the topology.
     pub struct StreamsGroupTopologyTopicInfo {
-        /// The topic name.
         name: Text [0..],
         /// The number of partitions.
         partitions: PartitionIndex [0..],

@@ -23,7 +23,6 @@ message! {
         transaction_timeout_ms: i32 [0..],
         /// The code of the transaction state.
         transaction_status: i8 [0..],
-        /// The partitions in the transaction.
         transaction_partitions: Option<Vec<TransactionLogPartitions>> [0.., nullable 0..],
         /// When the state last changed.
         transaction_last_update_timestamp_ms: Timestamp [0..],

@@ -60,17 +60,13 @@ message! {
     /// Fences a broker, which then leads no partition and is in no ISR (superseded by
     /// BrokerRegistrationChangeRecord).
     pub struct FenceBrokerRecord: 0..=0, flexible 0 {
-        /// The broker id.
         id: i32 [0..],
-        /// The broker epoch.
         epoch: BrokerEpoch [0..],
     }
 
     /// Unfences a broker (superseded by BrokerRegistrationChangeRecord).
     pub struct UnfenceBrokerRecord: 0..=0, flexible 0 {
-        /// The broker id.
         id: i32 [0..],
-        /// The broker epoch.
         epoch: BrokerEpoch [0..],
     }
 
@@ -90,7 +86,6 @@ message! {
 
     /// Registers a controller (KIP-919).
     pub struct RegisterControllerRecord: 0..=0, flexible 0 {
-        /// The node id of the controller.
         controller_id: NodeId [0..],
         /// A random id that changes on every start of the process.
         incarnation_id: Uuid [0..],

@@ -42,7 +42,6 @@ pub enum MetadataRecordError {
     /// The record exists, but not in this version.
     #[error("metadata record {id} in unknown version {version}")]
     UnknownVersion {
-        /// The record's id.
         id: u32,
         /// The version in the frame.
         version: u32,

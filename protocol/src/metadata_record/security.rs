@@ -30,7 +30,6 @@ message! {
 
     /// Sets a user's SCRAM credential.
     pub struct UserScramCredentialRecord: 0..=0, flexible 0 {
-        /// The user name.
         name: Text [0..],
         /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],
@@ -43,7 +42,6 @@ message! {
 
     /// Removes a user's SCRAM credential.
     pub struct RemoveUserScramCredentialRecord: 0..=0, flexible 0 {
-        /// The user name.
         name: Text [0..],
         /// The SCRAM mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
         mechanism: i8 [0..],

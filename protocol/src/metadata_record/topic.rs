@@ -7,7 +7,6 @@ use crate::message;
 message! {
     /// Creates a topic.
     pub struct TopicRecord: 0..=0, flexible 0 {
-        /// The topic name.
         name: Text [0..],
         topic_id: Uuid [0..],
     }

@@ -29,7 +29,6 @@ pub enum FieldValue<'a> {
 pub struct Field<'a> {
     /// The field's number in the schema.
     pub number: u64,
-    /// Its value.
     pub value: FieldValue<'a>,
     /// The encoded field, including its number.
     pub raw: &'a [u8],

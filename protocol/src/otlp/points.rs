@@ -32,7 +32,6 @@ pub enum PointKind {
 /// One data point of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricPoint<'a> {
-    /// The metric's name.
     pub name: &'a str,
     /// How to interpret the value.
     pub kind: PointKind,

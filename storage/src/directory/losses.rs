@@ -15,7 +15,6 @@ use crate::log::evidence::LOST_RECORDS;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LossReport {
     pub topic: String,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The latest loss, with its offsets.
     pub description: String,

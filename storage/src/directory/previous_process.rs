@@ -20,7 +20,6 @@ pub struct LossWitness {
     pub boot_id: String,
     /// The mount id, which changes on every mount.
     pub mount_id: u64,
-    /// Id of the directory.
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,

@@ -11,7 +11,6 @@ use crate::disk::checkpoint;
 /// One epoch and where it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// Offset of its first record.
     pub start_offset: Offset,

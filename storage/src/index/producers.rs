@@ -62,7 +62,6 @@ impl ProducerBatch {
 /// A producer as reported by DescribeProducers (KIP-664).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer id.
     pub producer_id: ProducerId,
     /// Its newest epoch.
     pub producer_epoch: ProducerEpoch,
@@ -126,7 +125,6 @@ pub(crate) enum ProducerChange {
     Write(ProducerWrite),
     /// A producer's transaction ended.
     Marker {
-        /// The marker.
         marker: TransactionMarker,
         /// Whether the transaction was aborted.
         aborts: bool,
@@ -142,10 +140,7 @@ pub(crate) enum LastTrace {
         last_offset: Offset,
     },
     /// A marker, which carries the producer's epoch.
-    Marker {
-        /// The epoch.
-        epoch: ProducerEpoch,
-    },
+    Marker { epoch: ProducerEpoch },
 }
 
 #[derive(Clone, Debug)]

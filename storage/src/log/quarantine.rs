@@ -34,7 +34,6 @@ const COPY_BYTES: usize = 1 << 20;
 pub struct QuarantinedRecords {
     /// The first offset.
     pub from: Offset,
-    /// The end offset.
     pub end: Offset,
     /// Whether they begin below the high watermark. Otherwise it is unknown whether any of them was
     /// committed.

@@ -115,7 +115,6 @@ enum BlockingMode {
 /// A record found by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// Its offset.
     pub offset: Offset,
     /// The record's timestamp, whose source is `timestamp_kind`.
     pub timestamp: Timestamp,

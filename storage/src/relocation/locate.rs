@@ -11,7 +11,6 @@ use crate::error::StorageError;
 /// The location of a log.
 #[derive(Clone, Debug)]
 pub struct LogLocation {
-    /// The directory.
     pub directory: Arc<LogDirectory>,
     /// Only a copy of the log was left, which may lack the newest records.
     pub is_orphan: bool,

@@ -55,7 +55,6 @@ pub struct DamagedRange {
     pub bytes: Range<u64>,
     /// The offsets between the intact batches on both sides.
     pub offsets: Range<Offset>,
-    /// The kind of damage.
     pub kind: DamageKind,
 }
 

@@ -64,7 +64,6 @@ pub enum MemberRequest {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CaResponse {
-    /// A certificate.
     Certificate {
         /// The certificate and those of its CAs, in PEM.
         chain: String,

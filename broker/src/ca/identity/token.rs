@@ -36,7 +36,6 @@ pub enum TokenError {
 /// A new join token.
 #[derive(Debug)]
 pub struct IssuedToken {
-    /// The token.
     pub token: JoinToken,
     /// Whether it is valid only once the cluster has stored its hash. That is so from level 2 of
     /// `milena.version`.

@@ -73,7 +73,6 @@ impl FetcherLane {
         self.key
     }
 
-    /// Its partitions.
     pub(super) fn members(&self) -> Vec<Arc<Partition>> {
         self.members.lock().values().cloned().collect()
     }

@@ -91,7 +91,6 @@ impl AuthenticationFailure<'_> {
 /// A change of a resource. It has no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditedChange {
-    /// The resource.
     pub resource: String,
     /// The change, in words.
     pub change: String,

@@ -18,9 +18,7 @@ const MAX_WAITING_BYTES: usize = 16 << 20;
 /// client.
 #[derive(Clone, Debug)]
 pub struct PushedMetrics {
-    /// The client.
     pub client: Uuid,
-    /// The metrics.
     pub data: Bytes,
 }
 

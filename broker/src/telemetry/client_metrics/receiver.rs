@@ -26,7 +26,6 @@ pub struct ClientMetrics {
     table: Mutex<ClientTable>,
     /// For a collector of OpenTelemetry.
     pub for_collector: MetricsOutbox,
-    /// For a topic.
     pub for_topic: MetricsOutbox,
     taken: AtomicU64,
     refused: AtomicU64,

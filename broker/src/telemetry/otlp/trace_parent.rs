@@ -15,16 +15,13 @@ pub const MAX_PARENTS: usize = 8;
 /// Identifies a span, here or in another application.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpanId {
-    /// The trace.
     pub trace: u128,
-    /// The span in it.
     pub span: u64,
 }
 
 /// The span that produced a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceParent {
-    /// The span.
     pub id: SpanId,
     /// Whether the producer has sampled the trace.
     pub is_recorded: bool,

@@ -72,12 +72,12 @@ impl CappedNode {
         R::Response::read(&mut reader, version).unwrap()
     }
 
-    /// Sends a request, and asserts what [`Self::cheaply`] does.
+    /// Sends a request, and asserts that it costs the node little memory and CPU time.
     pub fn request_cheaply<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.cheaply(|node| node.ask(request, version))
     }
 
-    /// Asserts that the node closes the connection for a request, and what [`Self::cheaply`] does.
+    /// Asserts that the node rejects a request by closing the connection, at little cost.
     pub fn assert_disconnects<R: Request>(&mut self, request: &R, version: i16) {
         self.cheaply(|node| {
             let mut connection = node.rest.process.connect();

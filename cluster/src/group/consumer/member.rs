@@ -52,7 +52,6 @@ pub struct ConsumerGroupMember {
     pub assignor: Option<Text>,
     /// Set if it uses the classic protocol.
     pub classic: Option<ClassicMember>,
-    /// The member epoch.
     pub epoch: i32,
     pub previous_epoch: i32,
     /// Its progress towards the target assignment.

@@ -20,11 +20,9 @@ pub struct ShareGroupMember {
     pub client_host: Text,
     /// The topics that it subscribes to.
     pub topics: BTreeSet<Text>,
-    /// The member epoch.
     pub epoch: i32,
     /// The previous member epoch, which the member still uses if it missed the last response.
     pub previous_epoch: i32,
-    /// The partitions assigned to it.
     pub assigned: PartitionsByTopic,
 }
 

@@ -18,7 +18,6 @@ use crate::metadata::image::MetadataImage;
 /// Partitions of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicStates {
-    /// The topic's name.
     pub name: Text,
     pub partitions: BTreeSet<PartitionIndex>,
 }

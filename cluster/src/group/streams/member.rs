@@ -38,7 +38,6 @@ pub struct StreamsGroupMember {
     pub user_endpoint: Option<UserEndpoint>,
     /// Tags for rack-aware assignment.
     pub client_tags: BTreeMap<Text, Text>,
-    /// The member epoch.
     pub epoch: i32,
     pub previous_epoch: i32,
     /// Its progress towards its target tasks.

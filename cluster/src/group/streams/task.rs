@@ -7,7 +7,6 @@ use milena_protocol::ids::PartitionIndex;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskId {
-    /// The id of the subtopology.
     pub subtopology: Text,
     pub partition: PartitionIndex,
 }

@@ -110,7 +110,6 @@ pub enum AcquireMode {
 /// A record batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBatch {
-    /// Its first offset.
     pub first: Offset,
     /// The offset after its last one.
     pub end: Offset,
@@ -124,7 +123,6 @@ pub struct LogBatch {
 /// Records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquiredRange {
-    /// The first offset.
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,

@@ -15,7 +15,6 @@ pub(super) struct StoredProgress {
     pub(super) start: Offset,
     /// Offsets whose state has to be stored.
     pub(super) unsaved: OffsetSpans,
-    /// The write in progress.
     pub(super) write: Option<StateWrite>,
     /// The number of writes so far.
     pub(super) writes: u64,

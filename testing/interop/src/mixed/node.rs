@@ -59,7 +59,6 @@ impl Display for BrokerKind {
 pub struct NodePorts {
     /// For clients and brokers.
     pub client: u16,
-    /// For the quorum.
     pub quorum: u16,
 }
 

@@ -33,7 +33,6 @@ pub struct ClusterNode {
     pub clients: NodeEndpoint,
     /// The port for the metadata quorum.
     pub controllers: NodeEndpoint,
-    /// The port for HTTP.
     pub http_port: u16,
     /// The port of its TLS gateway on loopback, if it runs with `--secure`.
     pub gateway_port: Option<u16>,

@@ -48,7 +48,6 @@ pub enum OperationOutcome {
 /// A record that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentRecord {
-    /// The partition.
     pub key: PartitionKey,
     /// The content.
     pub value: RecordValue,

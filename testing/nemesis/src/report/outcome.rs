@@ -34,7 +34,6 @@ pub struct RunParameters {
 /// The outcome of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct RunOutcome {
-    /// The parameters of the run.
     pub setting: RunParameters,
     /// The verdict on the history.
     pub verdict: HistoryVerdict,

@@ -26,7 +26,6 @@ pub struct ClientCounts {
     pub members: u64,
     /// Members of the share group.
     pub share_members: u64,
-    /// Transactional clients.
     pub transactional_clients: u64,
     /// Producer programs that use other clients. One of each is started.
     pub foreign: Vec<ProducerCommand>,
