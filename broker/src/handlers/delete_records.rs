@@ -123,3 +123,16 @@ pub fn audit_deletion(
     let change = format!("records before offset {before} deleted in partition {index}");
     broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
 }
+
+/// Records a deletion that another broker may have executed, but has not confirmed.
+pub fn audit_attempt(
+    broker: &Broker,
+    context: &RequestContext,
+    topic: &str,
+    requested: &DeleteRecordsPartition,
+) {
+    let DeleteRecordsPartition { partition_index: index, offset } = requested;
+    let resource = audit::resource(AclResourceType::Topic, topic);
+    let change = format!("records before offset {offset} possibly deleted in partition {index}");
+    broker.security.audit.changed(context.origin(), AuditedChange::new(resource, change));
+}

@@ -120,6 +120,7 @@ impl Caller<'_> {
             _ => clients.questions.clone(),
         };
         let Some(mut response) = pool.ask(to, &request, self.context.version).await else {
+            request.audit_unconfirmed(self);
             return RelayOutcome::NoResponse;
         };
         if applies_rule {
@@ -150,6 +151,9 @@ trait Rule: Request {
 
     /// Removes what the caller may not see from the response, and audits or charges the request.
     fn complete(&self, _caller: &Caller<'_>, _response: &mut Self::Response) {}
+
+    /// Audits a request that got no response, and that the broker may still have executed.
+    fn audit_unconfirmed(&self, _caller: &Caller<'_>) {}
 }
 
 impl Rule for AlterShareGroupOffsetsRequest {
@@ -190,10 +194,24 @@ impl Rule for DeleteRecordsRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         let Caller { broker, context, .. } = caller;
-        for topic in &response.topics {
-            for trimmed in topic.partitions.iter().filter(|it| it.error_code.is_none()) {
-                let (index, before) = (trimmed.partition_index, trimmed.low_watermark);
-                delete_records::audit_deletion(broker, context, &topic.name, index, before);
+        for (topic, results) in self.topics.iter().zip(&response.topics) {
+            for (requested, result) in topic.partitions.iter().zip(&results.partitions) {
+                let (index, before) = (result.partition_index, result.low_watermark);
+                if result.error_code.is_none() {
+                    delete_records::audit_deletion(broker, context, &topic.name, index, before);
+                } else if result.error_code.is_retriable() {
+                    // The leader deletes first, and may then fail while it waits for its followers.
+                    delete_records::audit_attempt(broker, context, &topic.name, requested);
+                }
+            }
+        }
+    }
+
+    fn audit_unconfirmed(&self, caller: &Caller<'_>) {
+        let Caller { broker, context, .. } = caller;
+        for topic in &self.topics {
+            for requested in &topic.partitions {
+                delete_records::audit_attempt(broker, context, &topic.name, requested);
             }
         }
     }
