@@ -12,6 +12,8 @@ pub struct CoordinatedTransactions {
     pub described: Vec<DescribedTransaction>,
     /// The transactional ids of all.
     pub ids: Vec<String>,
+    /// Whether some are missing, because a partition of the transaction log is unavailable.
+    pub is_incomplete: bool,
 }
 
 /// The result of an abort.
@@ -32,20 +34,21 @@ pub fn is_open(state: &str) -> bool {
 /// Lists the transactions of one broker, and describes up to `max_described` of them.
 ///
 /// # Errors
-/// When the broker does not respond, or one of its coordinators is unavailable.
+/// When the broker does not respond.
 pub async fn of_coordinator(
     admin: &Admin,
     node_id: NodeId,
     max_described: usize,
 ) -> Result<CoordinatedTransactions, ClientError> {
-    let mut listed = admin.transactions_of(node_id, &TransactionFilter::default()).await?;
+    let all = TransactionFilter::default();
+    let (mut listed, completeness) = admin.available_transactions_of(node_id, &all).await?;
     listed.sort_by_key(|transaction| !is_open(&transaction.state));
     let ids: Vec<String> = listed.into_iter().map(|it| it.transactional_id).collect();
     let first: Vec<&str> = ids.iter().take(max_described).map(String::as_str).collect();
     let described = admin.describe_transactions_at(node_id, &first).await?;
     // An id may have expired since it was listed.
     let described = described.into_iter().filter_map(|(_, described)| described.ok()).collect();
-    Ok(CoordinatedTransactions { described, ids })
+    Ok(CoordinatedTransactions { described, ids, is_incomplete: completeness.is_err() })
 }
 
 /// Aborts the open transaction of a transactional id by fencing its producer, and waits until the

@@ -134,6 +134,21 @@ impl Admin {
         node_id: NodeId,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
+        let (listed, completeness) = self.available_transactions_of(node_id, filter).await?;
+        completeness.map_err(|rejected| rejected.of(format!("the transactions of {node_id}")))?;
+        Ok(listed)
+    }
+
+    /// Like [`Admin::transactions_of`]. If some of the broker's coordinators are unavailable,
+    /// returns the transactions of the others, and the error.
+    ///
+    /// # Errors
+    /// When the broker does not respond, or does not know one of the states.
+    pub async fn available_transactions_of(
+        &self,
+        node_id: NodeId,
+        filter: &TransactionFilter,
+    ) -> Result<(Vec<ListedTransaction>, Result<(), Refused>), ClientError> {
         let open_for = filter.open_for.map(|open_for| open_for.as_millis());
         let request = ListTransactionsRequest {
             state_filters: filter.states.iter().map(|state| state.as_str().into()).collect(),
@@ -143,7 +158,6 @@ impl Admin {
         };
         let response = self.client.broker(node_id).await?.ask(&request).await?;
         let what = || format!("the transactions of {node_id}");
-        Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
         if let Some(unknown) = response.unknown_state_filters.first() {
             let message = Some(format!("{unknown} is not a transaction state"));
             return Err(Refused { code: ErrorCode::INVALID_REQUEST, message }.of(what()));
@@ -153,7 +167,7 @@ impl Admin {
             producer_id: one.producer_id,
             state: one.transaction_state.to_string(),
         });
-        Ok(listed.collect())
+        Ok((listed.collect(), Refused::check(response.error_code, None)))
     }
 
     /// Describes a transactional id and its transaction.

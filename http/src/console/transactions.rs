@@ -9,14 +9,16 @@ use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;
 use milena_cluster::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp};
 
 use super::cluster::header::{node_link, unresponsive_alert};
 use super::ui::format::{NONE, count, millis, number};
 use super::ui::{
-    ButtonStyle, Form, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, badge,
+    ButtonStyle, Form, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, alert, badge,
     command, empty_state, long_text, redirect,
 };
+use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, PATIENCE};
@@ -75,6 +77,11 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let omitted = total.saturating_sub(rows.len());
     let content = html! {
         (unresponsive_alert(&unresponsive, "Its transactions may be missing or out of date."))
+        @if known().any(|known| known.is_incomplete) {
+            (alert(Tone::Warning, "This list may be incomplete", &html! {
+                p { "A transaction coordinator is unavailable or still loading." }
+            }))
+        }
         (table(&context, &query, rows))
         p.quiet {
             @if omitted > 0 { (count(omitted, "more producer")) " not shown. " }
@@ -163,8 +170,20 @@ pub async fn abort(context: HttpRequestContext, input: FormInput) -> PageResult 
     let permission = (AclOperation::Write, AclResource::TransactionalId(id));
     context.check(ApiKey::InitProducerId, permission)?;
     let aborted = transactions::abort(&context.admin(), id).await;
+    // The coordinator has begun the abort, and completes it once all partitions are available.
+    let is_pending =
+        aborted.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS));
+    if aborted.is_ok() || is_pending {
+        let change = "transaction aborted, producer fenced".to_owned();
+        context.audit(ApiKey::InitProducerId, permission.1, change);
+    }
+    if is_pending {
+        let message = format!(
+            "the transaction of {id} is being aborted, which completes once all its partitions \
+             are available"
+        );
+        return Err(Failure::not_ready(message).into());
+    }
     aborted.map_err(|error| context.failure(error, permission))?;
-    let change = "transaction aborted, producer fenced".to_owned();
-    context.audit(ApiKey::InitProducerId, permission.1, change);
     Ok(redirect(Section::Transactions.path()))
 }
