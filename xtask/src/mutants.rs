@@ -21,6 +21,8 @@ const SUITES: &[MutationSuite] = &[
     machine("consumer_group_sim", &["CONSUMER_GROUP"]),
     machine("transaction_sim", &["TRANSACTION"]),
     machine("share_partition_sim", &["SHARE_PARTITION"]),
+    machine("share_sim", &["SHARE_GROUP"]),
+    machine("share_state_sim", &["SHARE_STATE"]),
     machine("replica_sim", &["REPLICA"]),
     machine("liveness_sim", &["LIVENESS"]),
     machine("controller_sim", &["CONTROLLER"]),
@@ -127,6 +129,7 @@ fn test_filters(target: &str) -> Vec<String> {
     match target {
         "brokers" => vec!["planted_bugs".to_owned()],
         "key_migration" => vec!["key_migration::tests::simulation::planted_bugs".to_owned()],
+        "share_sim" => vec!["group::share_sim::runs_of_share_groups".to_owned()],
         "group" => ["sim", "migration_sim", "streams_sim"]
             .map(|module| format!("group::{module}::planted_bugs"))
             .to_vec(),

@@ -91,6 +91,20 @@ const SUITES: &[SimulationSuite] = &[
         seeds: 1500,
     },
     SimulationSuite {
+        name: "share-group",
+        target: "machines",
+        test: "group::share_sim::every_partition_of_a_share_group_has_a_reader_in_the_end",
+        prefix: "SHARE_GROUP",
+        seeds: 500,
+    },
+    SimulationSuite {
+        name: "share-state",
+        target: "machines",
+        test: "share_state_sim::states_are_what_was_written_after_every_restart",
+        prefix: "SHARE_STATE",
+        seeds: 1000,
+    },
+    SimulationSuite {
         name: "streams-group",
         target: "machines",
         test: "group::streams_sim::every_task_has_one_owner_in_the_end_and_never_two",
