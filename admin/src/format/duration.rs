@@ -15,10 +15,10 @@ pub fn format_duration(duration: Duration) -> String {
     };
     match seconds {
         0 if millis > 0 => format!("{millis} ms"),
-        ..10 if millis >= 100 => format!("{seconds}.{} s", millis / 100),
-        ..60 => format!("{seconds} s"),
-        ..3_600 => two_units(seconds / 60, "min", seconds % 60, "s"),
-        ..86_400 => two_units(seconds / 3_600, "h", seconds / 60 % 60, "min"),
+        1..10 if millis >= 100 => format!("{seconds}.{} s", millis / 100),
+        0..60 => format!("{seconds} s"),
+        60..3_600 => two_units(seconds / 60, "min", seconds % 60, "s"),
+        3_600..86_400 => two_units(seconds / 3_600, "h", seconds / 60 % 60, "min"),
         _ => two_units(seconds / 86_400, "d", seconds / 3_600 % 24, "h"),
     }
 }

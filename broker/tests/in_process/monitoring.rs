@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 const NODE: NodeId = NodeId(1);
 /// Longer than several sampling intervals.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 async fn connect(node: &EmbeddedNode) -> Client {
     Client::connect(ClientOptions::new(node.bootstrap_servers())).await.unwrap()
@@ -59,7 +59,7 @@ async fn an_embedded_node_warns_of_an_expiring_certificate() {
             let warnings = check_cluster(&admin).await.unwrap().diagnosis.warnings;
             match warnings.into_iter().find(|it| it.kind.starts_with("certificates")) {
                 Some(warning) => return warning,
-                None => sleep(POLL_INTERVAL).await,
+                None => sleep(POLL_PAUSE).await,
             }
         }
     });
@@ -82,7 +82,7 @@ async fn an_embedded_node_samples_its_throughput_and_its_topics() {
             if is_positive(topic.unwrap().unwrap().values(Metric::Size)) {
                 return status::query(&admin, NODE, &NodeHistoryQuery).await.unwrap().unwrap();
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(POLL_PAUSE).await;
         }
     });
     let samples = sampled.await.expect("a sample of the topic's size");
@@ -144,7 +144,7 @@ async fn a_peer_without_the_status_api_reports_through_hidden_settings() {
             if !report.observations.certificates.is_empty() {
                 return report;
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(POLL_PAUSE).await;
         }
     });
     let report = report.await.expect("the node's observations");

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// Longer than two samples of a group take.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 fn get(node: &Node, path: &str) -> Value {
     let response = call(node, "GET", &format!("{}{path}", cluster_path(node)), "");
@@ -52,7 +52,7 @@ fn await_value(node: &Node, path: &str, name: &str, least: f64) -> f64 {
             return value;
         }
         assert!(Instant::now() < deadline, "no {name} on node {}: {history}", node.id);
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(POLL_PAUSE);
     }
 }
 
