@@ -69,7 +69,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
 /// For any other text.
 pub fn timeout_seconds(text: &str) -> Result<u64, String> {
     let seconds = Some(seconds(text)?).filter(|seconds| (1..=86_400).contains(seconds));
-    seconds.ok_or_else(|| "a timeout must be from 1s to 1d".to_owned())
+    seconds.ok_or_else(|| "use 1..=86400 seconds, or a duration from 1s to 1d".to_owned())
 }
 
 /// Parses a point in time: milliseconds since 1970, an ISO 8601 time with its zone, a date (its

@@ -13,6 +13,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::arguments::ClusterArguments;
+use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, ensure_complete, write_json};
@@ -65,6 +66,8 @@ struct Downgrade {
     /// The new levels; 0 disables a feature.
     #[arg(value_name = "FEATURE=LEVEL", value_parser = level, required = true)]
     levels: Vec<(String, i16)>,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Validates the change without applying it.
     #[arg(long)]
     dry_run: bool,
@@ -97,7 +100,10 @@ pub fn run(arguments: &Features, out: &mut impl Write) -> Result<(), CliError> {
                 let change = (LevelChange::Upgrade, *dry_run);
                 update(&admin, &before, &levels, change, json, out).await
             }
-            Some(Change::Downgrade(Downgrade { levels, dry_run })) => {
+            Some(Change::Downgrade(Downgrade { levels, dry_run, confirmation })) => {
+                if !dry_run {
+                    confirmation.ask(&arguments.shared.connect, "Lower the feature levels")?;
+                }
                 let change = (LevelChange::Downgrade, *dry_run);
                 update(&admin, &before, levels, change, json, out).await
             }

@@ -51,6 +51,7 @@ fn destructive_commands_stop_unless_the_user_agrees() {
         "cluster drain 1",
         "cluster remove 1",
         "cluster voters remove 1",
+        "cluster features downgrade transaction.version=1",
         prune.as_str(),
     ] {
         let (succeeded, shown) = on_terminal(&shell, line, "\n");
