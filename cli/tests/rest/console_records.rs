@@ -249,6 +249,7 @@ fn reading_and_producing_each_need_their_permission() {
     let rest = Rest::start_with(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
+        "http.authentication=optional",
     ]);
     rest.create("orders", 1);
     produce(&rest, &json!({"value": text("#1#")}));
