@@ -207,7 +207,7 @@ mod tests {
         for (line, expected) in [
             ("read", "--topic NAME"),
             ("--consumer --topic t", "--group"),
-            ("write --group g", "it has READ, DELETE, DESCRIBE"),
+            ("write --group g", "use one of READ, DELETE, DESCRIBE"),
             ("fly --topic t", "DESCRIBE_CONFIGS"),
             ("read --topic t --host kafka1", "use an IP address"),
         ] {

@@ -31,7 +31,7 @@ pub struct Trim {
     before: Option<i64>,
     /// Deletes the records before the first one with this timestamp or a later one:
     /// 2026-02-05T19:14:42Z, 2026-02-05, a duration before now such as 7d, or milliseconds.
-    #[arg(long, value_name = "TIME", group = "what", value_parser = instant)]
+    #[arg(long, value_name = "TIME", group = "what", value_parser = cutoff)]
     before_time: Option<Timestamp>,
     /// Deletes all records that exist now.
     #[arg(long, group = "what")]
@@ -43,6 +43,11 @@ pub struct Trim {
     connect: Connect,
     #[command(flatten)]
     confirmation: Confirmation,
+}
+
+/// Like [`instant`], but accepts negative milliseconds too: no record is older than those.
+fn cutoff(text: &str) -> Result<Timestamp, String> {
+    text.parse().map(Timestamp).or_else(|_| instant(text))
 }
 
 impl Trim {
