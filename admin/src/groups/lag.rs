@@ -85,10 +85,12 @@ impl PartitionLag {
     }
 }
 
-/// Returns the sum of the known lags; `None` if none is known.
+/// Returns the sum of the lags. It is `None` without committed offsets, and if the lag from one of
+/// them is unknown, because the sum of the others could pass for no lag.
 #[must_use]
 pub fn total(lags: &[PartitionLag]) -> Option<i64> {
-    lags.iter().filter_map(PartitionLag::offsets).reduce(i64::saturating_add)
+    let lags = lags.iter().filter(|lag| lag.committed.is_some()).map(PartitionLag::offsets);
+    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
 /// Returns the highest known age.
@@ -185,6 +187,13 @@ mod tests {
             assert_eq!(lag(Some(committed), None).offsets(), Some(expected), "from {committed}");
         }
         assert_eq!(lag(None, None).offsets(), None);
+    }
+
+    #[test]
+    fn the_total_is_unknown_while_a_leader_does_not_respond() {
+        let offline = PartitionLag::new(("t".to_owned(), PartitionIndex(1)), Some(Offset(0)));
+        assert_eq!(total(&[lag(Some(15), None), lag(None, None), lag(Some(18), None)]), Some(7));
+        assert_eq!(total(&[lag(Some(20), None), offline]), None);
     }
 
     #[test]

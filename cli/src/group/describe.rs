@@ -59,7 +59,10 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         let shown = group_json(&group, &progress, &readers, &held, application.as_ref());
         return Ok(write_json(&shown, out)?);
     }
-    let lag = lag::total(&progress).unwrap_or(0);
+    let lag = match lag::total(&progress) {
+        None if progress.iter().any(|one| one.committed.is_some()) => "unknown".to_owned(),
+        total => counted(usize::try_from(total.unwrap_or(0)).unwrap_or(0), "record"),
+    };
     let behind = lag::oldest(&progress).filter(|age| !age.is_zero());
     writeln!(
         out,
@@ -69,7 +72,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         group.kind,
         counted(group.members.len(), "member"),
         group.coordinator,
-        counted(usize::try_from(lag).unwrap_or(0), "record"),
+        lag,
         behind.map(|age| format!(", the oldest {} old", format_duration(age))).unwrap_or_default()
     )?;
     for HeldLetters { records, why } in &held {

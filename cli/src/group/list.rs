@@ -71,8 +71,7 @@ pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     whole
 }
 
-/// Returns the lag of each group. It is `None` if the group has no offsets, or if the lag in one of
-/// its partitions is unknown, because the sum of the others could pass for no lag.
+/// Returns the [total lag](lag::total) of each group.
 async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
     let (mut partitions, mut counts) = (Vec::new(), Vec::new());
     for batch in groups.chunks(MAX_REQUESTS) {
@@ -89,7 +88,7 @@ async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
     let mut partitions = partitions.into_iter();
     let totals = counts.into_iter().map(|count| {
         let own: Vec<PartitionLag> = partitions.by_ref().take(count).collect();
-        lag::total(&own).filter(|_| own.iter().all(|it| it.offsets().is_some()))
+        lag::total(&own)
     });
     totals.collect()
 }
