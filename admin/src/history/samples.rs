@@ -19,6 +19,9 @@ pub struct Samples {
     pub(super) age_ms: u64,
     /// The values by metric name, oldest first.
     columns: BTreeMap<String, Vec<Option<f64>>>,
+    /// The topics that a group's lag adds up. It is only for callers who may describe them all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
 }
 
 impl Samples {
@@ -26,7 +29,7 @@ impl Samples {
     #[must_use]
     pub fn new(interval: Duration, age: Duration) -> Self {
         let (interval_ms, age_ms) = (interval.as_millis() as u64, age.as_millis() as u64);
-        Self { interval_ms, age_ms, columns: BTreeMap::new() }
+        Self { interval_ms, age_ms, columns: BTreeMap::new(), topics: Vec::new() }
     }
 
     /// Sets the values of a metric, oldest first. NaN stands for an unknown value.

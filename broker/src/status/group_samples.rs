@@ -3,7 +3,7 @@
 //! Unlike a scrape, a sample covers every partition of a group. It reads no log, and holds only a
 //! bounded number of committed offsets at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ impl Sampling {
                 continue;
             }
             let lag = row.committed.is_some().then_some(0);
-            let sample = GroupSample { generation: row.generation, lag };
+            let sample = GroupSample { generation: row.generation, lag, topics: BTreeSet::new() };
             self.groups.entry(row.group.clone()).or_insert(sample);
             match row.committed.as_ref().map(committed) {
                 Some(it) if it.is_there(&image) => {
@@ -111,6 +111,9 @@ impl Sampling {
         let ranges = OffsetRanges::of(broker, partitions, RESPONSE_TIMEOUT).await;
         for (group, partition, offset) in self.batch.drain(..) {
             let Some(sample) = self.groups.get_mut(&group) else { continue };
+            if !sample.topics.contains(&partition.0) {
+                sample.topics.insert(partition.0.clone());
+            }
             let lag = ranges.get(&partition).copied().and_then(|range| {
                 let mut lag = PartitionLag::new(partition, Some(offset));
                 lag.set_range(range);
@@ -122,14 +125,19 @@ impl Sampling {
 
     async fn add_share_groups(&mut self, broker: &Broker) {
         for group in std::mem::take(&mut self.without_offsets) {
-            let lag = share_group_lag(broker, &group).await;
-            self.groups.entry(group).and_modify(|sample| sample.lag = lag);
+            let Some(sample) = self.groups.get_mut(&group) else { continue };
+            sample.lag = share_group_lag(broker, &group, &mut sample.topics).await;
         }
     }
 }
 
 /// Returns the total lag of a share group; `None` if it is unknown, or this is no share group.
-async fn share_group_lag(broker: &Broker, group: &Text) -> Option<i64> {
+/// Adds the topics that it counts to `topics`.
+async fn share_group_lag(
+    broker: &Broker,
+    group: &Text,
+    topics: &mut BTreeSet<String>,
+) -> Option<i64> {
     let request = GroupRequest::SharePartitions(group.clone());
     let known: SharePartitions =
         groups::call_group_coordinator(broker, group, request).await.ok()?;
@@ -137,6 +145,7 @@ async fn share_group_lag(broker: &Broker, group: &Text) -> Option<i64> {
     let mut total = None;
     for (topic_id, partitions) in known.0 {
         let Some(topic) = image.topic_by_id(topic_id) else { continue };
+        topics.insert(topic.name().to_string());
         let summaries = share_lag::summaries(broker, group, topic, &partitions).await;
         if summaries.iter().any(Option::is_none) {
             return None;

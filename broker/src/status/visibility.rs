@@ -51,7 +51,13 @@ pub fn filter(
         {
             Some(json)
         }
-        StatusKind::GroupHistory if view.sees(AclResource::Group(name)) => Some(json),
+        StatusKind::GroupHistory if view.sees(AclResource::Group(name)) => {
+            edit(&json, |samples: &mut Samples| {
+                if !samples.topics.iter().all(|topic| view.sees(AclResource::Topic(topic))) {
+                    *samples = Samples::default();
+                }
+            })
+        }
         StatusKind::RecentTopicRates => Some("[]".to_owned()),
         StatusKind::TopicHistory | StatusKind::GroupHistory => no_samples(),
     }

@@ -1,7 +1,7 @@
 //! The last hour of a node's key metrics and of its groups' lag, for charts and for anomaly
 //! detection. It takes about 4 KB per metric and per group.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use milena_admin::history::{Metric, Samples};
@@ -27,11 +27,13 @@ const GENERATIONS: usize = 5;
 const MANY_REBALANCES: i32 = 6;
 
 /// One sample of a group.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct GroupSample {
     pub generation: i32,
     /// The lag in records over all partitions; `None` if it is unknown.
     pub lag: Option<i64>,
+    /// The topics of those partitions.
+    pub topics: BTreeSet<String>,
 }
 
 /// The history of a node.
@@ -87,6 +89,8 @@ struct GroupHistory {
     lag: MetricHistory,
     /// The most recent samples of the group's generation.
     generations: VecDeque<i32>,
+    /// The topics that count in any sample, each with the number of samples since it last did.
+    topics: BTreeMap<String, usize>,
 }
 
 impl GroupHistory {
@@ -96,6 +100,11 @@ impl GroupHistory {
             self.generations.pop_front();
         }
         self.generations.push_back(sample.generation);
+        self.topics.retain(|_, age| {
+            *age += 1;
+            *age < self.lag.values.len()
+        });
+        self.topics.extend(sample.topics.into_iter().map(|topic| (topic, 0)));
     }
 
     /// Returns the number of recent rebalances, if there were many and they have not stopped.
@@ -147,6 +156,7 @@ impl History {
         let mut samples = groups.empty_samples(GROUP_INTERVAL);
         if let Some(history) = groups.entries.get(group) {
             samples.insert(Metric::Lag, history.lag.values());
+            samples.topics = history.topics.keys().cloned().collect();
         }
         samples
     }
@@ -201,7 +211,19 @@ mod tests {
     use super::*;
 
     fn sample(group: &str, generation: i32, lag: i64) -> Option<BTreeMap<Text, GroupSample>> {
-        Some([(group.into(), GroupSample { generation, lag: Some(lag) })].into())
+        let sample = GroupSample { generation, lag: Some(lag), topics: BTreeSet::new() };
+        Some([(group.into(), sample)].into())
+    }
+
+    #[test]
+    fn a_topic_is_listed_for_as_long_as_a_sample_counts_it() {
+        let history = History::default();
+        let first = GroupSample { generation: 1, lag: Some(5), topics: ["t".to_owned()].into() };
+        history.push_groups(Some([("g".into(), first)].into()));
+        (0..119).for_each(|_| history.push_groups(sample("g", 1, 0)));
+        assert_eq!(history.of_group("g").topics, ["t"]);
+        history.push_groups(sample("g", 1, 0));
+        assert!(history.of_group("g").topics.is_empty());
     }
 
     #[test]

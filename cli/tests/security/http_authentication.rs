@@ -251,6 +251,46 @@ fn every_route_checks_the_permissions_of_the_user() {
     }
 }
 
+/// OffsetFetch omits the topics that a user may not describe, and DescribeLogDirs needs a
+/// permission on the cluster.
+#[test]
+fn history_omits_what_the_protocol_would_deny() {
+    let mut rest = launch(&[AUTHORIZER, SUPER_USERS, USERS]);
+    log_in(&mut rest, "admin", "canary1");
+    rest.find_cluster();
+    for (group, topic) in [("open", "orders"), ("mixed", "secrets")] {
+        rest.create(topic, 1);
+        let reset = json!({ "topic_name": topic, "to": { "type": "EARLIEST" } }).to_string();
+        let path = rest.at(&format!("/consumer-groups/{group}/offsets:alter"));
+        until("the offset is committed", || rest.call("POST", &path, &reset).status == 200);
+    }
+    let grant = json!({
+        "principal": "alice", "preset": "CONSUMER", "topics": ["orders"],
+        "groups": ["open", "mixed"],
+    });
+    let granted = rest.call("POST", &rest.at("/acls:grant"), &grant.to_string());
+    assert!(granted.status < 300, "{granted:?}");
+    let has_lag = |rest: &Rest, group: &str| {
+        let history = get(rest, &rest.at(&format!("/consumer-groups/{group}/history")));
+        assert_eq!(history.status, 200, "{history:?}");
+        history.json()["series"][0]["values"][0].is_number()
+    };
+    let has_size =
+        |rest: &Rest| get(rest, &rest.at("/topics/orders/history")).body.contains("\"size\"");
+    // Groups are sampled every 30 seconds.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !has_lag(&rest, "mixed") {
+        assert!(Instant::now() < deadline, "the lag was never sampled");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    assert!(has_size(&rest));
+
+    log_in(&mut rest, "alice", "canary2");
+    assert!(has_lag(&rest, "open"));
+    assert!(!has_lag(&rest, "mixed"), "the lag in a hidden topic is shown");
+    assert!(!has_size(&rest), "the size is shown");
+}
+
 /// Nodes may do everything, so a user must not be able to bypass a denial through another node.
 #[test]
 fn permissions_hold_for_what_other_nodes_do() {

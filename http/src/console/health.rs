@@ -63,7 +63,11 @@ pub fn anomalies(context: &HttpRequestContext) -> Markup {
     let compare =
         |now: f64, usual: f64| format!("{} now, usually {}", decimal(now), decimal(usual));
     let (metrics, mut groups) = (history.anomalous_metrics(), history.anomalous_groups());
-    groups.retain(|(group, _)| context.may_see(AclResource::Group(group)));
+    groups.retain(|(group, _)| {
+        let topics = history.of_group(group).topics;
+        context.may_see(AclResource::Group(group))
+            && topics.iter().all(|topic| context.may_see(AclResource::Topic(topic)))
+    });
     if metrics.is_empty() && groups.is_empty() {
         return html! {};
     }

@@ -1,7 +1,7 @@
 //! The last hour of the cluster, of a topic and of a group, combined from all brokers.
 //!
-//! Any node can serve these. They are not authorized here: the page or route checks that its caller
-//! may describe the cluster, the topic or the group.
+//! Any node can serve these. The page or route checks that its caller may describe the cluster, the
+//! topic or the group. Values that need further permissions are omitted here.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use milena_admin::history::{
     GroupHistoryQuery, Metric, NodeHistoryQuery, Samples, TimeSeries, TopicHistoryQuery,
 };
+use milena_broker::access::AclResource;
 use milena_broker::monitoring::{RecentTopicRatesQuery, TopicRate, query_status};
 use milena_protocol::ids::NodeId;
 
@@ -34,18 +35,16 @@ impl HttpRequestContext {
         self.series(&Metric::OF_NODE, vec![broker], Subject::Node, timeout).await
     }
 
-    /// Returns [`Metric::OF_TOPIC`] for a topic.
+    /// Returns [`Metric::OF_TOPIC`] for a topic. As in DescribeLogDirs, the size needs Describe on
+    /// the cluster.
     pub async fn topic_series(&self, topic: &str, timeout: Duration) -> TimeSeries {
-        self.series(
-            &Metric::OF_TOPIC,
-            self.all_brokers(),
-            Subject::Topic(topic.to_owned()),
-            timeout,
-        )
-        .await
+        let mut metrics = Metric::OF_TOPIC.to_vec();
+        metrics.retain(|metric| *metric != Metric::Size || self.may_see(AclResource::Cluster));
+        self.series(&metrics, self.all_brokers(), Subject::Topic(topic.to_owned()), timeout).await
     }
 
-    /// Returns [`Metric::Lag`] for a consumer, streams or share group, from its coordinator.
+    /// Returns [`Metric::Lag`] for a consumer, streams or share group, from its coordinator. It
+    /// has no values if they count a topic that the caller may not describe.
     pub async fn lag_series(&self, group: &str, timeout: Duration) -> TimeSeries {
         let coordinator = vec![self.coordinator(group)];
         self.series(&[Metric::Lag], coordinator, Subject::Group(group.to_owned()), timeout).await
@@ -85,7 +84,10 @@ impl HttpRequestContext {
         match subject {
             Subject::Node => query_status(broker, node, &NodeHistoryQuery).await.ok()?,
             Subject::Group(group) => {
-                query_status(broker, node, &GroupHistoryQuery(group)).await.ok()?
+                let samples = query_status(broker, node, &GroupHistoryQuery(group)).await.ok()??;
+                let is_visible =
+                    samples.topics.iter().all(|topic| self.may_see(AclResource::Topic(topic)));
+                Some(if is_visible { samples } else { Samples::default() })
             }
             Subject::Topic(topic) => {
                 let samples = query_status(broker, node, &TopicHistoryQuery(topic)).await.ok()?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use milena_broker::access::AclResource;
 use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, query_status};
 use milena_protocol::ids::NodeId;
 
@@ -43,7 +44,11 @@ impl HttpRequestContext {
 
     /// Returns the size of each topic that has records, counting each partition once. Returns
     /// `None` unless every live broker has reported, because a partial sum would be misleading.
+    /// As in DescribeLogDirs, sizes need Describe on the cluster.
     pub async fn topic_sizes(&self) -> Option<BTreeMap<String, u64>> {
+        if !self.may_see(AclResource::Cluster) {
+            return None;
+        }
         let requests = self.live_brokers().into_iter().map(|node| {
             let broker = self.broker.clone();
             self.nodes.topic_sizes.ask(node, PATIENCE, move || {

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use milena_admin::history::Metric;
+use milena_broker::access::AclResource;
 use milena_client::admin::ConfigDetails;
 
 use super::actions::page_with_actions;
@@ -54,7 +55,9 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
         (grid(&html! {
             (throughput_chart(&history))
             (chart("Records", Unit::PerSecond, &history, &records))
-            (chart("Size", Unit::Bytes, &history, &[("Now", Metric::Size)]))
+            @if context.may_see(AclResource::Cluster) {
+                (chart("Size", Unit::Bytes, &history, &[("Now", Metric::Size)]))
+            }
             // Users may see a topic without its settings.
             @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
         }))
