@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
+use super::hidden_partition::HiddenPartition;
 use super::observations::NodeObservations;
 use crate::status::{self, StatusKind, StatusQuery};
 
@@ -32,6 +33,8 @@ pub struct BrokerReport {
     pub long_transactions: Vec<String>,
     /// The work of its scrubber; `None` if the broker does not report it.
     pub repairs: Option<RepairCounts>,
+    /// The cluster's degraded partitions in topics that the caller may not describe.
+    pub hidden_partitions: Vec<HiddenPartition>,
 }
 
 /// A data directory of a broker.
@@ -133,6 +136,7 @@ impl BrokerReport {
             observations: observations.unwrap_or_default(),
             long_transactions,
             repairs: None,
+            hidden_partitions: Vec::new(),
         })
     }
 }

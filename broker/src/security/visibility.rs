@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 
 use super::authorizer::{AclOperation, AclResource, Authorizer};
 use super::principal::Requester;
@@ -44,6 +44,12 @@ impl<'a> Visibility<'a> {
     #[must_use]
     pub fn sees(&self, resource: AclResource<'_>) -> bool {
         self.sees_all || self.authorizer.sees(self.requester, AclOperation::Describe, resource)
+    }
+
+    /// The partitions of the topics that the requester may not describe.
+    pub fn hidden_partitions(&self) -> impl Iterator<Item = &PartitionImage> {
+        let hidden = self.image.topics().filter(|it| !self.sees(AclResource::Topic(it.name())));
+        hidden.flat_map(|topic| topic.partitions()).map(|(_, partition)| partition)
     }
 
     /// Whether the requester may see a metric with this label.

@@ -23,6 +23,7 @@ pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> B
         directories: directories(broker),
         observations: observations(broker).received(broker.clock.now()),
         long_transactions,
+        hidden_partitions: Vec::new(),
         repairs: Some(RepairCounts {
             scrubbed_bytes: damage.scrubbed_bytes.load(Ordering::Relaxed),
             scrub_passes: damage.scrub_passes.load(Ordering::Relaxed),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
-use milena_admin::health::{BrokerReport, NodeObservations};
+use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
 use milena_admin::status::StatusKind;
 use serde::Serialize;
@@ -32,6 +32,8 @@ pub fn filter(
         StatusKind::Health => edit(&json, |report: &mut BrokerReport| {
             hide_in_problems(view, &mut report.observations);
             report.long_transactions.retain(|id| view.sees(AclResource::TransactionalId(id)));
+            let degraded = view.hidden_partitions().filter_map(HiddenPartition::if_degraded);
+            report.hidden_partitions = degraded.take(HiddenPartition::LIMIT).collect();
         }),
         StatusKind::Observations => edit(&json, |problems| hide_in_problems(view, problems)),
         StatusKind::TopicRates => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {

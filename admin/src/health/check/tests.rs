@@ -10,6 +10,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestam
 use super::*;
 use crate::format::names::{Name, NameKind};
 use crate::health::catalog::MISSING_VOTERS;
+use crate::health::hidden_partition::HiddenPartition;
 use crate::health::observations::{HeldLetters, NodeObservations, SlowFollower};
 use crate::health::report::{BrokerReport, DirectoryReport};
 use crate::health::unavailable::UnavailableBroker;
@@ -319,4 +320,16 @@ fn fewer_nodes_than_expected_is_a_problem() {
     diagnosis.require(&MISSING_VOTERS, 5, 3);
     assert!(!diagnosis.healthy);
     assert_eq!(titles(&diagnosis), ["2 expected voters are missing"]);
+}
+
+#[test]
+fn a_degraded_partition_of_a_hidden_topic_counts_once() {
+    let (replicas, in_sync) = (vec![1, 2, 3], vec![1, 2]);
+    let hidden = HiddenPartition { leader: Some(1), replicas, in_sync, adding: Vec::new() };
+    let report = BrokerReport { hidden_partitions: vec![hidden], ..BrokerReport::default() };
+    let cluster = Cluster::healthy().with_report(1, report.clone()).with_report(2, report);
+    let diagnosis = ClusterHealthCheck::new(&cluster.survey).diagnose(cluster.quorum.as_ref());
+    assert!(!diagnosis.healthy);
+    let finding = &diagnosis.findings[0];
+    assert_eq!((finding.kind, finding.count), ("under-replicated partitions", 1));
 }
