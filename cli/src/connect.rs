@@ -162,7 +162,8 @@ impl Connect {
         self.limit().unwrap_or(REQUEST_TIMEOUT)
     }
 
-    fn limit(&self) -> Option<Duration> {
+    /// Returns `--timeout`, if it was given.
+    pub fn limit(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
 }

@@ -223,10 +223,8 @@ impl fmt::Display for ClientError {
             Self::Unwritable { api, why } => write!(f, "{api:?} cannot be sent: {why}"),
             Self::Refused { what, refused } => write!(f, "{what}: {refused}"),
             Self::NoSuchPartition { topic, partition, count } => {
-                write!(
-                    f,
-                    "topic {topic} has {count} partitions, so there is no partition {partition}"
-                )
+                let noun = if *count == 1 { "partition" } else { "partitions" };
+                write!(f, "topic {topic} has {count} {noun}, so there is no partition {partition}")
             }
             Self::GaveUp { what, after, last } => {
                 write!(f, "{what} within {after:?}")?;

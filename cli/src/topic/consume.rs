@@ -118,6 +118,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
             isolation,
             reset: reset(start, until)?,
             exits: arguments.exit,
+            has_timeout: arguments.connect.limit().is_some(),
             count: arguments.count.unwrap_or(u64::MAX),
         };
         return group_reader::read(&client, membership, &mut manner, out).await;
@@ -181,6 +182,11 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
         }
         if ends && consumer.is_at_end() {
             break;
+        }
+        match consumer.take_stall() {
+            Some(error) if ends && arguments.connect.limit().is_some() => return Err(error.into()),
+            Some(error) => print_failure(format_args!("{error}; still waiting")),
+            None => {}
         }
     }
     Ok(())

@@ -28,6 +28,8 @@ pub struct GroupReadOptions {
     pub reset: Reset,
     /// Whether to stop at the end of the assigned partitions.
     pub exits: bool,
+    /// Whether `--timeout` limits the wait for a partition that cannot be read, with `exits`.
+    pub has_timeout: bool,
     /// The number of records after which to stop.
     pub count: u64,
 }
@@ -102,6 +104,14 @@ async fn read_on(
         }
         if membership.exits && consumer.is_at_end() {
             break;
+        }
+        match consumer.take_stall() {
+            Some(error) if membership.exits && membership.has_timeout => {
+                commit(consumer, &mut done).await?;
+                return Err(error.into());
+            }
+            Some(error) => print_failure(format_args!("{error}; still waiting")),
+            None => {}
         }
     }
     commit(consumer, &mut done).await

@@ -88,11 +88,16 @@ struct AssignedPartition {
     is_stale: bool,
     /// Why the last attempt to read it failed.
     trouble: Option<ClientError>,
+    /// When `trouble` began, or was last reported as a stall.
+    failing_since: Instant,
 }
 
 impl AssignedPartition {
     /// Records an error and marks the leader for another lookup, since it may have changed.
     fn fail(&mut self, error: ClientError) {
+        if self.trouble.is_none() {
+            self.failing_since = Instant::now();
+        }
         self.is_stale = true;
         self.trouble = Some(error);
     }
@@ -152,6 +157,7 @@ impl Consumer {
             unplaced_at: Instant::now(),
             is_stale: false,
             trouble: None,
+            failing_since: Instant::now(),
         };
         self.partitions.insert(key, assigned);
     }
@@ -217,6 +223,22 @@ impl Consumer {
                     Isolation::ReadCommitted => position >= ends.last_stable_offset,
                 }
             })
+    }
+
+    /// Returns the error of a partition whose fetches have failed for the client's `patience`, at
+    /// most once per such period. [`Consumer::poll`] keeps retrying them without an error.
+    pub fn take_stall(&mut self) -> Option<ClientError> {
+        let (now, after) = (Instant::now(), self.client.options().patience);
+        self.partitions.iter_mut().find_map(|((topic, index), assigned)| {
+            let (offset, last) = (assigned.fetched?, assigned.trouble.as_ref()?);
+            if assigned.is_paused || now.duration_since(assigned.failing_since) < after {
+                return None;
+            }
+            let what = format!("offset {offset} of {topic}-{index} could not be read");
+            let last = Some(last.to_string());
+            assigned.failing_since = now;
+            Some(ClientError::GaveUp { what, after, last })
+        })
     }
 
     /// Waits up to `limit` for records; an empty result means that none came. Records of one

@@ -273,6 +273,11 @@ impl GroupConsumer {
         self.consumer.ends(topic, partition)
     }
 
+    /// As [`Consumer::take_stall`].
+    pub fn take_stall(&mut self) -> Option<ClientError> {
+        self.consumer.take_stall()
+    }
+
     /// Returns whether partitions are assigned and all have been read to the end of their logs, as
     /// of the last responses.
     #[must_use]

@@ -84,7 +84,8 @@ impl HttpRequestContext {
         match subject {
             Subject::Node => query_status(broker, node, &NodeHistoryQuery).await.ok()?,
             Subject::Group(group) => {
-                let samples = query_status(broker, node, &GroupHistoryQuery(group)).await.ok()??;
+                let samples =
+                    query_status(broker, node, &GroupHistoryQuery(group)).await.ok()??;
                 let is_visible =
                     samples.topics.iter().all(|topic| self.may_see(AclResource::Topic(topic)));
                 Some(if is_visible { samples } else { Samples::default() })

@@ -183,3 +183,15 @@ async fn a_start_that_is_not_found_is_reported() {
     assert!(reported.contains("partition 0 of topic t"), "{reported}");
     assert!(consumer.take_start_timeout().is_none(), "the error is returned once");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_stays_unreadable_is_reported_as_a_stall() {
+    let mut consumer = with_leaders(&[-1]);
+    consumer.assign("t", P0, Start::Offset(Offset(7)));
+    consumer.send_requests();
+    assert!(consumer.take_stall().is_none());
+    tokio::time::advance(consumer.client.options().patience).await;
+    let reported = consumer.take_stall().unwrap().to_string();
+    assert!(reported.contains("offset 7 of t-0"), "{reported}");
+    assert!(consumer.take_stall().is_none(), "it is reported once per period");
+}
