@@ -49,6 +49,9 @@ impl ShareGroup {
         let named: BTreeSet<&Text> = names.into_iter().flatten().collect();
         let waits = may_create && missing.values().any(|states| named.contains(&states.name));
         let mut step = ShareGroupStep::default();
+        if leaves || names.is_some() {
+            self.reject_superseded(&request.member_id, &mut step);
+        }
         if waits {
             let until = now.instant.plus(MAX_WAIT);
             self.volatile_state.waiting.push(WaitingMember { ticket, caller, request, until });
@@ -63,6 +66,16 @@ impl ShareGroup {
             self.create_states(missing, &mut step);
         }
         step
+    }
+
+    /// Rejects the delayed heartbeats of a member, which would later undo its newer one.
+    fn reject_superseded(&mut self, member_id: &Text, step: &mut ShareGroupStep) {
+        let is_superseded = |member: &mut WaitingMember| member.request.member_id == *member_id;
+        for member in self.volatile_state.waiting.extract_if(.., is_superseded) {
+            let message = "The member has sent a newer heartbeat.".to_owned();
+            let error = GroupError::new(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, message);
+            step.responses.push((member.ticket, Reply::ShareHeartbeat(error.to_share_response())));
+        }
     }
 
     /// Continues after the share coordinators have changed states.

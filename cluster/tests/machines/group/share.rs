@@ -344,6 +344,21 @@ fn a_member_joins_without_partitions_if_they_get_no_state() {
     assert_eq!(reported(&world.share(share_heartbeat("a", response.member_epoch))), of("t", &[0]));
 }
 
+/// A client whose request timed out may retry with other topics.
+#[test]
+fn a_delayed_heartbeat_does_not_undo_a_newer_subscription() {
+    let mut world = group(&[("u", 1)]);
+    let delayed = world.send_share(share_join("a", &["u"]));
+    world.effect();
+    let newer = world.share(share_join("a", &["absent"]));
+    let response = world.share_response(delayed).expect("the delayed heartbeat is rejected");
+    assert_eq!(response.error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    world.report(&[]);
+    world.pass(5_000);
+    let next = world.share(share_heartbeat("a", newer.member_epoch));
+    assert_eq!((next.error_code, reported(&next)), (ErrorCode::NONE, None));
+}
+
 /// A failover at the wrong moment must not leave partitions without a state.
 #[test]
 fn another_coordinator_creates_what_is_missing() {
