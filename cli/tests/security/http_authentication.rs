@@ -12,7 +12,7 @@ use milena_auth::rustls::ClientConfig;
 use milena_auth::sasl::scram::ScramMechanism;
 use milena_auth::tls::{CertificateStore, ClientTls, Identity, client_config};
 use milena_harness::milena;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{POLL_PAUSE, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call_as};
 use milena_protocol::api::alter_client_quotas::{
@@ -281,7 +281,7 @@ fn history_omits_what_the_protocol_would_deny() {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !has_lag(&rest, "mixed") {
         assert!(Instant::now() < deadline, "the lag was never sampled");
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep(POLL_PAUSE);
     }
     assert!(has_size(&rest));
 

@@ -159,7 +159,7 @@ impl FinishedSpan {
             let mut whole = self.message(span.id, span.parent, &span.name, self.began_at);
             whole["kind"] = json!(span.kind as i32);
             whole["attributes"] = json!(span.attributes);
-            whole["links"] = producers.clone().map(SpanId::to_message).collect();
+            whole["links"] = producers.clone().map(|id| id.to_message()).collect();
             if let Some(error) = &span.error {
                 whole["status"] = json!({ "code": FAILED, "message": error });
             }

@@ -42,7 +42,7 @@ impl SpanId {
 
     /// The fields `traceId` and `spanId`.
     #[must_use]
-    pub fn to_message(&self) -> Value {
+    pub fn to_message(self) -> Value {
         json!({ "traceId": format!("{:032x}", self.trace), "spanId": self.span_hex() })
     }
 }
