@@ -27,7 +27,7 @@ use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
 
-/// One broker. It dereferences to its [`Subsystems`].
+/// One broker. It dereferences to its `Subsystems`.
 ///
 /// The trait object hides them from the compiler, which would otherwise walk all their types to
 /// prove `Broker: Sync` in every async function that holds a broker.

@@ -5,7 +5,7 @@
 //! keeps its position in the connection's order.
 //!
 //! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
-//! not count as a sequence gap: see [`crate::request::rejected_batches`].
+//! not count as a sequence gap: see `request::rejected_batches`.
 
 pub mod batches;
 pub mod transaction_verification;

@@ -176,7 +176,7 @@ impl ConnectionQuotas {
     /// is subject only to its own limits.
     ///
     /// # Errors
-    /// [`TooManyConnections`], at once, if the address has reached its limit.
+    /// `TooManyConnections`, at once, if the address has reached its limit.
     pub async fn enter(
         self: &Arc<Self>,
         listener: &Arc<str>,

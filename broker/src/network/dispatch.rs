@@ -35,7 +35,7 @@ use crate::telemetry::stages;
 /// Reads the header of a frame, and checks that the API is served in this version.
 ///
 /// # Errors
-/// [`RequestRejection`] when the connection must be closed.
+/// `RequestRejection` when the connection must be closed.
 pub fn read_header(
     peer: &Arc<ConnectionPeer>,
     frame: Bytes,
@@ -84,7 +84,7 @@ pub fn is_served(request: &IncomingRequest) -> bool {
 /// Starts the handler of a request.
 ///
 /// # Errors
-/// [`RequestRejection`] when the connection must be closed.
+/// `RequestRejection` when the connection must be closed.
 pub fn start(
     broker: &Arc<Broker>,
     request: IncomingRequest,

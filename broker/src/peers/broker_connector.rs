@@ -48,7 +48,7 @@ impl BrokerConnector {
     /// Connects to a broker.
     ///
     /// # Errors
-    /// [`BrokerUnreachable`].
+    /// `BrokerUnreachable`.
     pub async fn dial(&self, broker: NodeId) -> Result<Connection, BrokerUnreachable> {
         let address = {
             let image = self.metadata.image();

@@ -242,7 +242,7 @@ impl Partition {
     }
 
     /// The number of its lock, as threads name it in
-    /// [`thread_work`](crate::system::thread_work).
+    /// `thread_work`.
     #[must_use]
     pub fn lock_number(&self) -> u32 {
         self.state.number()

@@ -292,7 +292,7 @@ impl RequestContext {
     /// Reads the body of a request.
     ///
     /// # Errors
-    /// [`RequestRejection::Malformed`] or [`RequestRejection::TooLarge`].
+    /// `RequestRejection::Malformed` or `RequestRejection::TooLarge`.
     pub fn decode<R: Request>(&self, mut body: Reader) -> Result<R, RequestRejection> {
         R::read(&mut body, self.version).map_err(|error| match error {
             DecodeError::TooMuchMemory => RequestRejection::TooLarge(R::KEY),

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::Timestamp;
 
-/// The wall clock, for timestamps of records and for retention. Timeouts use [`SteadyClock`].
+/// The wall clock, for timestamps of records and for retention. Timeouts use `SteadyClock`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WallClock;
 

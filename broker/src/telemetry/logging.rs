@@ -3,7 +3,7 @@
 //! error: an operator must act · warn: restricted, recovers by itself · info: life cycle · debug:
 //! per request.
 //!
-//! [`LoggerLevels`] changes the filter while the process runs.
+//! `LoggerLevels` changes the filter while the process runs.
 
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;

@@ -46,7 +46,7 @@ pub struct IssuedToken {
 /// recorded, or at `address`.
 ///
 /// # Errors
-/// [`TokenError`].
+/// `TokenError`.
 pub fn issue_token(
     files: &SecureFiles,
     address: Option<HostPort>,

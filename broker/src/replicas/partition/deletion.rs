@@ -26,7 +26,7 @@ impl Partition {
     /// new log start offset. Blocks.
     ///
     /// # Errors
-    /// [`DeleteRecordsError`]; nothing is deleted then.
+    /// `DeleteRecordsError`; nothing is deleted then.
     pub fn delete_records_before(&self, offset: Offset) -> Result<Offset, DeleteRecordsError> {
         let state = self.state.lock(Work::Delete);
         let cleanup = state.log.config().cleanup;

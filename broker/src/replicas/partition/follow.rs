@@ -64,7 +64,7 @@ impl Partition {
     }
 
     /// Applies the leader's fetch response to the log. After an error the next fetch backs off for
-    /// at most `longest_rest`. May block if [`is_costly`](super::super::follower_step::is_costly)
+    /// at most `longest_rest`. May block if `is_costly`
     /// returns true.
     pub fn take(
         &self,
