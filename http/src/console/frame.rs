@@ -11,7 +11,7 @@ pub use super::ui::{PageResult, long_text as cell, path_of};
 use crate::context::response_cache;
 
 /// How long a page waits for other nodes.
-pub const PATIENCE: Duration = response_cache::PATIENCE;
+pub const TIMEOUT: Duration = response_cache::TIMEOUT;
 
 /// A page without its content.
 #[derive(Clone, Debug, Default)]

@@ -24,7 +24,7 @@ use super::ui::command;
 use crate::context::body;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 use crate::rest::groups::alter::NewGroup;
 
 /// The maximum number of partitions in a table. Those with the highest lag are shown.
@@ -121,7 +121,7 @@ pub async fn show(at: HttpRequestContext, NameInPath(id): NameInPath) -> PageRes
             TIME_LIMIT.as_secs()
         ))
     })??;
-    let past = at.lag_series(&id, PATIENCE).await.points(Metric::Lag);
+    let past = at.lag_series(&id, TIMEOUT).await.points(Metric::Lag);
     let past: Vec<f64> = past.into_iter().map(|(_, lag)| lag).filter(|it| it.is_finite()).collect();
     // Several members of a share group may read a partition.
     let readers = |place: &TopicPartition| -> Vec<&GroupMember> {

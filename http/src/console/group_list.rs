@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::fields::ConsoleQuery;
 use super::frame::{
-    PATIENCE, PageFrame, PageResult, cell, last_page, number, pages, path_of, text_field,
+    PageFrame, PageResult, TIMEOUT, cell, last_page, number, pages, path_of, text_field,
 };
 use super::group::{GroupKind, GroupProgress, age};
 use crate::context::request_context::HttpRequestContext;
@@ -31,12 +31,12 @@ pub async fn show(
     at: HttpRequestContext,
     ConsoleQuery(query): ConsoleQuery<GroupListQuery>,
 ) -> PageResult {
-    let GroupListing { mut groups, missing } = at.list_all_groups(PATIENCE).await?;
+    let GroupListing { mut groups, missing } = at.list_all_groups(TIMEOUT).await?;
     groups.retain(|group| group.group.contains(query.search.trim()));
     let page = query.page.min(last_page(PAGE_SIZE, groups.len()));
     let shown = groups.iter().skip(page * PAGE_SIZE).take(PAGE_SIZE);
     let rows = join_all(shown.map(async |group| {
-        let progress = timeout(PATIENCE, GroupProgress::of(&at, &group.group)).await;
+        let progress = timeout(TIMEOUT, GroupProgress::of(&at, &group.group)).await;
         (&group.group, &group.state, GroupKind::of(&group.kind), progress.ok().and_then(Result::ok))
     }));
     let rows = rows.await;

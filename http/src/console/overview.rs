@@ -18,7 +18,7 @@ use super::ui::{
     section, stats, user_link,
 };
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 use crate::monitoring::topic_throughput::ClusterRates;
 
 /// The number of topics in the list of the busiest.
@@ -27,8 +27,8 @@ const BUSIEST_TOPICS: usize = 5;
 /// Shows the findings of `milena cluster health`, and the size and traffic of the cluster.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let (diagnosis, survey, series, rates) = tokio::join!(
-        context.diagnose(PATIENCE),
-        context.query_brokers(PATIENCE),
+        context.diagnose(TIMEOUT),
+        context.query_brokers(TIMEOUT),
         context.cluster_series(SERIES_TIMEOUT),
         context.topic_rates(),
     );

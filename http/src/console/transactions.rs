@@ -21,7 +21,7 @@ use super::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::{CachedResponse, PATIENCE};
+use crate::context::response_cache::{CachedResponse, TIMEOUT};
 
 /// The maximum number of transactions that each coordinator describes.
 const MAX_DESCRIBED: usize = 500;
@@ -48,7 +48,7 @@ async fn of_coordinator(
             silent_for: None,
         };
     }
-    context.nodes.transactions.ask(node, PATIENCE, move || query(caller.clone(), node)).await
+    context.nodes.transactions.ask(node, TIMEOUT, move || query(caller.clone(), node)).await
 }
 
 /// Shows the transactions.

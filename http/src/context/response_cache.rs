@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How long a page waits for a response.
-pub const PATIENCE: Duration = Duration::from_millis(80);
+pub const TIMEOUT: Duration = Duration::from_millis(80);
 /// How long a page waits for data that another node may have to read from disk.
 pub const RECORDS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time after which a node counts as unresponsive rather than slow.
@@ -161,7 +161,7 @@ mod tests {
         let (hang, asked) = (watch::Sender::new(false), Arc::new(AtomicU32::new(0)));
         let ask = || {
             let (hang, asked) = (hang.subscribe(), asked.clone());
-            answers.ask(7, PATIENCE, move || {
+            answers.ask(7, TIMEOUT, move || {
                 let (mut hang, number) = (hang.clone(), asked.fetch_add(1, Ordering::Relaxed));
                 async move {
                     hang.wait_for(|hangs| !hangs).await.ok()?;

@@ -12,7 +12,7 @@ use milena_protocol::partition::TopicPartition;
 
 use crate::context::known_nodes::ReplicaSizes;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// The maximum number of partitions whose progress is measured.
 const MAX_MEASURED: usize = 2_000;
@@ -113,7 +113,7 @@ impl HttpRequestContext {
         let partitions: Arc<[_]> = moving.map(|one| (one.topic.clone(), one.partition)).collect();
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
             let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());
-            let last = self.nodes.sizes.ask(node, PATIENCE, move || {
+            let last = self.nodes.sizes.ask(node, TIMEOUT, move || {
                 let (admin, partitions) = (admin.clone(), partitions.clone());
                 async move { admin.replica_sizes(node, &partitions).await.ok() }
             });

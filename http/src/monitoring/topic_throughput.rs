@@ -8,7 +8,7 @@ use milena_broker::monitoring::{TopicRate, TopicRatesQuery, TopicSizesQuery, que
 use milena_protocol::ids::NodeId;
 
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// The rates of topics, and the nodes missing from them.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl HttpRequestContext {
         }
         let requests = self.live_brokers().into_iter().map(|node| {
             let broker = self.broker.clone();
-            self.nodes.topic_sizes.ask(node, PATIENCE, move || {
+            self.nodes.topic_sizes.ask(node, TIMEOUT, move || {
                 let broker = broker.clone();
                 async move { query_status(&broker, node, &TopicSizesQuery).await.ok() }
             })
@@ -70,7 +70,7 @@ impl HttpRequestContext {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
             let (at, node) = (self.clone(), *node);
-            self.nodes.rates.ask(node, PATIENCE, move || {
+            self.nodes.rates.ask(node, TIMEOUT, move || {
                 let at = at.clone();
                 async move { query_status(&at.broker, node, &TopicRatesQuery).await.ok()? }
             })

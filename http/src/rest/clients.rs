@@ -14,7 +14,7 @@ use crate::context::error::Failure;
 use crate::context::path::{ClientPath, ClusterPath, ClusterRequest};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, encode_path_segment};
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// The clients of all nodes that respond, and the nodes that do not.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl HttpRequestContext {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
             let (at, node) = (self.clone(), *node);
-            self.nodes.clients.ask(node, PATIENCE, move || {
+            self.nodes.clients.ask(node, TIMEOUT, move || {
                 let at = at.clone();
                 async move { query_status(&at.broker, node, &ClientsQuery).await.ok()? }
             })
@@ -53,7 +53,7 @@ impl HttpRequestContext {
         let query = ClientQuery(client);
         let nodes = self.live_brokers();
         let asked =
-            nodes.iter().map(|node| timeout(PATIENCE, query_status(&self.broker, *node, &query)));
+            nodes.iter().map(|node| timeout(TIMEOUT, query_status(&self.broker, *node, &query)));
         let responses = join_all(asked).await.into_iter().filter_map(|it| it.ok()?.ok()?);
         let (mut details, view) = (merge_details(responses), self.visibility());
         details.iter_mut().for_each(|client| hide_in_client_details(&view, client));

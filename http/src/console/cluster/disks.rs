@@ -13,7 +13,7 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 fn used_fraction(directory: &DirectoryReport) -> Option<f64> {
     let (free, total) = (directory.free_bytes? as f64, directory.total_bytes? as f64);
@@ -33,7 +33,7 @@ fn known_size(bytes: Option<u64>) -> String {
 /// Shows the disks.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http(DISKS), DESCRIBE_CLUSTER)?;
-    let reports = context.query_brokers(PATIENCE).await?;
+    let reports = context.query_brokers(TIMEOUT).await?;
     let directories = || reports.directories().map(|(_, directory)| directory);
     let offline = directories().filter(|directory| directory.is_offline).count();
     let least_free = directories().filter_map(|it| it.free_bytes).min();

@@ -22,7 +22,7 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 use crate::monitoring::reassignment_jobs::Migrations;
 use crate::rest::brokers::broker_not_found;
 
@@ -36,7 +36,7 @@ pub async fn show(
     context.check(RequestedApi::Http("/console/nodes/{id}"), DESCRIBE_CLUSTER)?;
     let node = NodeId(id);
     let (reports, series) =
-        tokio::join!(context.query_brokers(PATIENCE), context.broker_series(node, SERIES_TIMEOUT));
+        tokio::join!(context.query_brokers(TIMEOUT), context.broker_series(node, SERIES_TIMEOUT));
     let reports = reports?;
     let brokers = BrokerRow::all(&context, &reports).await?;
     let row = brokers.into_iter().find(|row| row.broker.node_id == node);

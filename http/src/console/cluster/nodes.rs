@@ -18,7 +18,7 @@ use crate::console::ui::{
 use crate::context::error::Failure;
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// A broker with its state and load.
 pub struct BrokerRow {
@@ -77,7 +77,7 @@ impl BrokerRow {
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http("/console/nodes"), DESCRIBE_CLUSTER)?;
     let (reports, quorum) =
-        tokio::join!(context.query_brokers(PATIENCE), context.known_quorum(PATIENCE));
+        tokio::join!(context.query_brokers(TIMEOUT), context.known_quorum(TIMEOUT));
     let brokers = BrokerRow::all(&context, &reports?).await?;
     let online = brokers.iter().filter(|row| row.is_online).count();
     let summary = format!("{online} of {} online", count(brokers.len(), "broker"));

@@ -16,7 +16,7 @@ use crate::console::ui::{
 };
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// How many of a broker's replicas are in sync.
 #[derive(Clone, Copy, Default)]
@@ -28,7 +28,7 @@ struct CatchUp {
 /// Shows the repairs.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     context.check(RequestedApi::Http(REPAIRS), DESCRIBE_CLUSTER)?;
-    let reports = context.query_brokers(PATIENCE).await?;
+    let reports = context.query_brokers(TIMEOUT).await?;
     let mut damage: Vec<(NodeId, &DamageReport)> = Vec::new();
     for (node, report) in &reports.reports {
         damage.extend(report.observations.damaged_ranges.iter().map(|range| (*node, range)));

@@ -19,7 +19,7 @@ use crate::console::ui::{
 };
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 /// How long the page waits for the offsets of all groups.
 const TIME_LIMIT: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub async fn show(
 ) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let deadline = Instant::now() + TIME_LIMIT;
-    let listing = context.list_all_groups(PATIENCE).await?;
+    let listing = context.list_all_groups(TIMEOUT).await?;
     let (mut rows, mut checked) = (Vec::new(), 0);
     for groups in listing.groups.chunks(CONCURRENT_GROUPS) {
         if Instant::now() >= deadline {

@@ -18,7 +18,7 @@ use crate::console::fields::NameInPath;
 use crate::console::ui::format::{NONE, count, number, size};
 use crate::console::ui::{ButtonStyle, FormInput, PageResult, Table, TableQuery, command, section};
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::PATIENCE;
+use crate::context::response_cache::TIMEOUT;
 
 struct PartitionRow<'a> {
     index: PartitionIndex,
@@ -53,7 +53,7 @@ pub async fn show(
         .number("Size on this node")
         .sort("size", |row| row.local_bytes.unwrap_or(0).into());
     let visible = table.visible().map(|row| (name.clone(), row.index)).collect();
-    let ranges = OffsetRanges::of(&context.broker, visible, PATIENCE).await;
+    let ranges = OffsetRanges::of(&context.broker, visible, TIMEOUT).await;
     let path = topic_path(&name);
     let table = table.render(|row| cells(&path, row, ranges.get(&(name.clone(), row.index))));
     let reassign = start_form(&context, &name, &FormInput::default())
