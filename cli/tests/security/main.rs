@@ -5,6 +5,7 @@ mod audit;
 mod audit_topic;
 mod certificate_files;
 mod cluster_encryption;
+mod console_access;
 mod delegation_tokens;
 mod http_authentication;
 mod nodes;

@@ -91,7 +91,22 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/console/migrations/stop", post(erased!(reassignment_job::stop)))
         .route("/console/migrations/undo", post(erased!(reassignment_job::revert)))
         .route("/console/clients", get(erased!(clients::show)))
-        .route("/console/access", get(erased!(access::show)))
+        .route("/console/access", get(erased!(access::acls::show)))
+        .route("/console/access/acls", post(erased!(access::grant::submit)))
+        .route("/console/access/acls/add", post(erased!(access::acl_entry::add)))
+        .route("/console/access/acls/remove", post(erased!(access::acl_entry::remove)))
+        .route("/console/access/explain", get(erased!(access::explain::show)))
+        .route(
+            "/console/access/users",
+            get(erased!(access::users::show)).post(erased!(access::users::create)),
+        )
+        .route("/console/access/users/password", post(erased!(access::users::change_password)))
+        .route("/console/access/users/remove", post(erased!(access::users::remove)))
+        .route(
+            "/console/access/quotas",
+            get(erased!(access::quotas::show)).post(erased!(access::quotas::set)),
+        )
+        .route("/console/access/quotas/remove", post(erased!(access::quotas::remove)))
         .route("/console/assets/{name}", get(erased!(assets::serve)))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
 }

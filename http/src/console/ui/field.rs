@@ -49,6 +49,11 @@ impl Field {
         Self::new(name, label, Control::Input("text"))
     }
 
+    /// Creates a password field. Its value is never sent back to the browser.
+    pub fn password(name: &str, label: &str) -> Self {
+        Self::new(name, label, Control::Input("password"))
+    }
+
     /// Creates a multi-line text field in a monospaced font.
     pub fn text_area(name: &str, label: &str) -> Self {
         Self::new(name, label, Control::TextArea)
@@ -133,10 +138,11 @@ impl Field {
         html! {
             @match &self.control {
                 Control::Input(kind) => {
-                    input id=(id) type=(kind) name=(name) value=(value)
+                    @let is_secret = *kind == "password";
+                    input id=(id) type=(kind) name=(name) value=[(!is_secret).then_some(value)]
                         placeholder=[placeholder] required[self.is_required] spellcheck="false"
-                        autocomplete="off" autocapitalize="off"
-                        aria-describedby=(notes) aria-invalid=[invalid];
+                        autocomplete=(if is_secret { "new-password" } else { "off" })
+                        autocapitalize="off" aria-describedby=(notes) aria-invalid=[invalid];
                 }
                 // Browsers drop the first line break of a text area.
                 Control::TextArea => {
