@@ -269,7 +269,7 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Unsupported`] if there is none.
     pub fn version_of<R: Request>(&self) -> Result<i16, ClientError> {
-        let theirs = self.served(R::KEY);
+        let theirs = self.versions.get(&R::NUMBER).copied();
         theirs
             .and_then(|theirs| highest_common_version(R::VERSIONS, theirs))
             .ok_or_else(|| self.unsupported::<R>())
@@ -281,7 +281,7 @@ impl Connection {
             address: self.address().to_owned(),
             api: R::KEY,
             ours: R::VERSIONS,
-            theirs: self.served(R::KEY),
+            theirs: self.versions.get(&R::NUMBER).copied(),
         }
     }
 
@@ -326,7 +326,7 @@ impl Connection {
             let mut writer = Writer::new();
             writer.plain().extend_from_slice(&[0; 4]);
             let header = RequestHeader {
-                api_key: R::KEY.number(),
+                api_key: R::NUMBER,
                 api_version: version,
                 correlation_id,
                 client_id: Some(self.options.client_id.as_str().into()),

@@ -112,7 +112,7 @@ async fn ask<R: Request>(
 fn encode_request<R: Request>(context: &RequestContext, request: &R) -> Result<Bytes, ErrorCode> {
     let mut writer = Writer::new();
     let header = RequestHeader {
-        api_key: R::KEY.number(),
+        api_key: R::NUMBER,
         api_version: context.version,
         correlation_id: context.correlation_id,
         client_id: Some(context.client_id.clone()),

@@ -183,7 +183,7 @@ impl FlightRecorder {
         }
         let came_at = context.received_at.saturating_duration_since(self.began);
         let came_at = came_at.as_secs() * 1_000 + u64::from(came_at.subsec_millis());
-        let api = context.api.index() as u8;
+        let api = context.api.number() as u8;
         let came_at = came_at & ((1 << API_SHIFT) - 1);
         let mark = RequestMark(u64::from(api) << API_SHIFT | came_at).at(Stage::Running);
         connection.set(Some(mark));
@@ -238,7 +238,7 @@ impl FlightRecorder {
                 };
                 let came_at_ms = word & ((1 << API_SHIFT) - 1);
                 Some(OpenRequest {
-                    api: ApiKey::from_index(usize::from((word >> API_SHIFT) as u8))?,
+                    api: ApiKey::from_number(i16::from((word >> API_SHIFT) as u8))?,
                     client: connection.client.get().cloned().unwrap_or_default(),
                     stage,
                     age: Duration::from_millis(now_ms.saturating_sub(came_at_ms)),

@@ -73,7 +73,7 @@ pub fn advertised(broker: &Broker, scope: ListenerScope, version: i16) -> ApiVer
     let api_keys = api_table::served()
         .filter(|api| api.is_served_on(scope))
         .map(|api| ApiVersion {
-            api_key: api.key.number(),
+            api_key: api.number,
             min_version: api.advertised.min,
             max_version: api.advertised.max,
         })

@@ -64,15 +64,15 @@ pub async fn send(
     request: IncomingRequest,
     is_unfiltered: bool,
 ) -> Result<RelayOutcome, RequestRejection> {
-    let IncomingRequest { context, key, body } = request;
+    let IncomingRequest { context, number, body, .. } = request;
     let caller = Caller { broker, context: &context, is_unfiltered };
     macro_rules! relay_one_of {
         ($($request:ty),* $(,)?) => {
-            match key {
-                $(<$request as Request>::KEY => {
+            match number {
+                $(<$request as Request>::NUMBER => {
                     Ok(caller.relay(to, context.decode::<$request>(body)?).await)
                 })*
-                other => Err(RequestRejection::UnknownApi(other.number())),
+                other => Err(RequestRejection::UnknownApi(other)),
             }
         };
     }

@@ -105,7 +105,7 @@ impl SaslLogin {
         image: &MetadataImage,
         request: IncomingRequest,
     ) -> Result<LoginStep, RequestRejection> {
-        let IncomingRequest { context, key, body } = request;
+        let IncomingRequest { context, key, body, .. } = request;
         match key {
             ApiKey::SaslHandshake => {
                 let request = context.decode::<SaslHandshakeRequest>(body)?;

@@ -22,7 +22,7 @@ use milena_protocol::message::Message;
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
-use crate::handlers::{api_versions, envelope, fetch, share_state};
+use crate::handlers::{api_versions, describe_node_status, envelope, fetch, share_state};
 use crate::request::api_table::{self, RespondingNode};
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
@@ -43,8 +43,7 @@ pub fn read_header(
     let frame_bytes = frame.len();
     let mut body = Reader::of_request(frame);
     let header = RequestHeader::read(&mut body).map_err(RequestRejection::Malformed)?;
-    let api = ApiKey::from_number(header.api_key)
-        .and_then(api_table::find)
+    let api = api_table::find_by_number(header.api_key)
         .filter(|api| peer.is_forwarded || api.is_served_on(peer.scope))
         .ok_or(RequestRejection::UnknownApi(header.api_key))?;
     // An unknown ApiVersions version gets a response, from which the client learns the supported
@@ -62,13 +61,13 @@ pub fn read_header(
         received_at: Instant::now(),
         frame_bytes,
     };
-    Ok(IncomingRequest { context, key: api.key, body })
+    Ok(IncomingRequest { context, key: api.key, number: api.number, body })
 }
 
 /// Waits until this node serves clients. Requests for the controller do not wait, because the node
 /// needs the quorum to become ready.
 pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
-    let is_for_controllers = api_table::find(request.key)
+    let is_for_controllers = api_table::find_by_number(request.number)
         .is_some_and(|api| api.is_served_on(ListenerScope::Controllers));
     if !is_for_controllers {
         broker.readiness.ready().await;
@@ -78,7 +77,8 @@ pub async fn wait_until_ready(broker: &Broker, request: &IncomingRequest) {
 /// Whether the API of a request is served in its version.
 #[must_use]
 pub fn is_served(request: &IncomingRequest) -> bool {
-    api_table::find(request.key).is_some_and(|api| api.versions.contains(request.context.version))
+    api_table::find_by_number(request.number)
+        .is_some_and(|api| api.versions.contains(request.context.version))
 }
 
 /// Starts the handler of a request.
@@ -123,6 +123,9 @@ macro_rules! start_handler {
             broker: &Arc<Broker>,
             request: IncomingRequest,
         ) -> Result<StartedRequest, RequestRejection> {
+            if request.number == api_table::NODE_STATUS.number {
+                return respond_later(broker, request, describe_node_status::handle);
+            }
             match request.key {
                 $(<api::$module::$request as Request>::KEY => {
                     call!($start::<api::$module::$request>(broker, request $(, $($handler)*)?))
@@ -302,7 +305,7 @@ fn start_forwarded(
     frame: Bytes,
 ) -> Result<StartedRequest, ErrorCode> {
     let request = read_header(client, frame).map_err(|_| ErrorCode::UNSUPPORTED_VERSION)?;
-    let is_forwarded = api_table::find(request.key)
+    let is_forwarded = api_table::find_by_number(request.number)
         .is_some_and(|api| api.handled_by == RespondingNode::ActiveController);
     if !is_forwarded {
         return Err(ErrorCode::INVALID_REQUEST);

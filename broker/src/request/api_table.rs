@@ -3,6 +3,7 @@
 //! A row determines the accepted and advertised versions, the node that responds, the handler that
 //! `dispatch` runs, and the entry in `docs/protocol-support.md`.
 
+use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::message::{Message, Versions};
 
@@ -246,8 +247,6 @@ macro_rules! with_api_rows {
             => respond_later(streams_group_topology_description_update::handle);
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
             => respond_later(unregister_controller::handle);
-        describe_node_status::DescribeNodeStatusRequest 0..=0, Broker, [Describe Cluster]
-            => respond_later(describe_node_status::handle);
     } not_served {
         // Apache Kafka 4 does not have them either.
         LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
@@ -259,6 +258,8 @@ pub(crate) use with_api_rows;
 #[derive(Debug)]
 pub struct ServedApi {
     pub key: ApiKey,
+    /// The key on the wire.
+    pub number: i16,
     /// The versions that are accepted.
     pub versions: Versions,
     pub advertised: Versions,
@@ -313,6 +314,7 @@ macro_rules! find {
                     );
                     &ServedApi {
                         key: <api::$module::$request as Request>::KEY,
+                        number: <api::$module::$request as Request>::NUMBER,
                         versions: Versions { min: $min, max: $max },
                         advertised: Versions { min: [$($advertised_min,)? $min][0], max: $max },
                         handled_by: RespondingNode::$node,
@@ -326,9 +328,28 @@ macro_rules! find {
 }
 with_api_rows!(find);
 
+/// The row of DescribeNodeStatus, which has no `ApiKey` of its own.
+pub const NODE_STATUS: &ServedApi = &ServedApi {
+    key: DescribeNodeStatusRequest::KEY,
+    number: DescribeNodeStatusRequest::NUMBER,
+    versions: <DescribeNodeStatusRequest as Message>::VERSIONS,
+    advertised: <DescribeNodeStatusRequest as Message>::VERSIONS,
+    handled_by: RespondingNode::Broker,
+    permissions: &[(AclOperation::Describe, AclResourceType::Cluster)],
+};
+
+/// The row of the API with this key on the wire; none if it is not served.
+#[must_use]
+pub fn find_by_number(number: i16) -> Option<&'static ServedApi> {
+    if number == NODE_STATUS.number {
+        return Some(NODE_STATUS);
+    }
+    ApiKey::from_number(number).and_then(find)
+}
+
 /// All APIs that are served, in the order of their keys.
 pub fn served() -> impl Iterator<Item = &'static ServedApi> {
-    ApiKey::all().filter_map(find)
+    ApiKey::all().filter_map(find).chain([NODE_STATUS])
 }
 
 #[cfg(test)]
@@ -369,10 +390,12 @@ mod tests {
     fn protocol_support_is_written_down() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol-support.md");
         let mut page = HEAD.to_owned();
-        for key in api::ALL.iter().map(|api| api.key).chain([ApiKey::DescribeNodeStatus]) {
+        for key in api::ALL.iter().map(|api| api.key) {
             let columns = find(key).map_or_else(|| "not yet | | | ".to_owned(), row);
             page.push_str(&format!("| {} | {:?} | {columns} |\n", key.number(), key));
         }
+        let (number, columns) = (NODE_STATUS.number, row(NODE_STATUS));
+        page.push_str(&format!("| {number} | DescribeNodeStatus | {columns} |\n"));
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path, &page).unwrap();
         }

@@ -188,6 +188,8 @@ pub struct IncomingRequest {
     /// The request's details other than its body.
     pub context: RequestContext,
     pub key: ApiKey,
+    /// The key on the wire, which tells DescribeNodeStatus from DescribeCluster.
+    pub number: i16,
     /// The body, not yet decoded.
     pub body: Reader,
 }

@@ -22,7 +22,7 @@ const MAX_COUNTED_TOPICS: usize = 10_000;
 /// Topics whose counters are in a scrape.
 pub const MAX_TOPICS: usize = 1_000;
 
-/// The number of API slots: more than the highest [`ApiKey::index`].
+/// The number of API slots: more than the highest [`ApiKey::number`].
 const API_SLOTS: usize = 128;
 
 /// Upper bounds of the buckets for request durations, in microseconds.
@@ -353,7 +353,7 @@ impl NodeCounters {
     /// The counters of one API.
     #[must_use]
     pub fn api(&self, key: ApiKey) -> Option<&ApiCounts> {
-        self.apis.get(key.index())
+        self.apis.get(key.number() as usize)
     }
 
     /// The counters of all topics together.

@@ -13,7 +13,7 @@ use milena_client::admin::Admin;
 use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
-use milena_protocol::api::ApiKey;
+use milena_protocol::api::Request;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::ids::NodeId;
 use tempfile::TempDir;
@@ -116,7 +116,7 @@ async fn proxy_without_status_api(listener: TcpListener, node: String) -> std::i
     let (mut from_client, mut to_client) = listener.accept().await?.0.into_split();
     let (mut from_node, mut to_node) = TcpStream::connect(node).await?.into_split();
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_node).await });
-    let [high, low] = ApiKey::DescribeNodeStatus.number().to_be_bytes();
+    let [high, low] = DescribeNodeStatusRequest::NUMBER.to_be_bytes();
     loop {
         let mut response = vec![0; from_node.read_u32().await? as usize];
         from_node.read_exact(&mut response).await?;

@@ -2,7 +2,7 @@
 
 use milena_broker::api::api_table;
 
-use crate::cases::{Case, Need, Rejection, cases};
+use crate::cases::{Case, Need, Rejection, named_cases};
 
 const HEAD: &str = "# Permissions required by each API
 
@@ -25,14 +25,15 @@ pub fn page() -> String {
     let mut page = HEAD.to_owned();
     for api in api_table::served() {
         let mut rows: Vec<String> = Vec::new();
-        for case in cases(api.key) {
+        let (name, cases) = named_cases(api);
+        for case in cases {
             let new = case.needs.iter().map(|need| row(&case, need));
             // Several versions of a request mostly require the same permissions.
             let new: Vec<String> = new.filter(|row| !rows.contains(row)).collect();
             rows.extend(new);
         }
         for row in rows {
-            page.push_str(&format!("| {} | {:?} | {row} |\n", api.key.number(), api.key));
+            page.push_str(&format!("| {} | {name} | {row} |\n", api.number));
         }
     }
     page

@@ -28,7 +28,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 use milena_storage::LogOffsets;
 
-use cases::{Case, Names, OFFSET_TOPIC, Rejection, cases, share_groups};
+use cases::{Case, Names, OFFSET_TOPIC, Rejection, cases, named_cases, share_groups};
 use node::{Permission, RunningNode};
 use response::{errors, is_denial};
 
@@ -323,7 +323,7 @@ fn each_api_needs_the_documented_permissions_and_no_others() {
     let mut fixture = Fixture { existing: prepare(&node), unused: 0 };
     let mut all_faults = Vec::new();
     for api in api_table::served() {
-        let cases = cases(api.key);
+        let (name, cases) = named_cases(api);
         let mut found = Vec::new();
         if cases.is_empty() {
             found.push("has no case here".to_owned());
@@ -334,7 +334,7 @@ fn each_api_needs_the_documented_permissions_and_no_others() {
         if documented != needed {
             found.push(format!("needs {needed:?}, its row has {documented:?}"));
         }
-        let everything = format!("all-for-{:?}", api.key);
+        let everything = format!("all-for-{name}");
         node.allow(&everything, api.permissions);
         join(&node);
         for case in &cases {
@@ -350,7 +350,7 @@ fn each_api_needs_the_documented_permissions_and_no_others() {
             }
             found.extend(faults(&node, case, &mut fixture, (&everything, api.permissions)));
         }
-        all_faults.extend(found.into_iter().map(|fault| format!("{:?} {fault}", api.key)));
+        all_faults.extend(found.into_iter().map(|fault| format!("{name} {fault}")));
     }
     assert!(all_faults.is_empty(), "{}", all_faults.join("\n"));
 }

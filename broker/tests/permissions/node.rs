@@ -174,7 +174,7 @@ impl Client<'_> {
 pub fn frame<R: Request>(version: i16, request: &R) -> Bytes {
     let mut writer = Writer::new();
     let header = RequestHeader {
-        api_key: R::KEY.number(),
+        api_key: R::NUMBER,
         api_version: version,
         correlation_id: 1,
         client_id: Some("permissions".into()),

@@ -40,10 +40,10 @@ impl ApiProber {
     where
         R: Request<Response: Debug> + Default,
     {
-        let advertised = self.advertised[&R::KEY.number()];
+        let advertised = self.advertised[&R::NUMBER];
         // Produce is advertised in versions that are not served.
         let versions = advertised.min.max(R::VERSIONS.min)..=advertised.max;
-        self.requested.push(R::KEY.number());
+        self.requested.push(R::NUMBER);
         let ask = |version| {
             let mut request = R::default();
             fill(&mut request, version);

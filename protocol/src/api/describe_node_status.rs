@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::request;
+use super::{ApiKey, Request};
 use crate::codec::Text;
 use crate::error_code::ErrorCode;
 use crate::message;
@@ -31,4 +31,9 @@ message! {
     }
 }
 
-request!(DescribeNodeStatus, DescribeNodeStatusRequest => DescribeNodeStatusResponse);
+impl Request for DescribeNodeStatusRequest {
+    // `ApiKey` is exhaustive, so a variant of its own would break the matches of its users.
+    const KEY: ApiKey = ApiKey::DescribeCluster;
+    const NUMBER: i16 = 24_000;
+    type Response = DescribeNodeStatusResponse;
+}

@@ -3,6 +3,8 @@
 //! Frame: `int32` length, header, body. In header version 2 the client id is still a non-compact
 //! string, so the header is decoded by hand instead of being declared as a flexible message.
 
+use super::describe_node_status::DescribeNodeStatusRequest;
+use super::{ApiKey, Request};
 use crate::codec::{Context, DecodeError, Nullable, Reader, Text, Wire, Writer};
 
 /// The header of a request, version 1, or 2 with tagged fields.
@@ -44,8 +46,11 @@ impl RequestHeader {
         let api_version = i16::decode(reader, PLAIN)?;
         let correlation_id = i32::decode(reader, PLAIN)?;
         let client_id = Text::decode_nullable(reader, PLAIN)?;
-        let header_version = super::key::ApiKey::from_number(api_key)
-            .map_or(1, |key| key.request_header_version(api_version));
+        let key = match api_key {
+            DescribeNodeStatusRequest::NUMBER => Some(DescribeNodeStatusRequest::KEY),
+            _ => ApiKey::from_number(api_key),
+        };
+        let header_version = key.map_or(1, |key| key.request_header_version(api_version));
         if header_version >= 2 {
             reader.tagged_fields(|_, _| Ok(false))?;
         }

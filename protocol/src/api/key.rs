@@ -99,8 +99,6 @@ pub enum ApiKey {
     DeleteShareGroupOffsets = 92,
     StreamsGroupTopologyDescriptionUpdate = 93,
     UnregisterController = 94,
-    /// Milena's own API, far from the numbers that Kafka assigns.
-    DescribeNodeStatus = 24_000,
 }
 
 /// Every API with its first flexible version; `i16::MAX` if it has none.
@@ -200,7 +198,6 @@ const TABLE: &[(ApiKey, i16)] = &[
     (ApiKey::DeleteShareGroupOffsets, 0),
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, 0),
     (ApiKey::UnregisterController, 0),
-    (ApiKey::DescribeNodeStatus, 0),
 ];
 
 impl ApiKey {
@@ -212,25 +209,7 @@ impl ApiKey {
     /// Returns the API with this number.
     #[must_use]
     pub fn from_number(number: i16) -> Option<Self> {
-        if number == Self::DescribeNodeStatus.number() {
-            return Some(Self::DescribeNodeStatus);
-        }
-        Self::from_index(usize::try_from(number).ok()?).filter(|key| key.number() == number)
-    }
-
-    /// Returns the position in [`ApiKey::all`], which is small enough to index a table.
-    #[must_use]
-    pub const fn index(self) -> usize {
-        match self {
-            Self::DescribeNodeStatus => TABLE.len() - 1,
-            _ => self as usize,
-        }
-    }
-
-    /// Returns the API at this position in [`ApiKey::all`].
-    #[must_use]
-    pub fn from_index(index: usize) -> Option<Self> {
-        TABLE.get(index).map(|row| row.0)
+        usize::try_from(number).ok().and_then(|index| TABLE.get(index)).map(|row| row.0)
     }
 
     /// Returns the number used on the wire.
@@ -242,7 +221,7 @@ impl ApiKey {
     /// Returns the request header version for a version of this API.
     #[must_use]
     pub fn request_header_version(self, version: i16) -> i16 {
-        let flexible = TABLE.get(self.index()).is_some_and(|row| version >= row.1);
+        let flexible = TABLE.get(self as usize).is_some_and(|row| version >= row.1);
         if flexible { 2 } else { 1 }
     }
 }
@@ -255,10 +234,10 @@ mod tests {
     #[test]
     fn table_is_in_the_order_of_the_numbers() {
         for (index, key) in ApiKey::all().enumerate() {
-            assert_eq!(key.index(), index);
+            assert_eq!(key.number() as usize, index);
             assert_eq!(ApiKey::from_number(key.number()), Some(key));
         }
-        assert_eq!(ApiKey::all().count(), 96);
+        assert_eq!(ApiKey::all().count(), 95);
         assert_eq!(ApiKey::from_number(95), None);
         assert_eq!(ApiKey::from_number(-1), None);
     }

@@ -5,8 +5,10 @@ use crate::message::Message;
 
 /// A request with its response type.
 pub trait Request: Message {
-    /// The API's key.
+    /// The API's key. An API that only Milena has names the API that it is counted as.
     const KEY: ApiKey;
+    /// The key on the wire. It differs from `KEY` only for an API that only Milena has.
+    const NUMBER: i16 = Self::KEY.number();
     /// The response type, in the same version.
     type Response: Message;
 }

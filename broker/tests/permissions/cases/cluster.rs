@@ -21,7 +21,6 @@ use milena_protocol::api::broker_registration::BrokerRegistrationRequest;
 use milena_protocol::api::controller_registration::ControllerRegistrationRequest;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
 use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
-use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::describe_quorum::DescribeQuorumRequest;
 use milena_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersTopicPartitions};
 use milena_protocol::api::end_quorum_epoch::EndQuorumEpochRequest;
@@ -51,9 +50,6 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
                 ..Default::default()
             };
             vec![Case::new(4, request)]
-        }
-        ApiKey::DescribeNodeStatus => {
-            administration((Describe, Cluster), |_| DescribeNodeStatusRequest::default())
         }
         ApiKey::DescribeLogDirs => {
             administration((Describe, Cluster), |_| DescribeLogDirsRequest::default())

@@ -13,8 +13,10 @@ mod users;
 
 use std::fmt::Debug;
 
-use milena_broker::access::AclOperation::ClusterAction;
+use milena_broker::access::AclOperation::{ClusterAction, Describe};
 use milena_broker::access::AclResourceType::Cluster;
+use milena_broker::api::api_table::ServedApi;
+use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -125,6 +127,15 @@ fn administration<R: Request<Response: Debug> + 'static>(
 /// The topic of the committed offsets and of the open transaction.
 pub const OFFSET_TOPIC: &str = "written";
 
+/// Returns the name of a served API, and the requests that test its permissions.
+pub fn named_cases(api: &ServedApi) -> (String, Vec<Case>) {
+    if api.number == DescribeNodeStatusRequest::NUMBER {
+        let cases = administration((Describe, Cluster), |_| DescribeNodeStatusRequest::default());
+        return ("DescribeNodeStatus".to_owned(), cases);
+    }
+    (format!("{:?}", api.key), cases(api.key))
+}
+
 /// Returns the requests that test an API's permissions; none for an API that is not served.
 pub fn cases(api: ApiKey) -> Vec<Case> {
     match api {
@@ -186,7 +197,6 @@ pub fn cases(api: ApiKey) -> Vec<Case> {
         ApiKey::ApiVersions
         | ApiKey::AlterReplicaLogDirs
         | ApiKey::DescribeLogDirs
-        | ApiKey::DescribeNodeStatus
         | ApiKey::ElectLeaders
         | ApiKey::AlterPartitionReassignments
         | ApiKey::ListPartitionReassignments

@@ -119,7 +119,7 @@ impl Kafka {
         let mut writer = Writer::new();
         writer.plain().extend_from_slice(&[0; 4]);
         let header = RequestHeader {
-            api_key: R::KEY.number(),
+            api_key: R::NUMBER,
             api_version: version,
             correlation_id: 1,
             client_id: Some("test".into()),

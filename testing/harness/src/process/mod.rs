@@ -181,7 +181,7 @@ impl Connection {
         let mut writer = Writer::new();
         writer.plain().extend_from_slice(&[0; 4]);
         let header = RequestHeader {
-            api_key: R::KEY.number(),
+            api_key: R::NUMBER,
             api_version: version,
             correlation_id: self.correlation_id,
             client_id: Some("test".into()),
