@@ -130,7 +130,7 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     let reader = "/consumer-groups/counter/consumers/member/assignments/rare/partitions/0";
     assert_eq!(rest.get(&rest.at(reader)).0, 200);
     let page = rest.call("GET", "/console/groups", "").body;
-    assert!(page.contains("counter") && page.contains("<td>streams</td>"), "{page}");
+    assert!(page.contains("counter") && page.contains(">streams</td>"), "{page}");
     let page = rest.call("GET", "/console/groups/counter", "").body;
     assert!(page.contains("streams group"), "{page}");
 }

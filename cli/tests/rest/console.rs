@@ -168,7 +168,7 @@ fn offsets_are_reset_after_a_preview() {
     let path = "/console/groups/readers/offsets";
     let preview = send(&rest, "same-origin", path, "topic=orders&to=OFFSET&at=3");
     assert_eq!(preview.status, 200, "{}", preview.body);
-    assert!(preview.body.contains("reads 5 again"), "{}", preview.body);
+    assert!(preview.body.contains("Reprocesses 5"), "{}", preview.body);
     let committed = || {
         let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
         rest.get(&path).1["current_offset"].clone()
@@ -176,4 +176,53 @@ fn offsets_are_reset_after_a_preview() {
     assert_eq!(committed(), 8);
     submit(&rest, path, "topic=orders&to=OFFSET&at=3&confirmed=yes");
     assert_eq!(committed(), 3);
+}
+
+#[test]
+fn a_reset_uses_or_rejects_a_typed_offset_and_changes_only_its_partition() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create("orders", 2);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
+    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    let path = "/console/groups/readers/offsets";
+    let committed = || {
+        let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
+        rest.get(&path).1["current_offset"].clone()
+    };
+    let rejected = send(&rest, "same-origin", path, "topic=orders&to=EARLIEST&at=3&confirmed=yes");
+    assert_eq!(rejected.status, 400, "{}", rejected.body);
+    assert!(rejected.body.contains(r#"name="at" value="3""#), "{}", rejected.body);
+    let edited = "topic=orders&at=3&previewed=other&confirmed=yes";
+    assert_eq!(send(&rest, "same-origin", path, edited).status, 200);
+    submit(&rest, path, "topic=orders&partition=1&to=EARLIEST&confirmed=yes");
+    assert_eq!(committed(), 8);
+    submit(&rest, path, "topic=orders&partition=0&to=&at=3&confirmed=yes");
+    assert_eq!(committed(), 3);
+}
+
+#[test]
+fn a_classic_group_is_listed_with_its_lag_until_it_is_deleted() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    rest.create("orders", 1);
+    let mut connection = rest.process.connect();
+    produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
+    commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
+    until("the group is listed as classic, with its lag", || {
+        let list = page(&rest, "/console/groups");
+        list.contains(r#"data-label="Type">classic<"#) && list.contains(r#"data-label="Lag">2<"#)
+    });
+    submit(&rest, "/console/groups/readers/delete", "");
+    assert_eq!(rest.call("GET", "/console/groups/readers", "").status, 404);
+}
+
+#[test]
+fn group_settings_are_overridden_and_reset() {
+    let rest = Rest::start_with(&[NO_DELAY]);
+    let path = "/console/groups/workers/settings";
+    let has_override = || page(&rest, path).contains(">Override<");
+    submit(&rest, path, "name=share.auto.offset.reset&value=earliest");
+    until("the override is shown", has_override);
+    submit(&rest, path, "name=share.auto.offset.reset&reset=yes");
+    until("the override is gone", || !has_override());
 }

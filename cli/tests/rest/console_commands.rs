@@ -218,7 +218,7 @@ fn every_group_has_a_page() {
     // The page leaves out the groups of a coordinator that is slow to respond.
     let mut links = Vec::new();
     until("all groups are listed", || {
-        links = between(&page(&rest, "/console/groups").body, "<td><a href=\"", "\"");
+        links = between(&page(&rest, "/console/groups").body, "\"Group\"><a href=\"", "\"");
         links.len() == names.len()
     });
     for link in links {

@@ -7,10 +7,8 @@ mod clients;
 mod cluster;
 mod dead_letters;
 mod fields;
-mod form;
 mod frame;
-mod group;
-mod group_list;
+mod groups;
 mod health;
 mod overview;
 mod records;
@@ -65,9 +63,14 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/topics/{topic}/dead-letters",
             get(erased!(dead_letters::show)).post(erased!(dead_letters::send_back)),
         )
-        .route("/console/groups", get(erased!(group_list::show)))
-        .route("/console/groups/{group}", get(erased!(group::show)))
-        .route("/console/groups/{group}/offsets", post(erased!(group::reset_offsets)))
+        .route("/console/groups", get(erased!(groups::list::show)))
+        .route("/console/groups/{group}", get(erased!(groups::detail::show)))
+        .route("/console/groups/{group}/offsets", post(erased!(groups::reset::submit)))
+        .route("/console/groups/{group}/delete", post(erased!(groups::delete::submit)))
+        .route(
+            "/console/groups/{group}/settings",
+            get(erased!(groups::settings::show)).post(erased!(groups::settings::submit)),
+        )
         .route(
             "/console/transactions",
             get(erased!(transactions::show)).post(erased!(transactions::abort)),

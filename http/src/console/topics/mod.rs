@@ -9,6 +9,6 @@ pub mod lookup;
 pub mod overview;
 pub mod partitions;
 mod replication;
-mod setting_field;
+pub mod setting_field;
 pub mod settings;
 pub mod trim;

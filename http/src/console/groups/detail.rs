@@ -1,0 +1,140 @@
+//! A group's lag over time and per partition, and its members.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use milena_admin::history::Metric;
+use milena_client::admin::GroupMember;
+
+use super::header::{GroupTab, group_page, state_badge};
+use super::progress::{GroupProgress, format_age, format_offset};
+use super::{delete, reset};
+use crate::console::fields::NameInPath;
+use crate::console::ui::format::{NONE, count, number};
+use crate::console::ui::{
+    ButtonStyle, Chart, FormInput, PageResult, Section, Stat, Table, TableQuery, Tone, Unit, alert,
+    badge, command, empty_state, long_text, path_of, section, sentence, stats, user_link,
+    user_text,
+};
+use crate::context::request_context::HttpRequestContext;
+
+/// How long the page waits for the coordinator, and then for the partition leaders.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// How long the page waits for the lag history, which the coordinator keeps.
+const HISTORY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Shows a group.
+pub async fn show(
+    context: HttpRequestContext,
+    NameInPath(id): NameInPath,
+    query: TableQuery,
+) -> PageResult {
+    let progress = GroupProgress::load(&context, &id, TIME_LIMIT).await?;
+    let history = context.lag_series(&id, HISTORY_TIMEOUT).await.points(Metric::Lag);
+    let group = &progress.group;
+    let figures = [
+        Stat::new("Lag", progress.lag()),
+        Stat::new("Time lag", progress.time_lag()).note("Age of the oldest unread record"),
+        Stat::new("Members", number(group.members.len())),
+        Stat::new("Coordinator", format!("Node {}", group.coordinator)),
+    ];
+    let content = html! {
+        (stats(&figures))
+        (Chart::new("Consumer lag", Unit::Count).series("Lag", history).render())
+        @if let Some(error) = &progress.lag_error {
+            (alert(Tone::Warning, "The lag is unknown", &html! { p { (sentence(error)) } }))
+        } @else {
+            (section("Partitions", &html! {}, &partitions(&context, &query, &progress)))
+        }
+        (section("Members", &html! {}, &members(&query.prefixed("members."), &group.members)))
+    };
+    let input = FormInput::default();
+    let topic = progress.partitions.first().map_or("", |lag| lag.partition.0.as_str());
+    let mut reset = reset::form(&context, &id, &input, "", (topic, ""));
+    let mut delete = delete::form(&context, &id, &input);
+    if !group.members.is_empty() {
+        let warning = alert(Tone::Warning, "Stop the group's consumers first", &html! {});
+        reset = reset.markup(warning.clone());
+        delete = delete.markup(warning);
+    }
+    let page = group_page(&id, GroupTab::Overview)
+        .badge(state_badge(&group.state))
+        .badge(badge(Tone::Neutral, &format!("{} group", group.kind)))
+        .action(delete.dialog("Delete", ButtonStyle::Danger))
+        .action(reset.dialog("Reset offsets", ButtonStyle::Primary))
+        .command(command::line("milena group describe", &id, &[]));
+    Ok(page.live().render(&context, &content))
+}
+
+fn partitions(
+    context: &HttpRequestContext,
+    query: &TableQuery,
+    progress: &GroupProgress,
+) -> Markup {
+    let group = &progress.group;
+    let input = FormInput::default();
+    let hint = "Lag is known once the group commits an offset.";
+    Table::new("Partitions", query, progress.partitions.clone())
+        .search("Filter by topic", |row| vec![row.partition.0.as_str()])
+        .default_sort("lag")
+        .wide("Topic")
+        .sort("topic", |row| row.partition.0.as_str().into())
+        .number("Partition")
+        .number("Committed offset")
+        .optional()
+        .number("End offset")
+        .optional()
+        .number("Lag")
+        .sort("lag", |row| row.offsets().unwrap_or(-1).into())
+        .number("Time lag")
+        .sort("time", |row| row.seconds().unwrap_or(-1.0).into())
+        .text("Consumer")
+        .actions()
+        .empty(empty_state("No committed offsets", hint, &html! {}))
+        .render(|row| {
+            let (topic, index) = (row.partition.0.as_str(), row.partition.1.to_string());
+            // Several members of a share group may consume a partition.
+            let consumers: Vec<&GroupMember> =
+                group.members.iter().filter(|it| it.assigned.contains(&row.partition)).collect();
+            let key = format!("-{topic}-{index}");
+            let reset = reset::form(context, &group.group, &input, &key, (topic, index.as_str()));
+            vec![
+                user_link(&path_of(Section::Topics.path(), topic), topic),
+                html! { (index) },
+                html! { (format_offset(row.committed.map(|offset| offset.0))) },
+                html! { (format_offset(row.range.map(|range| range.end.0))) },
+                html! { (format_offset(row.offsets())) },
+                html! { (format_age(row.age)) },
+                match consumers.as_slice() {
+                    [] => html! { span.quiet { (NONE) } },
+                    [member] => long_text(&member.client_id),
+                    several => html! { (count(several.len(), "member")) },
+                },
+                html! {
+                    @if group.members.is_empty() { (reset.dialog("Reset", ButtonStyle::Small)) }
+                },
+            ]
+        })
+}
+
+fn members(query: &TableQuery, members: &[GroupMember]) -> Markup {
+    Table::new("Members", query, members.iter().collect::<Vec<&GroupMember>>())
+        .wide("Client id")
+        .wide("Member id")
+        .text("Host")
+        .number("Partitions")
+        .empty(empty_state("No members", "No consumer is connected to this group.", &html! {}))
+        .render(|member| {
+            vec![
+                long_text(&member.client_id),
+                html! {
+                    (long_text(&member.member_id))
+                    @if let Some(id) = &member.instance_id {
+                        span.sub { "Instance id " (user_text(id)) }
+                    }
+                },
+                user_text(&member.host),
+                html! { (number(member.assigned.len())) },
+            ]
+        })
+}

@@ -1,0 +1,9 @@
+//! The pages about consumer, share and streams groups.
+
+pub mod delete;
+pub mod detail;
+mod header;
+pub mod list;
+mod progress;
+pub mod reset;
+pub mod settings;
