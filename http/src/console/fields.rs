@@ -1,26 +1,12 @@
 //! Parsing of the console's input fields.
 
-use axum::extract::{FromRequestParts, Path, Query};
+use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use milena_admin::format::timestamp;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
-use serde::de::DeserializeOwned;
 
 use super::ui::{PageFailure, is_folder};
 use crate::context::error::Failure;
-
-/// The query string of a page. Parse errors are rendered as an error page.
-pub struct ConsoleQuery<T>(pub T);
-
-impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for ConsoleQuery<T> {
-    type Rejection = PageFailure;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, PageFailure> {
-        let Query(query) =
-            Query::from_request_parts(parts, state).await.map_err(Failure::bad_query)?;
-        Ok(Self(query))
-    }
-}
 
 /// The name at the end of a path built by [`path_of`](super::ui::path_of).
 pub struct NameInPath(pub String);

@@ -7,7 +7,6 @@ mod clients;
 mod cluster;
 mod dead_letters;
 mod fields;
-mod frame;
 mod groups;
 mod health;
 mod overview;
