@@ -14,7 +14,7 @@ use super::caller_fixture::{ADMIN, AuditedNode};
 /// The name of a topic, two groups, and the start of transactional ids that the user may not see.
 const SECRET: &str = "classified";
 const CONSOLE_ROUTES: &str = include_str!("../../../../http/src/console/mod.rs");
-/// The fields of all forms.
+/// The fields of most forms.
 const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
                     &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\
                     &nodes=1&number=0";
@@ -51,6 +51,20 @@ fn path_of(node: &AuditedNode, template: &str, broker: &str) -> String {
     segments.collect::<Vec<_>>().join("/")
 }
 
+/// Valid fields for a form of the console.
+fn form_of(template: &str) -> &'static str {
+    match template.strip_prefix("/console/access") {
+        Some("/acls") => "preset=producer&principal=alice&topic=orders",
+        Some("/acls/add" | "/acls/remove") => {
+            "resource_type=TOPIC&resource_name=orders&pattern_type=LITERAL&\
+             principal=User%3Aalice&host=*&operation=WRITE&permission=ALLOW"
+        }
+        Some("/users" | "/users/password") => "name=bob&password=new&repeated=new",
+        Some("/quotas" | "/quotas/remove") => "user=bob&limit=producer_byte_rate&value=1000000",
+        _ => FORM,
+    }
+}
+
 /// A valid body for a route that changes something.
 fn body_of(template: &str) -> String {
     let acl = json!({
@@ -59,7 +73,7 @@ fn body_of(template: &str) -> String {
     });
     let setting = if template.contains("/topics/") { "retention.ms" } else { "log.retention.ms" };
     let body = match template.rsplit('/').next().unwrap() {
-        _ if template.starts_with("/console") => return FORM.to_owned(),
+        _ if template.starts_with("/console") => return form_of(template).to_owned(),
         "acls" => acl,
         "acls:batch" => json!({"data": [acl]}),
         "acls:grant" => json!({"principal": "alice", "preset": "PRODUCER", "topics": ["*"]}),
