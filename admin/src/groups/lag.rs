@@ -121,7 +121,7 @@ pub async fn committed(
 }
 
 /// Requests the ranges that are still unknown from the leaders. They stay unknown for partitions
-/// that no longer exist or whose leader does not respond.
+/// that do not exist or whose leader does not respond.
 ///
 /// # Errors
 /// When no broker responds.

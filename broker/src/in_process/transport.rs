@@ -35,7 +35,7 @@ pub enum Reach {
     /// Only what the caller is authorized for.
     Caller,
     /// Everything, for queries that change nothing and return no records. This fills caches that
-    /// callers share, and whoever displays the result must filter it. This node's own responses
+    /// callers share, so the result must be filtered for each user. This node's own responses
     /// still depend on the caller.
     Unfiltered,
 }

@@ -45,8 +45,8 @@ pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option
     json.ok()
 }
 
-/// Requests a report from any broker, including this one. The query runs as this node, so whoever
-/// displays the report must filter it. Returns `None` if the broker does not have the report.
+/// Requests a report from any broker, including this one. The query runs as this node, so the
+/// caller must filter the report. Returns `None` if the broker does not have the report.
 ///
 /// # Errors
 /// If the broker does not respond.

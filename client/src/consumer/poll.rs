@@ -225,8 +225,8 @@ impl Consumer {
             })
     }
 
-    /// Returns the error of a partition whose fetches have failed for the client's `patience`, at
-    /// most once per such period. [`Consumer::poll`] keeps retrying them without an error.
+    /// Returns the error of a partition whose fetches have failed for the client's retry timeout,
+    /// at most once per such period. [`Consumer::poll`] keeps retrying them without an error.
     pub fn take_stall(&mut self) -> Option<ClientError> {
         let (now, after) = (Instant::now(), self.client.options().patience);
         self.partitions.iter_mut().find_map(|((topic, index), assigned)| {

@@ -62,7 +62,7 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
 }
 
 /// Compares every event that clients observed and the checksum of every segment. The replay runs
-/// with logging, as it does when somebody investigates a failure.
+/// with logging, which must not change the run.
 #[test]
 fn a_seed_replays_exactly() {
     for seed in 1..=quick_or_long(1, 20) {
