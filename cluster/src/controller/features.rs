@@ -59,7 +59,7 @@ pub const SUPPORTED: &[FeatureSupport] = &[
     FeatureSupport { name: GROUP_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: KRAFT_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: METADATA_VERSION, min_level: 7, max_level: 33, initial_level: 33 },
-    FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 2, initial_level: 0 },
+    FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 3, initial_level: 0 },
     FeatureSupport { name: SHARE_VERSION, min_level: 0, max_level: 2, initial_level: 2 },
     FeatureSupport { name: STREAMS_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: "transaction.version", min_level: 0, max_level: 2, initial_level: 2 },

@@ -20,6 +20,9 @@ use crate::sorted_map::SortedMap;
 
 /// The feature that enables Milena's own changes to the meaning of stored or exchanged data.
 pub const MILENA_VERSION: &str = "milena.version";
+/// The level of `milena.version` from which a node may store data that is not in Apache Kafka's
+/// files, or that means something else to Apache Kafka and to earlier releases.
+pub const OWN_FORMATS_LEVEL: i16 = 3;
 
 /// The feature that determines which records may be written, and in which versions.
 pub const METADATA_VERSION: &str = "metadata.version";
