@@ -20,6 +20,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("cluster", &["milena-protocol"]),
     ("auth", &[]),
     ("schemas", &[]),
+    ("zookeeper", &[]),
     ("client", &["milena-auth", "milena-protocol"]),
     ("admin", &["milena-protocol", "milena-storage", "milena-cluster", "milena-client"]),
     (
@@ -31,6 +32,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-cluster",
             "milena-client",
             "milena-admin",
+            "milena-zookeeper",
         ],
     ),
     (
@@ -42,6 +44,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-cluster",
             "milena-client",
             "milena-admin",
+            "milena-zookeeper",
             "milena-schemas",
             "milena-broker",
         ],
@@ -55,6 +58,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-cluster",
             "milena-client",
             "milena-admin",
+            "milena-zookeeper",
             "milena-schemas",
             "milena-broker",
             "milena-http",
@@ -233,8 +237,20 @@ impl TestRegion {
 
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
     let folders = [
-        "protocol", "storage", "cluster", "auth", "schemas", "client", "admin", "broker", "http",
-        "cli", "benches", "testing", "xtask",
+        "protocol",
+        "storage",
+        "cluster",
+        "auth",
+        "schemas",
+        "client",
+        "admin",
+        "broker",
+        "http",
+        "cli",
+        "zookeeper",
+        "benches",
+        "testing",
+        "xtask",
     ];
     let mut found = Vec::new();
     for folder in folders {
