@@ -90,7 +90,7 @@ Examples:
   milena cluster health --bootstrap kafka1,kafka2
   milena --profile prod topic list
 
-Exit codes: 0 success, 1 failure, 2 invalid arguments."
+Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 conflict with another client."
 )]
 struct Line {
     #[command(subcommand)]

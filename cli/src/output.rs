@@ -26,6 +26,8 @@ pub enum CliError {
     Usage(String),
     /// The command is not possible in the current state. Says why and what to do.
     Cannot(String),
+    /// Another client was first: a condition of the command no longer holds, and nothing changed.
+    Conflict(String),
     /// Part of the command failed. The errors have already been printed.
     PartialFailure,
     /// The command failed and left state behind that the user must know about.
@@ -101,11 +103,13 @@ impl CliError {
         matches!(self, Self::PartialFailure)
     }
 
-    /// Returns the exit code: 2 for invalid arguments, as for parse errors, otherwise 1.
+    /// Returns the exit code: 2 for invalid arguments, as for parse errors, 3 for a conflict,
+    /// otherwise 1.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,
+            Self::Conflict(_) => 3,
             _ => 1,
         }
     }
@@ -127,7 +131,7 @@ impl fmt::Display for CliError {
                 }
             }
             Self::Io(error) => fmt::Display::fmt(error, f),
-            Self::Usage(text) | Self::Cannot(text) => f.write_str(text),
+            Self::Usage(text) | Self::Cannot(text) | Self::Conflict(text) => f.write_str(text),
             Self::PartialFailure => f.write_str("some parts failed"),
             Self::LeftBehind(error, left) => write!(f, "{error}\n        {left}"),
         }

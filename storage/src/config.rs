@@ -3,6 +3,7 @@
 //! The defaults are Apache Kafka's. Parsing configuration text happens elsewhere.
 
 use milena_protocol::record::compression::Compression;
+use milena_protocol::record::expected_offset::ConditionalAppend;
 
 /// The settings of one log, under Kafka's names.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +62,8 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: i64,
     /// `milena.record.validation`.
     pub record_validation: RecordValidation,
+    /// `milena.conditional.append`.
+    pub conditional_append: ConditionalAppend,
 }
 
 impl LogConfig {
@@ -102,6 +105,7 @@ impl Default for LogConfig {
             compression: LogCompression::Producer,
             producer_id_expiration_ms: 24 * 3600 * 1000,
             record_validation: RecordValidation::Records,
+            conditional_append: ConditionalAppend::Off,
         }
     }
 }

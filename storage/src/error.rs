@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::record::expected_offset::OffsetConflict;
 
 /// A failed disk operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +87,9 @@ pub enum AppendError {
         /// Index of each bad record with its message (KIP-467).
         record_errors: Vec<(i32, String)>,
     },
+    /// A conditional append expects another offset than the log end offset.
+    #[error(transparent)]
+    OffsetConflict(#[from] OffsetConflict),
     /// The producer's sequence does not follow its last one.
     #[error("producer {producer_id} sent sequence {found} after {last}")]
     OutOfOrderSequence {

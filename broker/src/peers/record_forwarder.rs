@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::error::ClientError;
-use milena_client::producer::{Delivery, NewRecord, Producer, ProducerOptions};
+use milena_client::producer::{
+    AppendAtError, Delivered, Delivery, NewRecord, Producer, ProducerOptions,
+};
+use milena_protocol::ids::{Offset, PartitionIndex};
 use tokio::sync::Mutex;
 
 use super::broker_connector::BrokerConnector;
@@ -49,6 +52,26 @@ impl RecordForwarder {
             Err(ClientError::NoSuchPartition { .. }) => {
                 self.retire(producer).await;
                 self.producer().await?.send(record).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Appends records as [`Producer::append_at`] does, and waits for the acknowledgement.
+    ///
+    /// # Errors
+    /// As [`Producer::append_at`].
+    pub async fn append_at(
+        &self,
+        partition: PartitionIndex,
+        expected: Offset,
+        records: Vec<NewRecord>,
+    ) -> Result<Delivered, AppendAtError> {
+        let producer = self.producer().await?;
+        match producer.append_at(partition, expected, records.clone()).await {
+            Err(AppendAtError::Client(ClientError::NoSuchPartition { .. })) => {
+                self.retire(producer).await;
+                self.producer().await?.append_at(partition, expected, records).await
             }
             outcome => outcome,
         }

@@ -38,6 +38,7 @@ pub fn append_fault(error: &AppendError) -> AppendFault {
         AppendError::TooLarge { .. } => ErrorCode::MESSAGE_TOO_LARGE,
         AppendError::LargerThanSegment { .. } => ErrorCode::RECORD_LIST_TOO_LARGE,
         AppendError::Invalid { code, .. } => *code,
+        AppendError::OffsetConflict(_) => ErrorCode::INVALID_RECORD,
         AppendError::OutOfOrderSequence { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
         AppendError::InvalidProducerEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
         AppendError::InvalidTransactionState { .. } => ErrorCode::INVALID_TXN_STATE,
@@ -64,6 +65,8 @@ fn fault_message(code: ErrorCode, error: &AppendError) -> String {
             message.clone()
         }
         AppendError::Invalid { message, .. } => code.explained(message),
+        // Clients parse this message.
+        AppendError::OffsetConflict(conflict) => conflict.to_string(),
         error => code.explained(&error.to_string()),
     }
 }

@@ -102,6 +102,7 @@ fn resolve(
         compression: compression(resolver, topic),
         producer_id_expiration_ms: resolver.broker(broker_keys::PRODUCER_ID_EXPIRATION_MS),
         record_validation,
+        conditional_append: resolver.topic(topic, keys::MILENA_CONDITIONAL_APPEND),
     };
     let leader = LeaderSettings {
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),

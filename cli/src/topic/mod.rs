@@ -1,6 +1,7 @@
 //! `milena topic …`: one file per subcommand.
 
 mod alter;
+mod conditional;
 mod consume;
 mod create;
 mod dead_letters;
@@ -62,6 +63,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   echo 'ann:tea' | milena topic produce orders --key-delimiter :
+  echo 'withdraw 30' | milena topic produce ledger --expect-offset 7
   milena topic consume orders --exit --json | milena topic produce copy --input json")]
     Produce(produce::Produce),
     /// Consume records and print them.

@@ -1,20 +1,24 @@
 //! `milena topic produce`.
 //!
 //! A rejected record does not stop the following ones: failures are printed and counted, and the
-//! command fails at the end. If no broker can be reached, it stops reading.
+//! command fails at the end. If no broker can be reached, it stops reading. With
+//! `--expect-offset`, the whole input is one batch instead.
 
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_client::producer::{Acks, Delivered, Delivery, NewRecord, Producer, ProducerOptions};
-use milena_protocol::ids::PartitionIndex;
+use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
+use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
 use serde_json::json;
+use tokio::sync::mpsc;
 
+use super::conditional::{self, target_partition};
 use super::format::separator;
 use super::json_record;
 use super::lines::{self, InputLine};
@@ -60,6 +64,11 @@ pub struct Produce {
     /// Which replicas must have a record before it counts as written.
     #[arg(long, value_enum, default_value_t = AcksArgument::All)]
     acks: AcksArgument,
+    /// Writes the whole input as one atomic batch, only if its first record gets this offset.
+    /// Otherwise writes nothing and exits with 3. The topic needs milena.conditional.append.
+    #[arg(long, value_name = "OFFSET", conflicts_with_all = ["acks", "repartition"],
+        value_parser = clap::value_parser!(i64).range(0..))]
+    expect_offset: Option<i64>,
     /// Turns empty keys and values into null.
     #[arg(short = 'Z', long)]
     null: bool,
@@ -181,6 +190,14 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         delivery_timeout: arguments.connect.response_timeout(),
         ..Default::default()
     };
+    let target = match arguments.expect_offset {
+        Some(offset) => {
+            let partition = target_partition(&client, &arguments.name, arguments.partition).await?;
+            Some((partition, Offset(offset)))
+        }
+        None => None,
+    };
+    let max_bytes = options.max_request_bytes;
     let format = arguments.input_format();
     let expansion = if format == InputFormat::Json { json_record::MAX_EXPANSION } else { 1 };
     let delimiter = arguments.delimiter.as_ref().map_or(b"\n".as_slice(), |it| it.0.as_slice());
@@ -197,6 +214,11 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         counts: ProduceCounts::default(),
     };
     let template = template(arguments);
+    if let Some((partition, expected)) = target {
+        let records = read_batch(arguments, &template, &mut queue, max_bytes).await?;
+        join_reader(reader)?;
+        return writer.append_at(partition, expected, records).await;
+    }
     let mut sent = Ok(());
     while let Some(lines) = queue.recv().await {
         sent = writer.send(&template, lines).await;
@@ -217,11 +239,55 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         return Err(error);
     }
     producer.close().await;
-    match reader.join() {
-        Ok(read) => read.inspect_err(|_| counts.print_unfinished())?,
-        Err(_) => return Err(io::Error::other("reading standard input failed").into()),
-    }
+    join_reader(reader).inspect_err(|_| counts.print_unfinished())?;
     Ok(counts)
+}
+
+fn join_reader(reader: JoinHandle<io::Result<()>>) -> io::Result<()> {
+    reader.join().map_err(|_| io::Error::other("reading standard input failed"))?
+}
+
+/// Reads the whole input, which must be valid and at most `max_bytes` long.
+async fn read_batch(
+    arguments: &Produce,
+    template: &NewRecord,
+    queue: &mut mpsc::Receiver<Vec<InputLine>>,
+    max_bytes: usize,
+) -> Result<Vec<NewRecord>, CliError> {
+    let (mut records, mut number, mut total_bytes) = (Vec::new(), 0_u64, 0);
+    while let Some(lines) = queue.recv().await {
+        for line in lines {
+            number += 1;
+            let line = match line {
+                InputLine::Whole(line) if total_bytes + line.len() < max_bytes => line,
+                _ => {
+                    return Err(CliError::Cannot(format!(
+                        "with --expect-offset, the input must fit into one batch of {max_bytes} \
+                         bytes; nothing was written"
+                    )));
+                }
+            };
+            total_bytes += line.len() + 1;
+            let record = parse_line(arguments, template, line).map_err(|why| {
+                CliError::Cannot(format!("record {number}: {why}; nothing was written"))
+            })?;
+            records.extend(record.map(|record| NewRecord { partition: None, ..record }));
+        }
+    }
+    Ok(records)
+}
+
+/// Converts a line of the input. Returns `None` for a blank line between JSON records.
+fn parse_line(
+    arguments: &Produce,
+    template: &NewRecord,
+    line: Bytes,
+) -> Result<Option<NewRecord>, String> {
+    match arguments.input_format() {
+        InputFormat::Json if line.trim_ascii().is_empty() => Ok(None),
+        InputFormat::Json => json_record::parse(&line, template).map(Some),
+        InputFormat::Text | InputFormat::Raw => Ok(Some(record(arguments, template, line))),
+    }
 }
 
 /// Sends records and reports their results.
@@ -255,13 +321,9 @@ impl<W: Write> RecordWriter<'_, W> {
                 }
             };
             let is_json = self.arguments.input_format() == InputFormat::Json;
-            let parsed = match is_json {
-                true if line.trim_ascii().is_empty() => continue,
-                true => json_record::parse(&line, template),
-                false => Ok(record(self.arguments, template, line)),
-            };
-            let mut record = match parsed {
-                Ok(record) => record,
+            let mut record = match parse_line(self.arguments, template, line) {
+                Ok(Some(record)) => record,
+                Ok(None) => continue,
                 Err(why) => {
                     self.rejected(self.number, why);
                     continue;
@@ -287,6 +349,22 @@ impl<W: Write> RecordWriter<'_, W> {
         Ok(())
     }
 
+    async fn append_at(
+        mut self,
+        partition: PartitionIndex,
+        expected: Offset,
+        records: Vec<NewRecord>,
+    ) -> Result<ProduceCounts, CliError> {
+        let count = records.len() as i64;
+        let appending = conditional::append(&self.producer, partition, expected, records);
+        await_replicas(&self.admin, "acknowledgements", appending).await??;
+        for index in 0..count {
+            self.written(partition, expected.plus(index))?;
+        }
+        self.out.flush()?;
+        Ok(self.counts)
+    }
+
     /// Waits for records in flight and reports their results.
     ///
     /// # Errors
@@ -298,7 +376,7 @@ impl<W: Write> RecordWriter<'_, W> {
             let delivered = await_replicas(&self.admin, "acknowledgements", delivery.wait()).await;
             let delivered = delivered.inspect_err(|_| self.counts.unknown = 1 + deliveries.len());
             match delivered? {
-                Ok(delivered) => self.written(&delivered)?,
+                Ok(delivered) => self.written(delivered.partition, delivered.offset)?,
                 // Returned once, because the following records would fail with it too.
                 Err(error) if error.code().is_none() => {
                     self.counts.refused += 1;
@@ -311,9 +389,8 @@ impl<W: Write> RecordWriter<'_, W> {
         ended
     }
 
-    fn written(&mut self, delivered: &Delivered) -> io::Result<()> {
+    fn written(&mut self, partition: PartitionIndex, offset: Offset) -> io::Result<()> {
         self.counts.written += 1;
-        let Delivered { partition, offset, .. } = delivered;
         if self.arguments.json {
             let told = json!({ "topic": self.arguments.name, "partition": partition.0,
                 "offset": offset.0 });

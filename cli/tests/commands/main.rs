@@ -1,6 +1,7 @@
 //! The command line against real nodes.
 
 mod basics;
+mod conditional_append;
 mod confirmation;
 mod dead_letters;
 mod loggers;

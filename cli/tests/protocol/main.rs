@@ -6,6 +6,7 @@ mod client_groups;
 mod client_metrics;
 mod client_transactions;
 mod compaction;
+mod conditional_append;
 mod connection;
 mod connection_limits;
 mod error_responses;

@@ -3,6 +3,7 @@
 mod basics;
 mod cluster;
 mod cluster_groups;
+mod conditional_append;
 mod console;
 mod console_cluster;
 mod console_commands;

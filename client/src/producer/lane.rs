@@ -94,6 +94,8 @@ pub struct ProducerBatch {
     is_uncertain: bool,
     encoded: Option<Bytes>,
     is_full: bool,
+    /// Its records must be stored together, so it cannot be split.
+    is_atomic: bool,
     attempts: u32,
     began: Instant,
     last: Option<ClientError>,
@@ -120,6 +122,38 @@ impl RecordAccumulator {
         memory: OwnedSemaphorePermit,
         options: &ProducerOptions,
     ) -> Result<(Delivery, bool), ClientError> {
+        Ok(self.active_lane(topic, partition)?.append(record, memory, options))
+    }
+
+    /// Queues records as a batch of their own that is never split, and returns the delivery of the
+    /// first. The caller must wake the sender.
+    ///
+    /// # Errors
+    /// When the producer is closed.
+    pub fn append_atomic(
+        &mut self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        records: &[NewRecord],
+        memory: OwnedSemaphorePermit,
+        options: &ProducerOptions,
+    ) -> Result<Delivery, ClientError> {
+        let lane = self.active_lane(topic, partition)?;
+        lane.begin_batch(options);
+        let Some(batch) = lane.queue.back_mut() else { unreachable!("a batch was just begun") };
+        for record in records {
+            batch.append(record);
+        }
+        (batch.memory, batch.is_full, batch.is_atomic) = (Some(memory), true, true);
+        lane.next_order += records.len() as u64;
+        Ok(Delivery { outcome: Arc::clone(&batch.outcome), index: 0 })
+    }
+
+    fn active_lane(
+        &mut self,
+        topic: &Topic,
+        partition: PartitionIndex,
+    ) -> Result<&mut PartitionQueue, ClientError> {
         if self.closed {
             return Err(ClientError::Closed);
         }
@@ -129,7 +163,7 @@ impl RecordAccumulator {
             lane.is_active = true;
             self.active.push_back(key);
         }
-        Ok(lane.append(record, memory, options))
+        Ok(lane)
     }
 
     /// Stops batches from lingering until [`Self::end_flush`]. Returns the outcomes to wait for.
@@ -255,7 +289,11 @@ impl PartitionQueue {
             self.begin_batch(options);
         }
         let Some(batch) = self.queue.back_mut() else { unreachable!("a batch was just begun") };
-        let index = batch.append(record, memory);
+        let index = batch.append(record);
+        match &mut batch.memory {
+            Some(held) => held.merge(memory),
+            held => *held = Some(memory),
+        }
         self.next_order += 1;
         batch.is_full = batch.builder.uncompressed_bytes() >= options.batch_bytes;
         let wake = !fits || batch.is_full;
@@ -281,6 +319,7 @@ impl PartitionQueue {
             is_uncertain: false,
             encoded: None,
             is_full: false,
+            is_atomic: false,
             attempts: 0,
             began: Instant::now(),
             last: None,
@@ -410,7 +449,7 @@ impl PartitionQueue {
         let is_behind = error.code() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
             && (self.needs_renewal || self.unsettled.keys().any(|order| *order < batch.order));
         let is_too_large = error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE);
-        if is_too_large && self.split_batch(&mut batch, &error) {
+        if is_too_large && !batch.is_atomic && self.split_batch(&mut batch, &error) {
             return true;
         }
         let again = error.is_retriable() || is_behind;
@@ -454,6 +493,7 @@ impl PartitionQueue {
                 is_uncertain: batch.is_uncertain,
                 encoded: None,
                 is_full: true,
+                is_atomic: false,
                 attempts: batch.attempts,
                 began: batch.began,
                 last: Some(error.clone()),
@@ -502,16 +542,12 @@ impl PartitionQueue {
 }
 
 impl ProducerBatch {
-    fn append(&mut self, record: &NewRecord, memory: OwnedSemaphorePermit) -> i32 {
+    fn append(&mut self, record: &NewRecord) -> i32 {
         let index = self.builder.record_count();
         let headers: Vec<NewHeader<'_>> =
             record.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
         let timestamp = record.timestamp.unwrap_or_else(now);
         self.builder.append(timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
-        match &mut self.memory {
-            Some(held) => held.merge(memory),
-            held => *held = Some(memory),
-        }
         index
     }
 

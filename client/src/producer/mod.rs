@@ -16,6 +16,7 @@
 //! call `begin_transaction`, send records, call `send_offsets` if needed, and end with
 //! `commit_transaction` or `abort_transaction`.
 
+mod conditional;
 mod delivery;
 mod lane;
 mod options;
@@ -28,7 +29,9 @@ mod transact;
 mod transaction;
 mod transactions;
 
+pub use conditional::AppendAtError;
 pub use delivery::{Delivered, Delivery};
+pub use milena_protocol::record::expected_offset::OffsetConflict;
 pub use options::{Acks, ProducerOptions};
 pub use partitioner::{murmur2, partition_of_key};
 pub use record::NewRecord;

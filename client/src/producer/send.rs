@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use milena_protocol::api::ApiKey;
-use tokio::sync::{Notify, Semaphore};
+use milena_protocol::ids::PartitionIndex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 
 use super::delivery::Delivery;
@@ -14,6 +15,7 @@ use super::shared::ProducerShared;
 use super::{lane, sender};
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::metadata::Topic;
 
 /// Writes records. Dropping it discards records that are not acknowledged yet; [`Producer::close`]
 /// waits for them.
@@ -84,15 +86,7 @@ impl Producer {
     pub async fn send(&self, record: NewRecord) -> Result<Delivery, ClientError> {
         let options = &self.shared.options;
         let cost = record.cost();
-        if cost > options.max_request_bytes.min(options.buffer_bytes) {
-            return Err(ClientError::Unwritable {
-                api: ApiKey::Produce,
-                why: format!(
-                    "a record of {cost} bytes exceeds the maximum request size ({} bytes)",
-                    options.max_request_bytes.min(options.buffer_bytes)
-                ),
-            });
-        }
+        self.check_size("a record", cost)?;
         let topic = self.shared.client.topic(&record.topic, options.create_topics).await?;
         let count = topic.partitions.len();
         let partition = match (record.partition, record.key.as_deref()) {
@@ -100,8 +94,37 @@ impl Producer {
             (None, Some(key)) => partition_of_key(key, count),
             (None, None) => partitioner::lock(&self.sticky).choose(&topic, cost, options),
         };
+        let permit = self.reserve(&topic, partition, cost).await?;
+        let (delivery, wake) =
+            lane::lock(&self.shared.lanes).append(&topic, partition, &record, permit, options)?;
+        if wake {
+            self.shared.wake.notify_one();
+        }
+        Ok(delivery)
+    }
+
+    pub(super) fn check_size(&self, what: &str, cost: usize) -> Result<(), ClientError> {
+        let options = &self.shared.options;
+        let limit = options.max_request_bytes.min(options.buffer_bytes);
+        if cost <= limit {
+            return Ok(());
+        }
+        Err(ClientError::Unwritable {
+            api: ApiKey::Produce,
+            why: format!("{what} of {cost} bytes exceeds the maximum request size ({limit} bytes)"),
+        })
+    }
+
+    /// Waits for `cost` bytes of memory, and checks that the partition can be written to now.
+    pub(super) async fn reserve(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        cost: usize,
+    ) -> Result<OwnedSemaphorePermit, ClientError> {
+        let count = topic.partitions.len();
         if usize::try_from(partition.0).map_or(true, |index| index >= count) {
-            let topic = record.topic.to_string();
+            let topic = topic.name.to_string();
             return Err(ClientError::NoSuchPartition { topic, partition, count });
         }
         let permit = Arc::clone(&self.shared.memory).acquire_many_owned(cost as u32);
@@ -109,12 +132,7 @@ impl Producer {
         if self.shared.is_transactional() {
             self.shared.transaction().take()?;
         }
-        let (delivery, wake) =
-            lane::lock(&self.shared.lanes).append(&topic, partition, &record, permit, options)?;
-        if wake {
-            self.shared.wake.notify_one();
-        }
-        Ok(delivery)
+        Ok(permit)
     }
 
     /// Sends all queued records now, and waits until each record queued before this call is
@@ -155,11 +173,10 @@ impl Drop for Producer {
 
 #[cfg(test)]
 mod tests {
-    use milena_protocol::ids::{PartitionIndex, Uuid};
+    use milena_protocol::ids::Uuid;
 
     use super::*;
     use crate::client::ClientOptions;
-    use crate::metadata::Topic;
 
     /// A flush that is dropped, for example by a timeout, must not keep later batches from
     /// lingering.

@@ -1,6 +1,7 @@
 //! Topic settings.
 
 use milena_protocol::record::batch::TimestampType;
+use milena_protocol::record::expected_offset::ConditionalAppend;
 
 use super::broker_keys;
 use super::declaration::{boolean, double, int, list, long, string};
@@ -85,6 +86,10 @@ keys! { ALL =>
     MESSAGE_TIMESTAMP_TYPE: TimestampType = string("message.timestamp.type").default("CreateTime")
         .one_of(&["CreateTime", "LogAppendTime"])
         .inherits(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE.declaration);
+    /// Whether a record with the header milena.expected.offset is stored only at that offset. With
+    /// required, every record needs the header.
+    MILENA_CONDITIONAL_APPEND: ConditionalAppend = string("milena.conditional.append")
+        .default("off").one_of(&["off", "optional", "required"]).at_run_time().unlisted();
     /// The minimum ratio of dirty (not yet compacted) bytes to total bytes for a log to be
     /// compacted.
     MIN_CLEANABLE_DIRTY_RATIO: f64 = double("min.cleanable.dirty.ratio").default("0.5")

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;
+use milena_protocol::record::expected_offset::ConditionalAppend;
 
 use super::secret::Secret;
 
@@ -182,6 +183,17 @@ impl ConfigValue for RecordValidation {
         match text {
             "records" => Some(Self::Records),
             "batch" => Some(Self::Batch),
+            _ => None,
+        }
+    }
+}
+
+impl ConfigValue for ConditionalAppend {
+    fn read(text: &str, _: u64) -> Option<Self> {
+        match text {
+            "off" => Some(Self::Off),
+            "optional" => Some(Self::Optional),
+            "required" => Some(Self::Required),
             _ => None,
         }
     }

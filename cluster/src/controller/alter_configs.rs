@@ -21,7 +21,7 @@ use crate::configs::{
     ConfigUpdateMode, broken_group_rules, broken_rules, broker_keys, client_metrics_keys, elements,
     topic_keys,
 };
-use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
+use crate::metadata::image::{ConfigOverrides, ConfigResource, OWN_FORMATS_LEVEL, TopicImage};
 use crate::metadata::topic_names::check_name;
 use crate::request_limits::{MAX_BROKER_RESOURCES, MAX_CHANGES, MAX_METRICS_RESOURCES};
 
@@ -157,6 +157,14 @@ impl Controller {
                 "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms \
                  ({})",
                 lags.0, lags.1
+            )));
+        }
+        // A leader of an earlier release would ignore expected offsets.
+        let conditional = topic_keys::MILENA_CONDITIONAL_APPEND.name();
+        if own(conditional).is_some() && self.image.milena_version() < OWN_FORMATS_LEVEL {
+            return Err(invalid_config(format!(
+                "{conditional} needs a higher feature level; run `milena cluster features upgrade \
+                 milena.version={OWN_FORMATS_LEVEL}`"
             )));
         }
         let remote = topic_keys::REMOTE_STORAGE_ENABLE;

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use milena_client::ClientError;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::expected_offset::OffsetConflict;
 use serde::Serialize;
 use utoipa::openapi::{Content, RefOr, ResponseBuilder, ResponsesBuilder};
 use utoipa::{IntoResponses, ToSchema};
@@ -126,7 +127,9 @@ impl Failure {
     /// Converts an error code of Kafka's protocol as Confluent does. Codes without a mapping are
     /// client errors.
     pub fn from_error_code(error_code: ErrorCode, message: Option<&Text>) -> Self {
+        let is_conflict = |text: &Text| OffsetConflict::from_response(error_code, text).is_some();
         let (status, number) = match error_code {
+            _ if message.is_some_and(is_conflict) => (StatusCode::PRECONDITION_FAILED, 412),
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
                 (StatusCode::NOT_FOUND, code::NO_TOPIC_PARTITION)
             }

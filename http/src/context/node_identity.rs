@@ -15,11 +15,11 @@ use milena_broker::api::{self, Broker, BrokerConnectionPool, BrokerConnector, Pe
 use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_client::client::Client;
-use milena_client::producer::{Delivery, NewRecord};
+use milena_client::producer::{AppendAtError, Delivered, Delivery, NewRecord};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::fetch::{FetchRequest, FetchResponse};
 use milena_protocol::api::metadata::MetadataRequest;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::message::Message;
 
 use crate::context::error::Failure;
@@ -63,6 +63,19 @@ impl NodeAccess<'_> {
     /// If the record cannot be queued.
     pub async fn produce(&self, record: NewRecord) -> Result<Delivery, ClientError> {
         self.0.peers.forwarder.send(record).await
+    }
+
+    /// Sends a conditional append to its leader. The route charges the caller's quota.
+    ///
+    /// # Errors
+    /// If the batch is not acknowledged at the expected offset.
+    pub async fn append_at(
+        &self,
+        partition: PartitionIndex,
+        expected: Offset,
+        records: Vec<NewRecord>,
+    ) -> Result<Delivered, AppendAtError> {
+        self.0.peers.forwarder.append_at(partition, expected, records).await
     }
 }
 

@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use milena_protocol::ids::Offset;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::conditional::{self, ConditionalFailure};
 use super::new_record::{Data, NewHeader, NewRecord};
 use super::produce::{Delivery, TopicProducer};
 use crate::context::body::{JsonBody, MAX_RECORD_BODY_BYTES};
@@ -122,15 +125,20 @@ fn bounded<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Entr
 
 /// Produces a batch of records.
 ///
-/// Each record succeeds or fails on its own. Records of one partition keep their order.
+/// Each record succeeds or fails on its own. Records of one partition keep their order. With
+/// `If-Match`, they are instead stored as one atomic batch at that offset, or the request fails:
+/// with 412 if the partition's next offset is different.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records:batch",
-    operation_id = "produceRecordsBatch", tag = "Records", params(TopicPath),
+    operation_id = "produceRecordsBatch", tag = "Records",
+    params(TopicPath, ("If-Match" = Option<String>, Header,
+        description = "The offset that the first record must get, such as `\"42\"`.")),
     request_body = NewBatch,
     responses((status = 207, description = "The results.", body = BatchReport), Failure))]
 pub async fn produce(
     at: ClusterRequest<TopicPath>,
+    headers: HeaderMap,
     JsonBody(batch): JsonBody<NewBatch, MAX_RECORD_BODY_BYTES>,
-) -> Result<(StatusCode, Json<BatchReport>), Failure> {
+) -> Result<Response, Failure> {
     if batch.entries.is_empty() {
         return Err(Failure::unprocessable("the batch is empty"));
     }
@@ -146,6 +154,9 @@ pub async fn produce(
         return Err(Failure::unprocessable(message));
     }
     let mut producer = TopicProducer::new(&at, &at.path.topic_name).await?;
+    if let Some(expected) = conditional::expected_offset(&headers)? {
+        return Ok(produce_at(producer, expected, entries).await.into_response());
+    }
     // All are appended before the first acknowledgement is awaited, so that they can share a sync.
     let mut appended = Vec::with_capacity(entries.len());
     for (id, record) in entries {
@@ -162,5 +173,18 @@ pub async fn produce(
             Err(failure) => report.failures.push(Refused { id, error: failure.into_body() }),
         }
     }
-    Ok((StatusCode::MULTI_STATUS, Json(report)))
+    Ok((StatusCode::MULTI_STATUS, Json(report)).into_response())
+}
+
+async fn produce_at(
+    mut producer: TopicProducer,
+    expected: Offset,
+    entries: Vec<(String, NewRecord)>,
+) -> Result<Response, ConditionalFailure> {
+    let (ids, records): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+    let deliveries = producer.append_at(expected, &records).await?;
+    let successes = ids.into_iter().zip(deliveries).map(|(id, delivery)| Success { id, delivery });
+    let report = BatchReport { successes: successes.collect(), failures: Vec::new() };
+    let response = (StatusCode::MULTI_STATUS, Json(report)).into_response();
+    Ok(conditional::with_next_offset(expected.plus(records.len() as i64), response))
 }

@@ -17,5 +17,6 @@ pub mod read;
 pub mod record_view;
 pub mod search;
 
+mod conditional;
 mod json_splitter;
 mod partitioner;

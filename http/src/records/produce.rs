@@ -1,9 +1,11 @@
 //! Produces a record to a partition: through the same function as Kafka's Produce if this broker
 //! leads it, else over the network to the leader.
 
+use axum::http::StatusCode;
 use bytes::Bytes;
-use milena_client::ClientError;
-use milena_client::producer::{self, NewRecord as ForwardedRecord};
+use milena_client::producer::{self, AppendAtError, NewRecord as ForwardedRecord};
+use milena_client::{ClientError, Refused};
+use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::produce::{
@@ -11,11 +13,13 @@ use milena_protocol::api::produce::{
 };
 use milena_protocol::codec::{Records, Text};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::record::expected_offset::{CONDITIONAL_APPEND_CONFIG, EXPECTED_OFFSET_HEADER};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::conditional::ConditionalFailure;
 use super::new_record::{Format, NewRecord, RecordPayload};
 use super::partitioner::Partitioner;
 use crate::context::error::Failure;
@@ -125,6 +129,88 @@ impl TopicProducer {
     /// If the record is invalid, the caller is not authorized to write, or the partition has no
     /// leader. Log errors are reported in the acknowledgement.
     pub async fn append(&mut self, record: &NewRecord) -> Result<PendingDelivery, Failure> {
+        let (content, sizes) = self.decode(record)?;
+        let mut pending = self.append_bytes(record.partition_id, content).await?;
+        [pending.delivery.key, pending.delivery.value] = sizes;
+        Ok(pending)
+    }
+
+    /// Appends records as one atomic batch whose first record must get offset `expected`, and waits
+    /// for the acknowledgement.
+    ///
+    /// # Errors
+    /// If any record is invalid, the topic does not check expected offsets, or the append fails.
+    pub(super) async fn append_at(
+        &mut self,
+        expected: Offset,
+        records: &[NewRecord],
+    ) -> Result<Vec<Delivery>, ConditionalFailure> {
+        let (mut contents, mut deliveries) = (Vec::new(), Vec::new());
+        let index = self.conditional_partition(records)?;
+        for (position, record) in (0..).zip(records) {
+            let (mut content, [key, value]) = self.decode(record)?;
+            let offset = expected.0.saturating_add(position);
+            content.headers.retain(|(name, _)| name != EXPECTED_OFFSET_HEADER);
+            let header = (EXPECTED_OFFSET_HEADER.to_owned(), Some(offset.to_string().into()));
+            content.headers.push(header);
+            deliveries.push(Delivery { offset, key, value, ..self.delivery(index, &content) });
+            contents.push(content);
+        }
+        let node = self.admit(&contents).await?;
+        self.check_conditional_append_enabled()?;
+        let leader = self.call.leader(&self.topic, index)?;
+        let appended = if leader == self.call.broker.node_id {
+            let response = response_of(self.append_locally(index, &contents)?).await;
+            let response = response.ok_or_else(|| Failure::no_partition(&self.topic, index))?;
+            append_at_result(&response, expected)
+        } else {
+            let records = contents.into_iter().map(|it| self.forwarded(index, it)).collect();
+            let delivered = node.append_at(PartitionIndex(index), expected, records).await;
+            delivered.map(|delivered| delivered.log_append_time)
+        };
+        let log_append_time = appended.map_err(|error| match error {
+            AppendAtError::Conflict(conflict) => ConditionalFailure::Conflict(conflict),
+            AppendAtError::Client(error) => {
+                delivery_failure(leader, &self.topic, index, &error).into()
+            }
+            error => Failure::plain(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into(),
+        })?;
+        if log_append_time != Timestamp::NONE {
+            for delivery in &mut deliveries {
+                delivery.timestamp = timestamp::write(log_append_time);
+            }
+        }
+        Ok(deliveries)
+    }
+
+    /// Returns the partition that all records name, or the only one.
+    fn conditional_partition(&mut self, records: &[NewRecord]) -> Result<i32, Failure> {
+        let only = (self.partitioner.count() == 1).then_some(0);
+        let mut named = records.iter().map(|record| record.partition_id.or(only));
+        match named.next().flatten() {
+            Some(index) if named.all(|other| other == Some(index)) => {
+                self.partition_of(Some(index), None)
+            }
+            _ => Err(Failure::unprocessable(
+                "with If-Match, all records must have the same partition_id",
+            )),
+        }
+    }
+
+    fn check_conditional_append_enabled(&self) -> Result<(), Failure> {
+        let image = self.call.broker.metadata.image();
+        match image.config_entry(ConfigResource::TOPIC, &self.topic, CONDITIONAL_APPEND_CONFIG) {
+            None | Some("off") => Err(Failure::unprocessable(format!(
+                "topic {} does not check expected offsets; set {CONDITIONAL_APPEND_CONFIG} to \
+                 optional or required, or omit If-Match",
+                self.topic
+            ))),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Returns the bytes of a record, and the sizes of its key and its value.
+    fn decode(&self, record: &NewRecord) -> Result<(RecordContent, [Option<Size>; 2]), Failure> {
         let key = record.key.as_ref().map(|key| key.payload()).transpose()?;
         let value = record.value.as_ref().map(|value| value.payload()).transpose()?;
         let timestamp = match record.timestamp.as_deref() {
@@ -138,9 +224,7 @@ impl TopicProducer {
         let bytes =
             |payload: Option<RecordPayload>| payload.and_then(|it| it.bytes).map(Bytes::from);
         let content = RecordContent { timestamp, key: bytes(key), value: bytes(value), headers };
-        let mut pending = self.append_bytes(record.partition_id, content).await?;
-        (pending.delivery.key, pending.delivery.value) = (key_size, value_size);
-        Ok(pending)
+        Ok((content, [key_size, value_size]))
     }
 
     /// Appends a record to a partition, by default the one that its key selects.
@@ -153,7 +237,23 @@ impl TopicProducer {
         content: RecordContent,
     ) -> Result<PendingDelivery, Failure> {
         let index = self.partition_of(partition, content.key.as_deref())?;
-        let delivery = Delivery {
+        let delivery = self.delivery(index, &content);
+        let contents = std::slice::from_ref(&content);
+        let node = self.admit(contents).await?;
+        let leader = self.call.leader(&self.topic, index)?;
+        let way = if leader == self.call.broker.node_id {
+            AppendRoute::Local(Box::new(self.append_locally(index, contents)?))
+        } else {
+            let sent = node.produce(self.forwarded(index, content)).await;
+            let sent =
+                sent.map_err(|error| delivery_failure(leader, &self.topic, index, &error))?;
+            AppendRoute::Forwarded(leader, sent)
+        };
+        Ok(PendingDelivery { way, delivery })
+    }
+
+    fn delivery(&self, index: i32, content: &RecordContent) -> Delivery {
+        Delivery {
             cluster_id: self.call.broker.cluster_id.to_string(),
             topic_name: self.topic.to_string(),
             partition_id: index,
@@ -161,21 +261,20 @@ impl TopicProducer {
             timestamp: timestamp::write(content.timestamp),
             key: None,
             value: None,
-        };
+        }
+    }
+
+    /// Authorizes the caller and charges its quota.
+    async fn admit(&self, contents: &[RecordContent]) -> Result<NodeAccess<'_>, Failure> {
         let write = (AclOperation::Write, AclResource::Topic(&self.topic));
         let node = self.call.as_node(ApiKey::Produce, write)?;
         // Apply the quota before writing, so that a caller that gives up waiting has written
         // nothing.
         if let Some(quota) = self.call.within_quota(QuotaKind::Produce).await {
-            quota.charge_ahead(content.size_bytes() as f64);
+            quota
+                .charge_ahead(contents.iter().map(RecordContent::size_bytes).sum::<usize>() as f64);
         }
-        let leader = self.call.leader(&self.topic, index)?;
-        let way = if leader == self.call.broker.node_id {
-            AppendRoute::Local(Box::new(self.append_locally(index, &content)?))
-        } else {
-            AppendRoute::Forwarded(leader, self.forward(&node, leader, index, content).await?)
-        };
-        Ok(PendingDelivery { way, delivery })
+        Ok(node)
     }
 
     fn partition_of(&mut self, chosen: Option<i32>, key: Option<&[u8]>) -> Result<i32, Failure> {
@@ -188,9 +287,9 @@ impl TopicProducer {
     fn append_locally(
         &self,
         index: i32,
-        content: &RecordContent,
+        contents: &[RecordContent],
     ) -> Result<ProduceOutcome, Failure> {
-        let records = Some(Records(batch_of(content)?));
+        let records = Some(Records(batch_of(contents)?));
         let partition = ProducePartitionData { index: PartitionIndex(index), records };
         let topic = ProduceTopicData {
             name: self.topic.clone(),
@@ -207,25 +306,16 @@ impl TopicProducer {
         Ok(here::begin(&self.call.broker, &context, request))
     }
 
-    /// Sends a record to the leader of its partition.
-    async fn forward(
-        &self,
-        node: &NodeAccess<'_>,
-        leader: NodeId,
-        index: i32,
-        content: RecordContent,
-    ) -> Result<producer::Delivery, Failure> {
+    fn forwarded(&self, index: i32, content: RecordContent) -> ForwardedRecord {
         let RecordContent { timestamp, key, value, headers } = content;
-        let record = ForwardedRecord {
+        ForwardedRecord {
             partition: Some(PartitionIndex(index)),
             timestamp: Some(timestamp),
             key,
             value,
             headers,
             ..ForwardedRecord::new(self.topic.as_str())
-        };
-        let sent = node.produce(record).await;
-        sent.map_err(|error| delivery_failure(leader, &self.topic, index, &error))
+        }
     }
 }
 
@@ -270,6 +360,19 @@ async fn response_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse
     response.responses.into_iter().next()?.partition_responses.into_iter().next()
 }
 
+/// Interprets the response to a local conditional append. Returns the log append time.
+fn append_at_result(
+    response: &ProducePartitionResponse,
+    expected: Offset,
+) -> Result<Timestamp, AppendAtError> {
+    Refused::check(response.error_code, response.error_message.as_deref())
+        .map_err(|rejected| rejected.of("the append"))?;
+    if response.base_offset != expected {
+        return Err(AppendAtError::NotEnforced { stored_at: response.base_offset });
+    }
+    Ok(response.log_append_time_ms)
+}
+
 /// Returns the failure for a record that another broker did not acknowledge.
 fn delivery_failure(leader: NodeId, topic: &str, index: i32, error: &ClientError) -> Failure {
     if let ClientError::Refused { refused, .. } = error {
@@ -290,11 +393,12 @@ fn bad_timestamp(given: &str) -> Failure {
     Failure::bad_request(format!("{given} is not a timestamp after 1970, such as {like}"))
 }
 
-fn batch_of(content: &RecordContent) -> Result<Bytes, Failure> {
-    let RecordContent { timestamp, key, value, headers } = content;
-    let headers: Vec<(&str, Option<&[u8]>)> =
-        headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
+fn batch_of(contents: &[RecordContent]) -> Result<Bytes, Failure> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
-    builder.append(*timestamp, key.as_deref(), value.as_deref(), &headers);
+    for RecordContent { timestamp, key, value, headers } in contents {
+        let headers: Vec<(&str, Option<&[u8]>)> =
+            headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
+        builder.append(*timestamp, key.as_deref(), value.as_deref(), &headers);
+    }
     builder.build().map_err(|error| Failure::bad_request(error.to_string()))
 }

@@ -14,10 +14,12 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
+use milena_protocol::ids::Offset;
 use serde::Serialize;
 use serde_json::error::Category;
 use utoipa::ToSchema;
 
+use super::conditional::{self, ConditionalFailure, MAX_RECORDS};
 use super::json_splitter::JsonObjectSplitter;
 use super::new_record::NewRecord;
 use super::produce::{Delivery, PendingDelivery, TopicProducer};
@@ -64,13 +66,21 @@ impl From<Result<Delivery, Failure>> for Line {
 /// The body contains one or more JSON objects in sequence; it may be chunked and last as long as
 /// the connection. The response has one report per record, in order, each on its own line. The
 /// status is always 200; each report's `error_code` holds the status of its record.
+///
+/// With `If-Match`, the records are instead stored as one atomic batch at that offset, or the
+/// request fails: with 412 if the partition's next offset is different.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records",
-    operation_id = "produceRecord", tag = "Records", params(TopicPath),
+    operation_id = "produceRecord", tag = "Records",
+    params(TopicPath, ("If-Match" = Option<String>, Header,
+        description = "The offset that the first record must get, such as `\"42\"`.")),
     request_body = NewRecord,
     responses((status = 200, description = "A report on each record.", body = Line), Failure))]
 pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<Response, Failure> {
     body::check_media_type(request.headers())?;
     let producer = TopicProducer::new(&at, &at.path.topic_name).await?;
+    if let Some(expected) = conditional::expected_offset(request.headers())? {
+        return Ok(produce_at(&at, producer, expected, request.into_body()).await.into_response());
+    }
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
     let length = length.and_then(|length| length.parse::<usize>().ok());
     // A client that sends `Expect: 100-continue` gets the go-ahead when its body is first read, and
@@ -109,6 +119,33 @@ pub async fn produce(at: ClusterRequest<TopicPath>, request: Request) -> Result<
     });
     let kind = [(CONTENT_TYPE, "application/json")];
     Ok((StatusCode::OK, kind, Body::from_stream(lines)).into_response())
+}
+
+/// Reads the whole body, and appends its records as one conditional batch.
+async fn produce_at(
+    call: &HttpRequestContext,
+    mut producer: TopicProducer,
+    expected: Offset,
+    body: Body,
+) -> Result<Response, ConditionalFailure> {
+    let mut share = MemoryReservation::new(call.broker.limits.requests());
+    let whole = body::collect(body, MAX_RECORD_BODY_BYTES, &mut share).await?;
+    let records = serde_json::Deserializer::from_slice(&whole).into_iter::<NewRecord>();
+    let records: Result<Vec<_>, _> = records.take(MAX_RECORDS + 1).collect();
+    let records = records.map_err(|error| body::invalid_json(&error))?;
+    if records.is_empty() {
+        return Err(no_record().into());
+    }
+    if records.len() > MAX_RECORDS {
+        let message = format!("with If-Match, a request may have at most {MAX_RECORDS} records");
+        return Err(Failure::unprocessable(message).into());
+    }
+    let mut lines = Vec::new();
+    for delivery in producer.append_at(expected, &records).await? {
+        write_line(&mut lines, Ok(delivery));
+    }
+    let response = ([(CONTENT_TYPE, "application/json")], lines).into_response();
+    Ok(conditional::with_next_offset(expected.plus(records.len() as i64), response))
 }
 
 fn no_record() -> Failure {
@@ -225,10 +262,13 @@ async fn report(appended: Vec<Result<PendingDelivery, Failure>>) -> Bytes {
             Ok(appended) => appended.acknowledged().await,
             Err(failure) => Err(failure),
         };
-        // Strings and numbers always serialise.
-        let written = serde_json::to_writer(&mut lines, &Line::from(result));
-        written.expect("plain data in memory can be written");
-        lines.extend_from_slice(b"\r\n");
+        write_line(&mut lines, result);
     }
     lines.into()
+}
+
+fn write_line(lines: &mut Vec<u8>, result: Result<Delivery, Failure>) {
+    let written = serde_json::to_writer(&mut *lines, &Line::from(result));
+    written.expect("plain data in memory can be written");
+    lines.extend_from_slice(b"\r\n");
 }

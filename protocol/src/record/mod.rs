@@ -5,6 +5,7 @@ pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod expansion;
+pub mod expected_offset;
 mod lz4;
 pub mod outline;
 pub mod rebuild;

@@ -77,6 +77,35 @@ impl<'a> Outlines<'a> {
     pub fn has_rest(&mut self) -> Result<bool, OutlineError> {
         Ok(self.window.fill(1)? > 0)
     }
+
+    /// Consumes the next record of a validated batch, and calls `visit` with the first `max_bytes`
+    /// of the value of each header called `name`. A null value is passed as empty.
+    pub(super) fn visit_header(
+        &mut self,
+        name: &str,
+        max_bytes: usize,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), OutlineError> {
+        self.left -= 1;
+        let mut body = Body { window: &mut self.window, left: VARINT_BYTES };
+        body.left = body.length()?;
+        body.number(|cursor| cursor.byte())?;
+        body.number(|cursor| cursor.varlong())?;
+        body.number(|cursor| cursor.varint())?;
+        body.pass_nullable()?;
+        body.pass_nullable()?;
+        for _ in 0..body.length()? {
+            let key_bytes = body.length()?;
+            let is_wanted = key_bytes == name.len() && body.ahead(key_bytes)? == name.as_bytes();
+            body.pass(key_bytes)?;
+            let value_bytes = usize::try_from(body.number(|cursor| cursor.varint())?).unwrap_or(0);
+            if is_wanted {
+                visit(body.ahead(value_bytes.min(max_bytes))?);
+            }
+            body.pass(value_bytes)?;
+        }
+        Ok(())
+    }
 }
 
 impl Iterator for Outlines<'_> {
@@ -171,8 +200,7 @@ impl Window<'_> {
             return Err(RecordError::BadLength.into());
         }
         for _ in 0..header_count {
-            let key_bytes = body.number(|cursor| cursor.varint())?;
-            let key_bytes = usize::try_from(key_bytes).map_err(|_| RecordError::BadLength)?;
+            let key_bytes = body.length()?;
             body.pass(key_bytes)?;
             body.pass_nullable()?;
         }
@@ -215,6 +243,12 @@ impl Body<'_, '_> {
         let taken = ahead_bytes - cursor.remaining();
         self.passed(taken);
         Ok(number)
+    }
+
+    /// Reads a varint that must not be negative.
+    fn length(&mut self) -> Result<usize, OutlineError> {
+        let length = self.number(|cursor| cursor.varint())?;
+        usize::try_from(length).map_err(|_| RecordError::BadLength.into())
     }
 
     /// Skips a length and that many bytes. Returns whether the value was not null.

@@ -12,6 +12,7 @@ use milena_protocol::record::compression::{
     Compression, CompressionError, recompress as recompress_records,
 };
 use milena_protocol::record::control::ControlType;
+use milena_protocol::record::expected_offset::{ConditionalAppend, expected_base_offset};
 use milena_protocol::record::outline::{Outline, Outlines};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::validate::{
@@ -63,6 +64,8 @@ pub(crate) enum StoredForm {
 pub struct AdmittedBatch<'a> {
     pub(crate) batch: Batch<'a>,
     pub(crate) form: StoredForm,
+    /// The only base offset at which the batch may be stored, for a conditional append.
+    pub(crate) expected_offset: Option<Offset>,
 }
 
 impl From<Invalid> for AppendError {
@@ -125,17 +128,18 @@ pub(crate) fn next_complete_batch(bytes: &[u8]) -> Result<Option<(Batch<'_>, &[u
 }
 
 /// Validates a batch against the log's limits and rules, its checksum and its own header.
-pub(crate) fn admit(
-    batch: Batch<'_>,
+pub(crate) fn admit<'a>(
+    batch: Batch<'a>,
     config: &LogConfig,
     origin: AppendOrigin,
     now: Timestamp,
-) -> Result<StoredForm, AppendError> {
+) -> Result<AdmittedBatch<'a>, AppendError> {
     check_size(batch.total_bytes(), config, origin)?;
     batch.verify_crc()?;
     if origin != AppendOrigin::Client {
-        return as_sent(&batch);
+        return Ok(AdmittedBatch { form: as_sent(&batch)?, batch, expected_offset: None });
     }
+    let is_conditional = config.conditional_append != ConditionalAppend::Off;
     let rules = Rules {
         now,
         timestamp_type: match config.timestamp_type {
@@ -146,14 +150,20 @@ pub(crate) fn admit(
         after_max_ms: config.timestamp_after_max_ms,
         is_compacted: config.cleanup.compact,
         max_plain_record_bytes: config.max_decompressed_message_bytes as usize,
-        walk_records: config.record_validation == RecordValidation::Records,
+        walk_records: config.record_validation == RecordValidation::Records || is_conditional,
     };
     let validated = SCRATCH.with(|scratch| validate(&batch, &rules, &mut scratch.borrow_mut()))?;
+    let expected_offset = if is_conditional {
+        let is_required = config.conditional_append == ConditionalAppend::Required;
+        SCRATCH.with_borrow_mut(|scratch| expected_base_offset(&batch, is_required, scratch))?
+    } else {
+        None
+    };
     let form = reshape(&batch, config, &validated, now)?;
     if let StoredForm::Rebuilt { batch, .. } = &form {
         check_size(batch.len(), config, origin)?;
     }
-    Ok(form)
+    Ok(AdmittedBatch { batch, form, expected_offset })
 }
 
 fn check_size(

@@ -85,9 +85,7 @@ impl LogState {
         now: Timestamp,
     ) -> Result<AdmittedBatch<'a>, AppendError> {
         self.ensure_available()?;
-        let config = self.config.load();
-        let form = admission::admit(batch, &config, origin, now)?;
-        Ok(AdmittedBatch { batch, form })
+        admission::admit(batch, &self.config.load(), origin, now)
     }
 
     /// Appends a batch to the log, first rolling the segment if required.

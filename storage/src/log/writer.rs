@@ -10,6 +10,7 @@ use milena_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
 use milena_protocol::record::batch::{HEADER_BYTES, patch};
+use milena_protocol::record::expected_offset::OffsetConflict;
 
 use crate::config::{LogConfig, LogTimestamps};
 use crate::error::{AppendError, StorageError};
@@ -241,7 +242,7 @@ impl Log {
         admitted: AdmittedBatch<'_>,
         context: AppendContext,
     ) -> Result<AppendInfo, AppendError> {
-        let AdmittedBatch { batch, form } = admitted;
+        let AdmittedBatch { batch, form, expected_offset } = admitted;
         let state = &*self.state;
         state.ensure_available()?;
         let mut tail = state.tail.lock();
@@ -253,6 +254,10 @@ impl Log {
         let change = admission::producer_change(&batch, base_offset);
         if let Some(retried) = check_producer(&self.state, &tail, &change, context.origin)? {
             return Ok(AppendInfo { log_start_offset: state.log_start(), ..retried });
+        }
+        // After the producer check: the retry of a stored batch is no conflict.
+        if let Some(expected) = expected_offset.filter(|expected| *expected != base_offset) {
+            return Err(OffsetConflict { expected, next: base_offset }.into());
         }
         let (mut bytes, mut head, log_append_time);
         let (head, body) = match form {

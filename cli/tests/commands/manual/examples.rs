@@ -26,6 +26,11 @@ fn the_group_and_transaction_examples_work() {
 }
 
 #[test]
+fn the_conditional_append_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/conditional-append.md"));
+}
+
+#[test]
 fn the_acl_and_quota_examples_work() {
     let session = Session::single_node(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -1,0 +1,23 @@
+//! `milena topic produce --expect-offset`. The manual's examples cover the successful cases.
+
+use milena_harness::features::enable_own_formats;
+
+use crate::shell::{Shell, assert_failed, succeeded};
+
+#[test]
+fn input_that_cannot_be_appended_as_a_whole_is_not_written() {
+    let shell = Shell::start();
+    enable_own_formats(&shell.node.address);
+    shell.out("topic create t --partitions 2 --set milena.conditional.append=required");
+    shell.out("topic create plain");
+    let produce = |options: &str, input: &str| {
+        shell.run_with_input(&format!("topic produce {options} --expect-offset 0"), input)
+    };
+    assert_failed(&produce("plain", "a\n"), 1, &["does not check expected offsets"]);
+    assert_failed(&produce("t", "a\n"), 2, &["needs --partition"]);
+    assert_failed(&produce("t -p 1 --input json", "{\"value\":\"a\"}\n{\n"), 1, &["record 2"]);
+    let large = format!("{}\n", "x".repeat(1000)).repeat(5000);
+    assert_failed(&produce("t -p 1", &large), 1, &["must fit into one batch"]);
+    assert_eq!(succeeded(produce("t -p 1 --verbose", "a\n")), "partition 1 offset 0\n");
+    assert_failed(&produce("t -p 1", "b\n"), 3, &["the next offset is 1", "nothing was written"]);
+}

@@ -1,0 +1,152 @@
+//! Conditional appends over a raw socket and through the client crate.
+
+use bytes::Bytes;
+use milena_client::admin::{Admin, NewTopic};
+use milena_client::client::{Client, ClientOptions};
+use milena_client::producer::{
+    AppendAtError, NewRecord, OffsetConflict, Producer, ProducerOptions,
+};
+use milena_harness::features::enable_own_formats;
+use milena_harness::process::broker::{Broker, TOPIC, batch, now_ms, until};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{
+    Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+};
+use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
+
+const SETTING: &str = "milena.conditional.append";
+const P0: PartitionIndex = PartitionIndex(0);
+
+fn broker_with_topic(mode: &str, settings: &[&str]) -> Broker {
+    let mut broker = Broker::start(settings);
+    enable_own_formats(&broker.process.address);
+    assert_eq!(
+        broker.create("t", &[(SETTING, mode), ("max.message.bytes", "2000")]),
+        ErrorCode::NONE
+    );
+    broker
+}
+
+fn builder(compression: Compression, offsets: &[i64]) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+    for offset in offsets.iter().map(ToString::to_string) {
+        let header = ("milena.expected.offset", Some(offset.as_bytes()));
+        builder.append(Timestamp(now_ms()), None, Some(b"v"), &[header]);
+    }
+    builder
+}
+
+fn expecting(offsets: &[i64]) -> Bytes {
+    builder(Compression::None, offsets).build().unwrap()
+}
+
+fn idempotent(sequence: i32, offset: i64) -> Bytes {
+    let mut builder = builder(Compression::None, &[offset]);
+    builder.set_producer(ProducerId(9), ProducerEpoch(0), Sequence(sequence));
+    builder.build().unwrap()
+}
+
+fn records(count: usize) -> Vec<NewRecord> {
+    vec![NewRecord::new("t").value("v"); count]
+}
+
+async fn producer(broker: &Broker, options: ProducerOptions) -> Producer {
+    let client = Client::connect(ClientOptions::new(&broker.process.address)).await.unwrap();
+    Producer::new(client, options)
+}
+
+#[test]
+fn a_batch_in_any_codec_is_stored_only_at_its_expected_offset() {
+    let mut broker = broker_with_topic("optional", &["milena.record.validation=batch"]);
+    for id in 0..5 {
+        let (codec, next) = (Compression::from_id(id).unwrap(), 2 * i64::from(id));
+        let at = |offset| builder(codec, &[offset, offset + 1]).build().unwrap();
+        let early = broker.produce("t", at(next + 1));
+        assert_eq!(early.error_code, ErrorCode::INVALID_RECORD, "{codec:?}");
+        let message =
+            format!("offset conflict: expected offset {}, but the next offset is {next}", next + 1);
+        assert_eq!(early.error_message.as_deref(), Some(message.as_str()));
+        assert_eq!(broker.produce("t", at(next)).base_offset, Offset(next));
+        assert_eq!(broker.produce("t", at(next)).error_code, ErrorCode::INVALID_RECORD);
+    }
+    assert_eq!(broker.produce("t", batch(&[now_ms()])).base_offset, Offset(10));
+}
+
+#[test]
+fn a_topic_ignores_the_header_until_it_opts_in() {
+    let mut broker = broker_with_topic("off", &[]);
+    assert_eq!(broker.produce("t", expecting(&[77])).base_offset, Offset(0));
+    assert_eq!(broker.alter(TOPIC, "t", &[(SETTING, "required")]), ErrorCode::NONE);
+    until("the header is required", || {
+        broker.produce("t", batch(&[now_ms()])).error_code == ErrorCode::INVALID_RECORD
+    });
+}
+
+#[test]
+fn the_setting_waits_for_its_feature_level() {
+    let mut broker = Broker::start(&[]);
+    assert_eq!(broker.create("t", &[(SETTING, "required")]), ErrorCode::INVALID_CONFIG);
+    broker.create("t", &[]);
+    assert_eq!(broker.alter(TOPIC, "t", &[(SETTING, "optional")]), ErrorCode::INVALID_CONFIG);
+}
+
+#[test]
+fn a_retried_batch_returns_its_first_offset_after_a_restart() {
+    let mut broker = broker_with_topic("required", &[]);
+    assert_eq!(broker.produce("t", idempotent(0, 0)).base_offset, Offset(0));
+    assert_eq!(broker.produce("t", expecting(&[1])).base_offset, Offset(1));
+    let mut broker = broker.restart(&[]);
+    let retried = broker.produce("t", idempotent(0, 0));
+    assert_eq!((retried.error_code, retried.base_offset), (ErrorCode::NONE, Offset(0)));
+    assert_eq!(broker.produce("t", idempotent(1, 1)).error_code, ErrorCode::INVALID_RECORD);
+    assert_eq!(broker.produce("t", idempotent(1, 2)).base_offset, Offset(2));
+}
+
+#[tokio::test]
+async fn a_producer_continues_after_a_conflict() {
+    let broker = broker_with_topic("required", &[]);
+    let producer = producer(&broker, ProducerOptions::default()).await;
+    assert_eq!(producer.append_at(P0, Offset(0), records(3)).await.unwrap().offset, Offset(0));
+    let lost = producer.append_at(P0, Offset(2), records(1)).await;
+    let conflict = OffsetConflict { expected: Offset(2), next: Offset(3) };
+    assert!(matches!(lost, Err(AppendAtError::Conflict(found)) if found == conflict), "{lost:?}");
+    assert_eq!(producer.append_at(P0, Offset(3), records(1)).await.unwrap().offset, Offset(3));
+}
+
+#[tokio::test]
+async fn a_conditional_batch_that_is_too_large_is_not_split() {
+    let mut broker = broker_with_topic("required", &[]);
+    let producer = producer(&broker, ProducerOptions::default()).await;
+    let failed = producer.append_at(P0, Offset(0), records(100)).await;
+    let Err(AppendAtError::Client(error)) = failed else { panic!("{failed:?}") };
+    assert_eq!(error.code(), Some(ErrorCode::MESSAGE_TOO_LARGE));
+    assert_eq!(broker.list("t", -1).offset, Offset(0));
+}
+
+#[tokio::test]
+async fn an_ignored_condition_is_reported() {
+    let broker = Broker::start(&[]);
+    let producer = producer(&broker, ProducerOptions::default()).await;
+    let admin = Admin::new(producer.client().clone());
+    admin.create_topics(&[NewTopic::new("t")], false).await.unwrap();
+    let ignored = producer.append_at(P0, Offset(5), records(1)).await;
+    assert!(matches!(ignored, Err(AppendAtError::NotEnforced { stored_at: Offset(0) })));
+}
+
+#[tokio::test]
+async fn a_conflict_aborts_its_transaction_and_markers_take_offsets() {
+    let broker = broker_with_topic("required", &[]);
+    let transactional_id = Some("writer".to_owned());
+    let producer =
+        producer(&broker, ProducerOptions { transactional_id, ..Default::default() }).await;
+    producer.init_transactions().await.unwrap();
+    producer.begin_transaction().unwrap();
+    producer.append_at(P0, Offset(0), records(1)).await.unwrap();
+    let lost = producer.append_at(P0, Offset(0), records(1)).await;
+    assert!(matches!(lost, Err(AppendAtError::Conflict(_))), "{lost:?}");
+    assert!(producer.commit_transaction().await.is_err());
+    producer.abort_transaction().await.unwrap();
+    producer.begin_transaction().unwrap();
+    producer.append_at(P0, Offset(2), records(1)).await.unwrap();
+    producer.commit_transaction().await.unwrap();
+}
