@@ -12,6 +12,7 @@ use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::CliError;
 use crate::setting::setting;
+use crate::time::span;
 
 /// The target and the duration of a benchmark.
 #[derive(Args, Clone, Debug)]
@@ -26,7 +27,7 @@ pub struct Target {
     /// A setting to apply if the topic is created, such as flush.messages=1.
     #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     pub configs: Vec<(String, String)>,
-    /// The duration in seconds.
+    /// The duration, in seconds or as a value such as 2m.
     #[arg(short, long, default_value_t = 10.0, value_parser = seconds)]
     pub seconds: f64,
     /// The process id of the broker, to measure its CPU time and memory.
@@ -39,9 +40,12 @@ pub struct Target {
     pub connect: Connect,
 }
 
-/// Parses a duration in seconds.
+/// Parses a number of seconds, or a duration such as `2m`.
 pub fn seconds(text: &str) -> Result<f64, String> {
-    within(text, 0.001, 1_000_000.0)
+    let seconds = text.parse().ok().or_else(|| Some(span(text).ok()?.as_secs_f64()));
+    let seconds = seconds.filter(|seconds| (0.001..=1_000_000.0).contains(seconds));
+    let expected = "write a number from 0.001 to 1000000, or a duration such as 500ms or 2m";
+    seconds.ok_or_else(|| expected.to_owned())
 }
 
 /// Parses a rate in records per second.
@@ -106,6 +110,8 @@ mod tests {
         assert_eq!(rate("0.5"), Ok(0.5));
         assert_eq!(rate("1e9"), Ok(1e9));
         assert!(seconds("0").is_err() && seconds("nan").is_err());
+        assert_eq!((seconds("1m30s"), seconds("500ms")), (Ok(90.0), Ok(0.5)));
+        assert!(seconds("0s").is_err() && seconds("2w").is_err());
         assert_eq!(count::<1, 10>("10"), Ok(10));
         for bad in ["0", "11", "-1", "99999999999999999999"] {
             assert_eq!(count::<1, 10>(bad).unwrap_err(), "write a whole number from 1 to 10");

@@ -587,6 +587,39 @@ fn a_failing_workload_does_not_lose_the_results_of_a_comparison() {
 }
 
 #[test]
+fn a_pipeline_measures_producers_a_group_and_a_consumer_that_catches_up() {
+    let shell = CliFixture::start();
+    let (goals, table, chart) = (shell.file("goals"), shell.file("table"), shell.file("chart"));
+    let cells = "pipeline-100,end-to-end p99 ms,≥ 5×\npipeline-100,CPU µs each,1.5\n";
+    std::fs::write(&goals, cells).unwrap();
+    let compare = format!("bench compare {} --only pipeline-100", shell.broker.address);
+    let loads = shell.json(&format!(
+        "{compare} --rate 1000 --rounds 2 --warm-up 0 --seconds 100ms --time-limit 5m \
+         --column Goal={goals} --markdown {table} --chart {chart} --json"
+    ));
+    let rounds = loads[0]["brokers"][0]["rounds"].as_array().unwrap();
+    assert_eq!(rounds.len(), 2);
+    for metric in [
+        "machine CPU µs each",
+        "end-to-end p99 ms",
+        "produce max ms",
+        "produce p99 ms with catch-up",
+    ] {
+        assert!(rounds.iter().all(|round| round[metric].is_number()), "{metric}: {rounds:?}");
+    }
+    let table = std::fs::read_to_string(table).unwrap();
+    let row = table.lines().find(|row| row.contains("end-to-end p99 ms"));
+    assert!(row.is_some_and(|row| row.ends_with("| ≥ 5× |")), "{table}");
+    let chart = std::fs::read_to_string(chart).unwrap();
+    assert!(chart.contains(">Goal ≥ 5×<") && chart.contains(">1.50 Goal<"), "{chart}");
+    assert!(!shell.out("topic list").contains("milena-bench"));
+
+    let output = shell.run(&format!("{compare} --rounds 1 --warm-up 0 --setup-limit 1ms"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("--setup-limit"), "{errors}");
+}
+
+#[test]
 fn benchmarks_count_what_they_do() {
     let shell = CliFixture::start();
     let id = shell.broker.id();

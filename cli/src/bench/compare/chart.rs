@@ -1,10 +1,12 @@
 //! Draws the main metric of each workload as an SVG bar chart.
 
+use super::columns::ExtraColumn;
+use super::load::LoadSource;
 use super::report::{Comparison, format_value};
-use super::results::LoadResults;
+use super::results::{END_TO_END_P99, LoadResults, Measure};
 use crate::table::printable;
 
-const WIDTH: usize = 820;
+const WIDTH: usize = 880;
 /// Where the bars start, and the length of a workload's longest one.
 const BARS_X: f64 = 310.0;
 const BARS_WIDTH: f64 = 380.0;
@@ -22,8 +24,10 @@ pub fn draw(comparison: &Comparison<'_>) -> String {
     }
     let mut y = 3 * LINE_HEIGHT;
     for results in &comparison.loads {
-        draw_load(results, y, &mut shapes);
-        y += (comparison.names.len().max(2) + 1) * LINE_HEIGHT;
+        for measure in charted_measures(results) {
+            let lines = draw_measure(results, measure, comparison.columns, y, &mut shapes);
+            y += (lines.max(2) + 1) * LINE_HEIGHT;
+        }
     }
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{y}\" \
@@ -34,16 +38,40 @@ pub fn draw(comparison: &Comparison<'_>) -> String {
     )
 }
 
-fn draw_load(results: &LoadResults, top: usize, shapes: &mut Vec<String>) {
+fn charted_measures(results: &LoadResults) -> Vec<&'static Measure> {
     let [throughput, cpu] = results.main_measures();
     let has_cpu = results.summaries(cpu).iter().all(Option::is_some);
     let measure = if has_cpu && !results.load.charts_throughput { cpu } else { throughput };
+    match results.load.source {
+        LoadSource::Pipeline => vec![measure, &END_TO_END_P99],
+        _ => vec![measure],
+    }
+}
+
+/// Returns the number of lines drawn. An additional column's number is a bar, and its text goes
+/// below the ratio.
+fn draw_measure(
+    results: &LoadResults,
+    measure: &Measure,
+    columns: &[ExtraColumn],
+    top: usize,
+    shapes: &mut Vec<String>,
+) -> usize {
+    let (mut numbers, mut notes) = (Vec::new(), Vec::new());
+    for column in columns {
+        let Some(cell) = column.cell(results.load.name, measure.name) else { continue };
+        match cell.parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0) {
+            Some(value) => numbers.push((&column.title, value)),
+            None => notes.push(format!("{} {cell}", column.title)),
+        }
+    }
     let direction = if measure.is_speed { "higher" } else { "lower" };
     let caption = format!("{}, {direction} is better", measure.name);
     shapes.push(text(12.0, top, "", results.load.title));
     shapes.push(text(12.0, top + LINE_HEIGHT, " fill=\"#666\"", &caption));
     let summaries = results.summaries(measure);
     let highest = summaries.iter().flatten().map(|summary| summary.max).fold(1e-9, f64::max);
+    let highest = numbers.iter().map(|(_, value)| *value).fold(highest, f64::max);
     let length = |value: f64| value / highest * BARS_WIDTH;
     for (index, (summary, colour)) in summaries.iter().zip(COLOURS.iter().cycle()).enumerate() {
         let y = top + index * LINE_HEIGHT;
@@ -56,15 +84,21 @@ fn draw_load(results: &LoadResults, top: usize, shapes: &mut Vec<String>) {
         shapes.push(format!("<path d=\"M{from:.1} {}H{to:.1}\" stroke=\"black\"/>", y - 5));
         shapes.push(text(to + 6.0, y, "", &format_value(summary.median)));
     }
+    for (index, (title, value)) in numbers.iter().enumerate() {
+        let y = top + (summaries.len() + index) * LINE_HEIGHT;
+        shapes.push(bar(BARS_X, y, length(*value), "#999"));
+        let label = format!("{} {title}", format_value(*value));
+        shapes.push(text(BARS_X + length(*value) + 6.0, y, " fill=\"#666\"", &label));
+    }
+    for (index, note) in notes.iter().enumerate() {
+        let (x, y) = (WIDTH as f64 - 12.0, top + (index + 1) * LINE_HEIGHT);
+        shapes.push(text(x, y, " text-anchor=\"end\" fill=\"#666\"", note));
+    }
     if let Some(ratio) = results.ratio(measure) {
         let style = " text-anchor=\"end\" font-weight=\"bold\"";
-        shapes.push(text(
-            WIDTH as f64 - 12.0,
-            top + LINE_HEIGHT / 2,
-            style,
-            &format!("{ratio:.1}×"),
-        ));
+        shapes.push(text(WIDTH as f64 - 12.0, top, style, &format!("{ratio:.1}×")));
     }
+    (summaries.len() + numbers.len()).max(1 + notes.len())
 }
 
 /// Draws a bar beside text whose baseline is at `y`.

@@ -24,7 +24,16 @@ impl Load {
     /// get a new one for each run.
     pub fn keeps_topic(&self) -> bool {
         use TrafficKind::{Batches, Fetch};
-        matches!(self.source, LoadSource::Tool(_) | LoadSource::Own(Fetch | Batches { records: 1 }))
+        match self.source {
+            LoadSource::Own(kind) => matches!(kind, Fetch | Batches { records: 1 }),
+            LoadSource::Tool(_) | LoadSource::Pipeline => true,
+        }
+    }
+
+    /// Whether the brokers take turns. With thousands of partitions even an idle broker would
+    /// disturb the others, so each then finishes all its runs before the next one starts.
+    pub fn takes_turns(&self) -> bool {
+        self.partitions <= MAX_TOPIC_PARTITIONS
     }
 }
 
@@ -35,6 +44,8 @@ pub enum LoadSource {
     Own(TrafficKind),
     /// Another client's benchmark program.
     Tool(ToolKind),
+    /// Producers and a consumer group in this process, at a fixed rate.
+    Pipeline,
 }
 
 /// The benchmark program of another client.
@@ -91,6 +102,8 @@ pub enum LoadUnit {
 
 /// The size of a record's value in prebuilt batches, in bytes.
 pub const RECORD_BYTES: usize = 100;
+/// Workloads with more partitions use several topics, since Kafka limits the size of a new topic.
+pub const MAX_TOPIC_PARTITIONS: i32 = 1000;
 
 const fn load(name: &'static str, title: &'static str, source: LoadSource, unit: LoadUnit) -> Load {
     let (partitions, connections) = (1, 1);
@@ -128,12 +141,18 @@ const fn java(
     Load { partitions, ..load(name, title, source, LoadUnit::Requests) }
 }
 
+const fn pipeline(name: &'static str, title: &'static str, partitions: i32) -> Load {
+    Load { partitions, ..load(name, title, LoadSource::Pipeline, LoadUnit::Requests) }
+}
+
 /// Runs before all other workloads. A JIT compiler optimizes code after a number of calls, which
-/// workloads with few, large requests would take minutes to reach.
-pub const FIRST_WARM_UP: Load = single("small-requests", "small requests", 16);
+/// workloads with few, large requests would take minutes to reach. It has several
+/// partitions, so that each node of a cluster leads some.
+pub const FIRST_WARM_UP: Load =
+    Load { partitions: 6, ..single("small-requests", "small requests", 16) };
 
 /// All workloads, in the order in which they run.
-pub const LOADS: [Load; 20] = [
+pub const LOADS: [Load; 22] = [
     bytes("large", "batches of 900 kB", TrafficKind::Batches { records: 8000 }),
     bytes("medium", "batches of 64 kB", TrafficKind::Batches { records: 590 }),
     bytes("small", "batches of 16 kB", TrafficKind::Batches { records: 147 }),
@@ -162,4 +181,6 @@ pub const LOADS: [Load; 20] = [
     java("java", "Java producer, 12 partitions", 12, "none"),
     java("java-lz4", "Java producer, 12 partitions, lz4", 12, "lz4"),
     java("java-1000", "Java producer, 1,000 partitions", 1000, "none"),
+    pipeline("pipeline-100", "producers and a group, 100 partitions", 100),
+    pipeline("pipeline-10000", "producers and a group, 10,000 partitions", 10_000),
 ];

@@ -1,8 +1,10 @@
 //! `milena bench compare`: runs the same workloads against several brokers in turn.
 
 mod chart;
+mod columns;
 mod load;
 mod local_process;
+mod pipeline;
 mod queue;
 mod report;
 mod results;
@@ -19,7 +21,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use self::columns::ExtraColumn;
 use self::load::{FIRST_WARM_UP, LOADS, Load, LoadSource};
+use self::pipeline::PipelineOptions;
 use self::report::Comparison;
 use self::runner::{Runner, Schedule};
 use self::stage::Stage;
@@ -38,7 +42,8 @@ pub struct Compare {
     /// The names of the brokers in reports, separated by commas. By default, their addresses.
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
-    /// The workloads to run, separated by commas. By default, all whose program is available.
+    /// The workloads to run, separated by commas. By default, all whose program is available,
+    /// except the pipeline workloads.
     #[arg(long, value_name = "LOADS", value_delimiter = ',',
         value_parser = PossibleValuesParser::new(LOADS.iter().map(|load| load.name)))]
     only: Vec<String>,
@@ -46,7 +51,7 @@ pub struct Compare {
     /// range.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// The duration of each run, in seconds.
+    /// The duration of each run, in seconds or as a value such as 500ms.
     #[arg(short, long, default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
     /// The maximum warm-up of each broker for each workload, in runs. It ends
@@ -54,8 +59,8 @@ pub struct Compare {
     #[arg(long, value_name = "RUNS", default_value_t = 15,
         value_parser = clap::value_parser!(u32).range(..=1000))]
     warm_up: u32,
-    /// Shortens warm-ups and drops rounds to finish in about this many seconds. Each workload
-    /// runs at least once.
+    /// Shortens warm-ups and drops rounds to finish in about this time, in seconds or as a
+    /// duration such as 10m. Each workload runs at least once.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     time_limit: Option<f64>,
     /// The replication factor.
@@ -73,6 +78,11 @@ pub struct Compare {
     /// Writes the results to this file as an SVG chart, after each workload.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
+    /// Adds a column to the tables and the chart, from a file with lines of LOAD,METRIC,VALUE.
+    #[arg(long = "column", value_name = "TITLE=FILE", value_parser = ExtraColumn::read)]
+    columns: Vec<ExtraColumn>,
+    #[command(flatten)]
+    pipeline: PipelineOptions,
     #[command(flatten)]
     programs: ToolPrograms,
     #[command(flatten)]
@@ -86,7 +96,8 @@ impl Compare {
             let is_named = self.only.iter().any(|name| name == load.name);
             let missing = match load.source {
                 LoadSource::Tool(kind) => self.programs.find(kind).err(),
-                LoadSource::Own(_) => None,
+                LoadSource::Pipeline if !is_named => continue,
+                LoadSource::Own(_) | LoadSource::Pipeline => None,
             };
             match missing {
                 Some(error) if is_named => return Err(error),
@@ -127,7 +138,8 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
     let (loads, names) = (arguments.loads()?, arguments.names()?);
     let began_at = Instant::now();
     let mut runner = connect(arguments, names)?;
-    let mut comparison = Comparison { addresses: &arguments.brokers, names, loads: Vec::new() };
+    let (addresses, columns) = (&arguments.brokers, &arguments.columns);
+    let mut comparison = Comparison { addresses, names, columns, loads: Vec::new() };
     // A wrong path should fail now, not after the first workload.
     arguments.write_files(&comparison)?;
     let end = arguments.time_limit.map(|limit| began_at + Duration::from_secs_f64(limit));
@@ -169,11 +181,17 @@ fn connect<'a>(arguments: &'a Compare, names: &'a [String]) -> Result<Runner<'a>
         let mut stages = Vec::new();
         for address in &arguments.brokers {
             let connect = arguments.connect.instead_to(address);
-            stages.push(Stage::open(address, &connect, arguments.replicas).await?);
+            stages.push(
+                Stage::open(address, &connect, arguments.replicas, arguments.pipeline).await?,
+            );
         }
         Ok::<_, CliError>(stages)
     };
-    let stages = runtime.block_on(connecting)?;
+    let mut stages = runtime.block_on(connecting)?;
+    let processes: Vec<u32> = stages.iter().flat_map(|stage| stage.processes.clone()).collect();
+    for stage in &mut stages {
+        stage.other_processes.extend(processes.iter().filter(|pid| !stage.processes.contains(pid)));
+    }
     if let Some((one, other)) = of_one_cluster(&stages) {
         return Err(CliError::Usage(format!(
             "{} and {} belong to one cluster; name one of them",

@@ -4,7 +4,8 @@ use std::io::{self, Write};
 
 use serde_json::{Map, Value, json};
 
-use super::results::{BrokerRuns, LoadResults, Measure, P99, Summary};
+use super::columns::ExtraColumn;
+use super::results::{BrokerRuns, LoadResults, Measure, Summary};
 use super::stage::Outcome;
 use super::timeline::LEGEND;
 use crate::output::{format_count, write_json};
@@ -15,6 +16,7 @@ pub struct Comparison<'a> {
     pub addresses: &'a [String],
     /// The brokers' names in reports.
     pub names: &'a [String],
+    pub columns: &'a [ExtraColumn],
     pub loads: Vec<LoadResults>,
 }
 
@@ -24,10 +26,12 @@ impl Comparison<'_> {
         let mut titles = vec!["LOAD".to_owned(), String::new()];
         titles.extend(self.names.iter().map(|name| format!(">{name}")));
         titles.extend((self.names.len() > 1).then(|| ">BETTER".to_owned()));
+        titles.extend(self.columns.iter().map(|column| format!(">{}", column.title)));
         let mut table = Table::new(&titles.iter().map(String::as_str).collect::<Vec<_>>());
         let mut pictures = Table::new(&["LOAD", "BROKER", ""]);
         for results in &self.loads {
-            rows(results, results.measures()).into_iter().for_each(|row| table.row(row));
+            let rows = rows(results, results.measures(), self.columns, str::to_owned);
+            rows.into_iter().for_each(|row| table.row(row));
             let mut title = results.load.title;
             for (name, runs) in self.names.iter().zip(&results.brokers) {
                 let traffic = runs.rounds.iter().map(|run| &run.traffic);
@@ -49,10 +53,11 @@ impl Comparison<'_> {
         let mut titles = vec!["Workload".to_owned(), "Metric".to_owned()];
         titles.extend(self.names.iter().map(|name| escape_markdown(name)));
         titles.extend((self.names.len() > 1).then(|| "Ratio".to_owned()));
+        titles.extend(self.columns.iter().map(|column| escape_markdown(&column.title)));
         let columns = titles.len();
         let mut table = vec![titles, vec!["---".to_owned(); columns]];
         for results in &self.loads {
-            table.extend(rows(results, results.main_measures().iter().chain([&P99])));
+            table.extend(rows(results, results.brief_measures(), self.columns, escape_markdown));
         }
         let lines = table.into_iter().map(|mut row| {
             row.resize(columns, String::new());
@@ -94,6 +99,8 @@ impl Comparison<'_> {
 fn rows(
     results: &LoadResults,
     measures: impl Iterator<Item = &'static Measure>,
+    columns: &[ExtraColumn],
+    escape: fn(&str) -> String,
 ) -> Vec<Vec<String>> {
     let mut title = results.load.title;
     let mut rows = Vec::new();
@@ -104,7 +111,10 @@ fn rows(
             row.extend(
                 summaries.into_iter().map(|one| one.map(format_summary).unwrap_or_default()),
             );
-            row.extend(results.ratio(measure).map(|ratio| format!("{ratio:.1}×")));
+            let ratio = results.ratio(measure).map(|ratio| format!("{ratio:.1}×"));
+            row.extend((results.brokers.len() > 1).then(|| ratio.unwrap_or_default()));
+            let cells = columns.iter().map(|column| column.cell(results.load.name, measure.name));
+            row.extend(cells.map(|cell| escape(cell.unwrap_or_default())));
             rows.push(row);
         }
     }

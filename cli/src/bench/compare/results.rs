@@ -1,6 +1,8 @@
 //! The runs of one workload, and the statistics that reports derive from them.
 
-use super::load::{Load, LoadUnit};
+use hdrhistogram::Histogram;
+
+use super::load::{Load, LoadSource, LoadUnit};
 use super::stage::Outcome;
 
 /// A broker is warm once this many consecutive runs have not lowered its cost per operation.
@@ -36,17 +38,54 @@ const REQUESTS: [Measure; 2] = [
         of: |run| Some(run.cpu_seconds? * 1e6 / run.traffic.count.max(1) as f64),
     },
 ];
-pub const P99: Measure =
-    Measure { name: "p99 ms", is_speed: false, of: |run| quantile_ms(run, 0.99) };
-const LATENCIES: [Measure; 4] = [
+const MACHINE_PER_GIB: Measure = Measure {
+    name: "machine CPU s/GiB",
+    is_speed: false,
+    of: |run| Some(run.machine_cpu_seconds? * f64::from(1 << 30) / run.traffic.bytes.max(1) as f64),
+};
+const MACHINE_EACH: Measure = Measure {
+    name: "machine CPU µs each",
+    is_speed: false,
+    of: |run| Some(run.machine_cpu_seconds? * 1e6 / run.traffic.count.max(1) as f64),
+};
+const P99: Measure = Measure { name: "p99 ms", is_speed: false, of: |run| quantile_ms(run, 0.99) };
+static LATENCIES: [Measure; 4] = [
     Measure { name: "p50 ms", is_speed: false, of: |run| quantile_ms(run, 0.5) },
     P99,
     Measure { name: "p99.9 ms", is_speed: false, of: |run| quantile_ms(run, 0.999) },
     Measure { name: "max ms", is_speed: false, of: |run| quantile_ms(run, 1.0) },
 ];
+pub const END_TO_END_P99: Measure = Measure { name: "end-to-end p99 ms", ..P99 };
+static PIPELINE_LATENCIES: [Measure; 6] = [
+    END_TO_END_P99,
+    Measure { name: "produce max ms", is_speed: false, of: |run| produce_ms(run, 1.0) },
+    Measure { name: "produce p99 ms", is_speed: false, of: |run| produce_ms(run, 0.99) },
+    Measure { name: "produce p99 ms with catch-up", is_speed: false, of: catch_up_p99_ms },
+    Measure {
+        name: "p99 with ÷ without catch-up",
+        is_speed: false,
+        of: |run| Some(catch_up_p99_ms(run)? / produce_ms(run, 0.99)?),
+    },
+    Measure {
+        name: "catch-up MB/s from disk",
+        is_speed: true,
+        of: |run| Some(run.catch_up.as_ref()?.disk_bytes_per_second? / 1e6),
+    },
+];
 
 fn quantile_ms(run: &Outcome, quantile: f64) -> Option<f64> {
-    let latencies = &run.traffic.latencies;
+    histogram_ms(&run.traffic.latencies, quantile)
+}
+
+fn produce_ms(run: &Outcome, quantile: f64) -> Option<f64> {
+    histogram_ms(run.produce_latencies.as_ref()?, quantile)
+}
+
+fn catch_up_p99_ms(run: &Outcome) -> Option<f64> {
+    histogram_ms(&run.catch_up.as_ref()?.produce_latencies, 0.99)
+}
+
+fn histogram_ms(latencies: &Histogram<u64>, quantile: f64) -> Option<f64> {
     (!latencies.is_empty()).then(|| latencies.value_at_quantile(quantile) as f64 / 1e3)
 }
 
@@ -84,7 +123,27 @@ impl LoadResults {
     }
 
     pub fn measures(&self) -> impl Iterator<Item = &'static Measure> + use<> {
-        self.main_measures().iter().chain(&LATENCIES)
+        self.measures_with(&LATENCIES)
+    }
+
+    /// Like [`Self::measures`], with fewer percentiles.
+    pub fn brief_measures(&self) -> impl Iterator<Item = &'static Measure> + use<> {
+        self.measures_with(&[P99])
+    }
+
+    fn measures_with(
+        &self,
+        latencies: &'static [Measure],
+    ) -> impl Iterator<Item = &'static Measure> + use<> {
+        let machine = match self.load.unit {
+            LoadUnit::Bytes => &MACHINE_PER_GIB,
+            LoadUnit::Requests => &MACHINE_EACH,
+        };
+        let latencies = match self.load.source {
+            LoadSource::Pipeline => &PIPELINE_LATENCIES[..],
+            _ => latencies,
+        };
+        self.main_measures().iter().chain([machine]).chain(latencies)
     }
 
     /// Summarizes a metric for each broker.

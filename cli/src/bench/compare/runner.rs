@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
 
-use super::load::Load;
+use super::load::{Load, LoadSource};
 use super::local_process::wait_until_idle;
 use super::report::format_value;
 use super::results::{BrokerRuns, LoadResults};
-use super::stage::{Outcome, Stage};
+use super::stage::{Outcome, RunPlan, Stage};
 use super::tool::ToolPrograms;
 use crate::output::print_stderr;
 
@@ -48,12 +48,28 @@ impl Runner<'_> {
     pub fn run(&mut self, load: &'static Load, schedule: Schedule) -> LoadResults {
         let brokers = self.stages.iter().map(|_| BrokerRuns::default()).collect();
         let mut results = LoadResults { load, brokers };
-        self.warm_up(&mut results, schedule);
-        let mut order: Vec<usize> = (0..self.stages.len()).collect();
+        let all: Vec<usize> = (0..self.stages.len()).collect();
+        if load.takes_turns() {
+            self.run_in_turns(&mut results, &all, schedule);
+            return results;
+        }
+        for broker in all {
+            let (now, brokers_left) = (Instant::now(), (self.stages.len() - broker) as u32);
+            let share = |end: Instant| now + end.saturating_duration_since(now) / brokers_left;
+            let schedule = Schedule { planned_end: schedule.planned_end.map(share), ..schedule };
+            self.run_in_turns(&mut results, &[broker], schedule);
+        }
+        results
+    }
+
+    fn run_in_turns(&mut self, results: &mut LoadResults, brokers: &[usize], schedule: Schedule) {
+        self.warm_up(results, brokers, schedule);
+        let mut order = brokers.to_vec();
         for round in 1..=schedule.rounds {
             let phase = format!("round {round}/{}", schedule.rounds);
             for &broker in &order {
-                let outcome = self.run_once(&mut results, broker, schedule.span, &phase);
+                let run = RunPlan { span: schedule.span, is_measured: true };
+                let outcome = self.run_once(results, broker, run, &phase);
                 results.brokers[broker].rounds.extend(outcome);
             }
             if schedule.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
@@ -61,25 +77,28 @@ impl Runner<'_> {
             }
             order.reverse();
         }
-        for (stage, runs) in self.stages.iter_mut().zip(&mut results.brokers) {
-            if let Err(error) = stage.clear(&self.runtime) {
-                runs.error.get_or_insert_with(|| format!("cannot delete its topic: {error}"));
+        for &broker in brokers {
+            if let Err(error) = self.stages[broker].clear(&self.runtime) {
+                let message = format!("cannot delete its topic: {error}");
+                results.brokers[broker].error.get_or_insert(message);
             }
         }
-        results
     }
 
-    fn warm_up(&mut self, results: &mut LoadResults, schedule: Schedule) {
-        // A run takes longer than its span, because of its preparation.
-        let reserved = schedule.span.mul_f64(1.3) * schedule.rounds * self.stages.len() as u32;
+    fn warm_up(&mut self, results: &mut LoadResults, brokers: &[usize], schedule: Schedule) {
+        // A round takes longer than its span, because of its preparation. That of a pipeline also
+        // writes a backlog, and runs again while it is read.
+        let spans = if matches!(results.load.source, LoadSource::Pipeline) { 2.8 } else { 1.4 };
+        let reserved = schedule.span.mul_f64(spans) * schedule.rounds * brokers.len() as u32;
         let is_late = || schedule.planned_end.is_some_and(|end| Instant::now() + reserved >= end);
         let needs_run = |runs: &BrokerRuns| {
             runs.warm_up.len() < schedule.warm_up_runs && runs.error.is_none() && !runs.is_warm()
         };
-        while !is_late() && results.brokers.iter().any(needs_run) {
-            for broker in 0..self.stages.len() {
+        while !is_late() && brokers.iter().any(|broker| needs_run(&results.brokers[*broker])) {
+            for &broker in brokers {
                 if needs_run(&results.brokers[broker]) {
-                    let outcome = self.run_once(results, broker, schedule.span, "warm-up");
+                    let run = RunPlan { span: schedule.span, is_measured: false };
+                    let outcome = self.run_once(results, broker, run, "warm-up");
                     results.brokers[broker].warm_up.extend(outcome);
                 }
             }
@@ -91,15 +110,18 @@ impl Runner<'_> {
         &mut self,
         results: &mut LoadResults,
         broker: usize,
-        span: Duration,
+        run: RunPlan,
         phase: &str,
     ) -> Option<Outcome> {
         if results.brokers[broker].error.is_some() {
             return None;
         }
-        let processes = self.stages.iter().flat_map(|stage| stage.processes.iter().copied());
-        wait_until_idle(&processes.collect::<Vec<_>>(), IDLE_WAIT_FACTOR * span);
-        let outcome = self.stages[broker].run(&self.runtime, results.load, self.programs, span);
+        // A broker with thousands of partitions may never count as idle.
+        let is_busy = |index: usize| index == broker && !results.load.takes_turns();
+        let stages = self.stages.iter().enumerate().filter(|(index, _)| !is_busy(*index));
+        let processes = stages.flat_map(|(_, stage)| stage.processes.iter().copied());
+        wait_until_idle(&processes.collect::<Vec<_>>(), IDLE_WAIT_FACTOR * run.span);
+        let outcome = self.stages[broker].run(&self.runtime, results.load, self.programs, run);
         if let Some(since) = self.progress_since {
             let detail = match &outcome {
                 Ok(run) => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, NewTopic, OffsetSpec};
 use milena_client::client::{Client, Topics};
@@ -11,11 +12,12 @@ use milena_protocol::error_code::ErrorCode;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use super::load::{Load, LoadSource, ToolKind, TrafficKind};
+use super::load::{Load, LoadSource, MAX_TOPIC_PARTITIONS, ToolKind, TrafficKind};
+use super::pipeline::{Backlog, Pipeline, PipelineOptions, PipelineTraffic, disk_read_bytes};
 use super::tool::{ToolProcess, ToolPrograms};
 use super::worker::{LoadWorker, StartingLine, WorkerResult};
 use super::{local_process, worker};
-use crate::bench::usage::ProcessUsage;
+use crate::bench::usage::{ProcessUsage, machine_cpu_seconds};
 use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::CliError;
@@ -33,7 +35,10 @@ pub struct Stage {
     client: Client,
     /// The process ids of its brokers; empty unless all of them run on this machine.
     pub processes: Vec<u32>,
+    /// This process and the other clusters' brokers, whose CPU time is not this cluster's.
+    pub other_processes: Vec<u32>,
     replicas: i16,
+    pipeline_options: PipelineOptions,
     /// The topic of the current workload.
     topic: Option<String>,
     /// The number of topics created so far. It makes their names unique.
@@ -41,6 +46,16 @@ pub struct Stage {
     /// The program that generates the current workload. It is paused between runs, so that it stays
     /// warm too.
     tool: Option<ToolProcess>,
+    /// The clients of the current workload, if it is a pipeline.
+    pipeline: Option<(Pipeline, Backlog)>,
+}
+
+/// The parameters of one run.
+#[derive(Clone, Copy, Debug)]
+pub struct RunPlan {
+    pub span: Duration,
+    /// False in a warm-up, which omits the measurements that take additional time.
+    pub is_measured: bool,
 }
 
 /// The result of one workload on one cluster.
@@ -51,11 +66,37 @@ pub struct Outcome {
     pub seconds: f64,
     /// CPU seconds of all brokers, if they run on this machine.
     pub cpu_seconds: Option<f64>,
+    /// CPU seconds of the whole machine, without the load generator and the other clusters.
+    pub machine_cpu_seconds: Option<f64>,
+    /// The produce latencies of a pipeline, in microseconds.
+    pub produce_latencies: Option<Histogram<u64>>,
+    pub catch_up: Option<CatchUpOutcome>,
+}
+
+/// A second run of a pipeline, during which a consumer catches up from disk.
+#[derive(Debug)]
+pub struct CatchUpOutcome {
+    /// In microseconds.
+    pub produce_latencies: Histogram<u64>,
+    /// The rate at which the brokers read from disk, which shows whether the eviction worked.
+    pub disk_bytes_per_second: Option<f64>,
+}
+
+/// The clocks at the start of a run, in seconds.
+#[derive(Clone, Copy)]
+struct CpuClocks {
+    brokers: Option<f64>,
+    machine: Option<f64>,
 }
 
 impl Stage {
     /// Connects to a cluster, and finds its brokers' processes.
-    pub async fn open(address: &str, connect: &Connect, replicas: i16) -> Result<Self, CliError> {
+    pub async fn open(
+        address: &str,
+        connect: &Connect,
+        replicas: i16,
+        pipeline_options: PipelineOptions,
+    ) -> Result<Self, CliError> {
         let client = connect.client().await?;
         client.refresh(Topics::None, false).await?;
         let metadata = client.metadata();
@@ -66,10 +107,13 @@ impl Stage {
             address: address.to_owned(),
             client,
             processes,
+            other_processes: vec![std::process::id()],
             replicas,
+            pipeline_options,
             topic: None,
             topic_count: 0,
             tool: None,
+            pipeline: None,
         })
     }
 
@@ -85,22 +129,18 @@ impl Stage {
         runtime: &Runtime,
         load: &Load,
         programs: &ToolPrograms,
-        span: Duration,
+        run: RunPlan,
     ) -> Result<Outcome, CliError> {
-        let topic = match self.topic.clone() {
-            Some(topic) => topic,
-            None => {
-                self.topic_count += 1;
-                let topic = format!("{TOPIC_PREFIX}{}-{}", load.name, self.topic_count);
-                runtime.block_on(self.create(&topic, load))?;
-                self.topic.insert(topic).clone()
-            }
-        };
         let outcome = match load.source {
-            LoadSource::Own(kind) => self.run_workers(&topic, load, kind, span)?,
-            LoadSource::Tool(kind) => {
-                runtime.block_on(self.run_tool(&topic, kind, programs, span))?
+            LoadSource::Own(kind) => {
+                let topic = self.topic_for(runtime, load)?;
+                self.run_workers(&topic, load, kind, run)?
             }
+            LoadSource::Tool(kind) => {
+                let topic = self.topic_for(runtime, load)?;
+                runtime.block_on(self.run_tool(&topic, kind, programs, run))?
+            }
+            LoadSource::Pipeline => self.run_pipeline(runtime, load, run)?,
         };
         if !load.keeps_topic() {
             self.clear(runtime)?;
@@ -108,13 +148,24 @@ impl Stage {
         Ok(outcome)
     }
 
+    fn topic_for(&mut self, runtime: &Runtime, load: &Load) -> Result<String, CliError> {
+        if let Some(topic) = &self.topic {
+            return Ok(topic.clone());
+        }
+        let topic = self.new_topic(load);
+        runtime.block_on(self.create(&topic))?;
+        runtime.block_on(self.client.topic(&topic.name, true))?;
+        Ok(self.topic.insert(topic.name).clone())
+    }
+
     fn run_workers(
         &self,
         topic: &str,
         load: &Load,
         kind: TrafficKind,
-        span: Duration,
+        run: RunPlan,
     ) -> Result<Outcome, CliError> {
+        let span = run.span;
         let connections =
             load.connections + usize::from(matches!(kind, TrafficKind::Steady { .. }));
         let start = Arc::new(StartingLine::new(connections + 1));
@@ -129,13 +180,14 @@ impl Stage {
         });
         let workers: Vec<_> = workers.collect::<Result<_, _>>()?;
         let began_at = start.wait();
-        let before = self.cpu_seconds();
+        let before = self.cpu_clocks(None);
         let results: Vec<_> = workers.into_iter().map(std::thread::JoinHandle::join).collect();
         let mut outcome = self.outcome_since(began_at, before, span);
         for result in results {
             let panicked = |_| CliError::Cannot("a thread of the workload panicked".to_owned());
             outcome.traffic.merge(&result.map_err(panicked)??);
         }
+        outcome.machine_cpu_seconds = self.settled_machine_seconds(before, None, run);
         Ok(outcome)
     }
 
@@ -145,18 +197,20 @@ impl Stage {
         topic: &str,
         kind: ToolKind,
         programs: &ToolPrograms,
-        span: Duration,
+        run: RunPlan,
     ) -> Result<Outcome, CliError> {
+        let span = run.span;
         let mut tool = match self.tool.take() {
             Some(tool) => tool,
             None => self.start_tool(topic, kind, programs).await?,
         };
         let records_before = self.count_records(topic).await?;
-        let (began_at, before) = (Instant::now(), self.cpu_seconds());
+        let (began_at, before) = (Instant::now(), self.cpu_clocks(Some(&tool)));
         tool.resume()?;
         tokio::time::sleep(span).await;
         tool.pause()?;
         let mut outcome = self.outcome_since(began_at, before, span);
+        outcome.machine_cpu_seconds = self.settled_machine_seconds(before, Some(&tool), run);
         outcome.traffic.count = self.count_records(topic).await?.saturating_sub(records_before);
         outcome.traffic.bytes = outcome.traffic.count * tool.record_bytes as u64;
         self.tool = Some(tool);
@@ -185,6 +239,76 @@ impl Stage {
         Ok(tool)
     }
 
+    fn run_pipeline(
+        &mut self,
+        runtime: &Runtime,
+        load: &Load,
+        RunPlan { span, is_measured }: RunPlan,
+    ) -> Result<Outcome, CliError> {
+        let (mut pipeline, mut backlog) = match self.pipeline.take() {
+            Some(running) => running,
+            None => self.start_pipeline(runtime, load)?,
+        };
+        let (began_at, before) = (Instant::now(), self.cpu_clocks(None));
+        let PipelineTraffic { received, produce_latencies } = pipeline.run(span, || Ok(()))?;
+        let mut outcome = self.outcome_since(began_at, before, span);
+        outcome.machine_cpu_seconds = difference(self.cpu_clocks(None).machine, before.machine);
+        (outcome.traffic, outcome.produce_latencies) = (received, Some(produce_latencies));
+        // Only the files of local brokers can be evicted from the page cache.
+        if is_measured && !self.processes.is_empty() {
+            runtime.block_on(backlog.fill(&self.client, span))?;
+            let read_bytes = || disk_read_bytes(&self.processes).map(|bytes| bytes as f64);
+            let (began_at, read_before) = (Instant::now(), read_bytes());
+            let traffic =
+                pipeline.run(span, || runtime.block_on(backlog.catch_up(&self.client)))?;
+            let read = difference(read_bytes(), read_before);
+            outcome.catch_up = Some(CatchUpOutcome {
+                produce_latencies: traffic.produce_latencies,
+                disk_bytes_per_second: read.map(|bytes| bytes / began_at.elapsed().as_secs_f64()),
+            });
+        }
+        self.pipeline = Some((pipeline, backlog));
+        Ok(outcome)
+    }
+
+    fn start_pipeline(
+        &mut self,
+        runtime: &Runtime,
+        load: &Load,
+    ) -> Result<(Pipeline, Backlog), CliError> {
+        let PipelineOptions { rate, setup_limit } = self.pipeline_options;
+        let deadline = Instant::now() + Duration::from_secs_f64(setup_limit);
+        // The clients would mistake the records of an interrupted comparison for their own.
+        self.clear(runtime)?;
+        let mut backlog = NewTopic { partitions: 1, replication_factor: 1, ..self.new_topic(load) };
+        backlog.configs.push(("min.insync.replicas".to_owned(), "1".to_owned()));
+        let count = (load.partitions / MAX_TOPIC_PARTITIONS).max(1);
+        let topics: Vec<NewTopic> = (0..count).map(|_| self.new_topic(load)).collect();
+        let mut last_error = None;
+        let creating = async {
+            for topic in [&backlog].into_iter().chain(&topics) {
+                self.create(topic).await?;
+            }
+            for topic in [&backlog].into_iter().chain(&topics) {
+                while let Err(error) = self.count_records(&topic.name).await {
+                    last_error = Some(format!(": {error}"));
+                    tokio::time::sleep(TOOL_POLL_INTERVAL).await;
+                }
+                self.client.topic(&topic.name, true).await?;
+            }
+            Ok::<_, CliError>(())
+        };
+        let created = runtime.block_on(async { tokio::time::timeout_at(deadline, creating).await });
+        created.map_err(|_| {
+            let (partitions, cause) = (load.partitions, last_error.unwrap_or_default());
+            CliError::Cannot(format!(
+                "{partitions} partitions are not ready within --setup-limit, {setup_limit} s{cause}"
+            ))
+        })??;
+        let names: Vec<String> = topics.into_iter().map(|topic| topic.name).collect();
+        Ok((Pipeline::start(&self.client, &names, rate, deadline)?, Backlog::new(backlog.name)))
+    }
+
     async fn count_records(&self, topic: &str) -> Result<u64, ClientError> {
         let admin = Admin::new(self.client.clone());
         let ends = admin.list_offsets(topic, OffsetSpec::Latest, Isolation::default()).await?;
@@ -192,17 +316,34 @@ impl Stage {
     }
 
     /// Returns the elapsed time and CPU time of a run, without its traffic.
-    fn outcome_since(&self, began_at: Instant, cpu_before: Option<f64>, span: Duration) -> Outcome {
+    fn outcome_since(&self, began_at: Instant, before: CpuClocks, span: Duration) -> Outcome {
         Outcome {
             seconds: began_at.elapsed().as_secs_f64(),
-            cpu_seconds: self.cpu_seconds().zip(cpu_before).map(|(after, before)| after - before),
+            cpu_seconds: difference(cpu_seconds(&self.processes), before.brokers),
             traffic: WorkerResult::new(span),
+            machine_cpu_seconds: None,
+            produce_latencies: None,
+            catch_up: None,
         }
     }
 
-    /// Stops the current workload's program and deletes all topics of comparisons.
+    /// Returns the machine's CPU time for a run, including the write-back that follows it.
+    fn settled_machine_seconds(
+        &self,
+        before: CpuClocks,
+        tool: Option<&ToolProcess>,
+        run: RunPlan,
+    ) -> Option<f64> {
+        if !run.is_measured {
+            return None;
+        }
+        local_process::wait_until_idle(&self.processes, 2 * run.span);
+        difference(self.cpu_clocks(tool).machine, before.machine)
+    }
+
+    /// Stops the current workload's clients and deletes all topics of comparisons.
     pub fn clear(&mut self, runtime: &Runtime) -> Result<(), CliError> {
-        (self.tool, self.topic) = (None, None);
+        (self.tool, self.pipeline, self.topic) = (None, None, None);
         runtime.block_on(async {
             self.client.refresh(Topics::All, false).await?;
             let metadata = self.client.metadata();
@@ -216,20 +357,26 @@ impl Stage {
         })
     }
 
-    async fn create(&self, name: &str, load: &Load) -> Result<(), CliError> {
+    fn new_topic(&mut self, load: &Load) -> NewTopic {
+        self.topic_count += 1;
+        let name = format!("{TOPIC_PREFIX}{}-{}", load.name, self.topic_count);
         // The data is not needed after the workload, so delete it without delay.
         let mut configs = vec![("file.delete.delay.ms".to_owned(), "0".to_owned())];
         if load.is_synced {
             configs.push(("flush.messages".to_owned(), "1".to_owned()));
         }
-        let topic = NewTopic {
-            partitions: load.partitions,
+        NewTopic {
+            partitions: load.partitions.min(MAX_TOPIC_PARTITIONS),
             replication_factor: self.replicas,
             configs,
-            ..NewTopic::new(name)
-        };
+            ..NewTopic::new(&name)
+        }
+    }
+
+    async fn create(&self, topic: &NewTopic) -> Result<(), CliError> {
+        let (name, topics) = (&topic.name, std::slice::from_ref(topic));
         let admin = Admin::new(self.client.clone());
-        for (_, result) in await_controller(&admin, admin.create_topics(&[topic], false)).await? {
+        for (_, result) in await_controller(&admin, admin.create_topics(topics, false)).await? {
             match result {
                 // Left over from an interrupted comparison.
                 Err(refused) if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
@@ -237,11 +384,22 @@ impl Stage {
                 Ok(_) => {}
             }
         }
-        self.client.topic(name, true).await?;
         Ok(())
     }
 
-    fn cpu_seconds(&self) -> Option<f64> {
-        ProcessUsage::total(&self.processes).map(|usage| usage.cpu_seconds)
+    fn cpu_clocks(&self, tool: Option<&ToolProcess>) -> CpuClocks {
+        let mut others = self.other_processes.clone();
+        others.extend(tool.map(ToolProcess::pid));
+        let brokers = cpu_seconds(&self.processes);
+        let machine = machine_cpu_seconds().zip(cpu_seconds(&others));
+        CpuClocks { brokers, machine: brokers.and(machine).map(|(all, others)| all - others) }
     }
+}
+
+fn cpu_seconds(pids: &[u32]) -> Option<f64> {
+    ProcessUsage::total(pids).map(|usage| usage.cpu_seconds)
+}
+
+fn difference(after: Option<f64>, before: Option<f64>) -> Option<f64> {
+    Some((after? - before?).max(0.0))
 }

@@ -94,6 +94,10 @@ impl ToolProcess {
         Ok(Self { program, child, directory, record_bytes })
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     pub fn pause(&mut self) -> Result<(), CliError> {
         self.signal(Signal::STOP)
     }

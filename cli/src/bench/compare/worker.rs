@@ -106,7 +106,8 @@ impl WorkerResult {
         debug_assert!(added.is_ok(), "all histograms have the same bounds");
     }
 
-    fn note(&mut self, began_at: Instant, since: Instant) {
+    /// Records the latency from `since` until now.
+    pub fn note(&mut self, began_at: Instant, since: Instant) {
         let us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.latencies.saturating_record(us);
         self.timeline.note(since.saturating_duration_since(began_at), us);
@@ -347,14 +348,14 @@ async fn send_steadily(
 }
 
 /// A connection that reads one partition.
-struct PreparedFetch {
+pub struct PreparedFetch {
     leader: Leader,
     topic: FetchTopic,
     version: i16,
 }
 
 impl PreparedFetch {
-    async fn new(client: &Client, topic: &str) -> Result<Self, ClientError> {
+    pub async fn new(client: &Client, topic: &str) -> Result<Self, ClientError> {
         let leader = client.leader(topic, PARTITION).await?;
         let version = leader.connection.version_of::<FetchRequest>()?;
         let topic_id = client.topic(topic, false).await?.id;
@@ -364,7 +365,7 @@ impl PreparedFetch {
 
     /// Fetches from `offset`, waiting up to `wait_ms` for the first record. Returns the number of
     /// bytes and the next offset.
-    async fn from(&self, offset: Offset, wait_ms: i32) -> Result<(usize, Offset), ClientError> {
+    pub async fn from(&self, offset: Offset, wait_ms: i32) -> Result<(usize, Offset), ClientError> {
         let partition = FetchPartition {
             partition: PARTITION,
             fetch_offset: offset,
