@@ -11,6 +11,7 @@ use serde::Serialize;
 use milena_admin::OperationError;
 use milena_admin::brokers::format_broker_error;
 pub use milena_admin::format::counts::{counted, format_count};
+pub use milena_admin::format::size::format_bytes;
 use milena_admin::reassignment::MigrationError;
 
 /// Why a command failed.
@@ -241,22 +242,6 @@ pub fn write_json(value: &impl Serialize, out: &mut impl Write) -> io::Result<()
     writeln!(out)
 }
 
-/// Formats a size in binary units.
-pub fn format_bytes(bytes: i64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let Ok(bytes) = u64::try_from(bytes) else {
-        return "–".to_owned();
-    };
-    let mut size = bytes as f64;
-    let mut unit = 0;
-    while size >= 1024.0 && unit + 1 < UNITS.len() {
-        size /= 1024.0;
-        unit += 1;
-    }
-    let unit_name = UNITS.get(unit).copied().unwrap_or_default();
-    if unit == 0 { format!("{bytes} B") } else { format!("{size:.1} {unit_name}") }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -278,14 +263,5 @@ mod tests {
             let told = CliError::from(error).to_string();
             assert!(told.contains("\n        `milena cluster health`"), "{told}");
         }
-    }
-
-    #[test]
-    fn sizes_are_for_people() {
-        assert_eq!(format_bytes(0), "0 B");
-        assert_eq!(format_bytes(1023), "1023 B");
-        assert_eq!(format_bytes(1536), "1.5 KiB");
-        assert_eq!(format_bytes(3 << 30), "3.0 GiB");
-        assert_eq!(format_bytes(-1), "–", "it is not known");
     }
 }

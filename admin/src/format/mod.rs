@@ -6,4 +6,5 @@ pub mod duration;
 pub mod names;
 pub mod node_ids;
 pub mod setting;
+pub mod size;
 pub mod timestamp;

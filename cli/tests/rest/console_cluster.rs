@@ -88,7 +88,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
         moves.matches("<progress").count() == 2 && moves.contains(">1 B/s<")
     });
     submit(cluster.node(1), "/console/moves/limit", "rate=2000");
-    until("another limit", || page(&cluster.nodes[0], "/console/moves").contains(">2.00 kB/s<"));
+    until("another limit", || page(&cluster.nodes[0], "/console/moves").contains(">2.0 KiB/s<"));
     submit(cluster.node(1), "/console/moves/cancel", "all=yes");
     until("it has stopped, and its limit is gone", || {
         let moves = page(&cluster.nodes[0], "/console/moves");
@@ -116,7 +116,7 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
 fn the_topic_list_shows_the_size_of_partitions_on_other_nodes() {
     let mut cluster = filled();
     until("both leaders have sampled their sizes", || {
-        page(cluster.node(1), "/console/topics?search=orders").contains(">5.40 MB<")
+        page(cluster.node(1), "/console/topics?search=orders").contains(">5.2 MiB<")
     });
 }
 

@@ -13,7 +13,7 @@
   };
   const count = (value) => scaled(value, [[1, ""], [1e3, "k"], [1e6, "M"], [1e9, "B"]]);
   const bytes = (value) =>
-    scaled(value, [[1, " B"], [1e3, " kB"], [1e6, " MB"], [1e9, " GB"], [1e12, " TB"]]);
+    scaled(value, [[1, " B"], [2 ** 10, " KiB"], [2 ** 20, " MiB"], [2 ** 30, " GiB"], [2 ** 40, " TiB"]]);
   const exact = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 100 ? 2 : 0 });
   const millis = (value) =>
     scaled(value, [[1, " ms"], [1e3, " s"], [6e4, " min"], [3.6e6, " h"], [8.64e7, " d"]]);
@@ -27,6 +27,9 @@
     millis: [millis, millis],
   };
   const WHOLE_STEPS = [...Array(15).keys()].flatMap((power) => [1, 2, 5].map((step) => step * 10 ** power));
+  const BINARY_STEPS = [...Array(5).keys()].flatMap((power) =>
+    [1, 2, 5, 10, 20, 50, 100, 256, 512].map((step) => step * 1024 ** power));
+  const AXIS_STEPS = { count: WHOLE_STEPS, bytes: BINARY_STEPS, bytesPerSecond: BINARY_STEPS };
 
   const clock = (seconds, withSeconds) =>
     new Date(seconds * 1000).toLocaleTimeString("en-GB", { timeStyle: withSeconds ? "medium" : "short" });
@@ -85,10 +88,10 @@
         },
         {
           ...axis,
-          size: 64,
+          size: 72,
           space: 32,
           grid: { stroke: colour("--line"), width: 1 },
-          incrs: unit === "millis" || unit === "perSecond" ? undefined : WHOLE_STEPS,
+          incrs: AXIS_STEPS[unit],
           values: (_, values) => values.map(axisFormat),
         },
       ],

@@ -28,7 +28,7 @@ const MAX_BROKERS: usize = 1000;
 pub fn throttle_field() -> Field {
     Field::text("rate", "Throttle in bytes per second, per broker")
         .placeholder("Unthrottled")
-        .presets(&[("10000000", "10 MB/s"), ("50000000", "50 MB/s"), ("200000000", "200 MB/s")])
+        .presets(&[("10485760", "10 MiB/s"), ("52428800", "50 MiB/s"), ("209715200", "200 MiB/s")])
 }
 
 /// Parses the [`throttle_field`]; `None` if it is empty.

@@ -8,7 +8,7 @@ use crate::console::ui::{Field, FormError, FormInput};
 
 const DURATIONS: &[(&str, &str)] =
     &[("1h", "1 hour"), ("1d", "1 day"), ("7d", "7 days"), ("30d", "30 days")];
-const SIZES: &[(&str, &str)] = &[("1GB", "1 GB"), ("10GB", "10 GB"), ("100GB", "100 GB")];
+const SIZES: &[(&str, &str)] = &[("1GiB", "1 GiB"), ("10GiB", "10 GiB"), ("100GiB", "100 GiB")];
 
 /// Returns common values of a setting with their labels.
 fn presets(setting: &str) -> Vec<(&'static str, &'static str)> {

@@ -1,6 +1,7 @@
 //! Formats numbers, sizes, rates and times.
 
 use milena_admin::format::counts::format_count;
+use milena_admin::format::size::format_bytes;
 
 /// Stands for a value that is unknown or does not apply.
 pub const NONE: &str = "–";
@@ -25,20 +26,9 @@ pub fn decimal(value: f64) -> String {
     format!("{value:.digits$}").trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Formats a size in bytes with three significant digits.
+/// Formats a size in bytes, as the command line does.
 pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
-    if bytes < 1000 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1000.0;
-    let mut unit = 0;
-    while value >= 999.5 && unit + 1 < UNITS.len() {
-        value /= 1000.0;
-        unit += 1;
-    }
-    let digits = if value < 10.0 { 2 } else { usize::from(value < 99.95) };
-    format!("{value:.digits$} {}", UNITS[unit])
+    format_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
 /// Formats a throughput.
@@ -66,22 +56,6 @@ pub fn percent(fraction: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_have_three_digits() {
-        let cases = [
-            (0, "0 B"),
-            (999, "999 B"),
-            (1_000, "1.00 kB"),
-            (12_345, "12.3 kB"),
-            (123_456, "123 kB"),
-            (999_999, "1.00 MB"),
-            (5_000_000_000_000, "5.00 TB"),
-        ];
-        for (bytes, expected) in cases {
-            assert_eq!(size(bytes), expected);
-        }
-    }
 
     #[test]
     fn time_spans_use_their_largest_unit() {
