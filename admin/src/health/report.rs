@@ -35,6 +35,8 @@ pub struct BrokerReport {
     pub repairs: Option<RepairCounts>,
     /// The cluster's degraded partitions in topics that the caller may not describe.
     pub hidden_partitions: Vec<HiddenPartition>,
+    /// The brokers that are fenced in its metadata.
+    pub fenced_brokers: Vec<i32>,
 }
 
 /// A data directory of a broker.
@@ -135,8 +137,7 @@ impl BrokerReport {
             directories: directories.results.iter().map(DirectoryReport::from).collect(),
             observations: observations.unwrap_or_default(),
             long_transactions,
-            repairs: None,
-            hidden_partitions: Vec::new(),
+            ..Self::default()
         })
     }
 }

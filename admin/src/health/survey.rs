@@ -1,5 +1,6 @@
 //! Queries all brokers at once, to collect their reports and to find those that are unavailable.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,19 +80,26 @@ pub async fn survey_brokers<F: Future<Output = BrokerResponse>>(
         let response = (!broker.is_fenced).then(|| query(broker.node_id));
         queries.push(survey_broker(broker, response, probe_timeout.min(CONNECT_TIMEOUT)));
     }
+    let responses = join_all(queries).await;
+    // A broker that resumes after a pause lists itself as unfenced until it has caught up.
+    let current = responses.iter().filter(|(it, _)| it.state == Responsiveness::Responding);
+    let reports = current.filter_map(|(response, _)| response.report.as_ref());
+    let fenced: BTreeSet<i32> = reports.flat_map(|it| &it.fenced_brokers).copied().collect();
     let mut survey = BrokerSurvey::default();
-    for (broker, (response, takes_connections)) in brokers.iter().zip(join_all(queries).await) {
+    for (broker, (response, takes_connections)) in brokers.iter().zip(responses) {
         let node_id = broker.node_id;
+        let is_fenced = broker.is_fenced || fenced.contains(&node_id.0);
+        let takes_connections = takes_connections || response.state == Responsiveness::Responding;
         let unavailable = |silent_for| UnavailableBroker {
             node_id,
             address: broker.address.clone(),
             silent_for,
             takes_connections,
         };
-        survey.unfenced += usize::from(!broker.is_fenced);
+        survey.unfenced += usize::from(!is_fenced);
         survey.reports.extend(response.report.map(|report| (node_id, report)));
         match response.state {
-            _ if broker.is_fenced => survey.unavailable.fenced.push(unavailable(None)),
+            _ if is_fenced => survey.unavailable.fenced.push(unavailable(None)),
             Responsiveness::Silent(time) => survey.unavailable.silent.push(unavailable(time)),
             Responsiveness::Pending => survey.pending.push(node_id),
             Responsiveness::Responding => {}
@@ -116,4 +124,31 @@ async fn survey_broker(
     }
     let connected = timeout(probe_timeout, TcpStream::connect(broker.address.as_str())).await;
     (response, matches!(connected, Ok(Ok(_))))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_broker_is_fenced_if_another_one_says_so() {
+        let brokers = [1, 2].map(|id| DescribedBroker {
+            node_id: NodeId(id),
+            address: String::new(),
+            rack: None,
+            is_fenced: false,
+        });
+        let query = |node: NodeId| {
+            let fenced_brokers = if node == NodeId(1) { vec![2] } else { Vec::new() };
+            let report = Some(Arc::new(BrokerReport { fenced_brokers, ..BrokerReport::default() }));
+            ready(BrokerResponse { report, state: Responsiveness::Responding })
+        };
+        let survey = survey_brokers(&brokers, Duration::ZERO, query).now_or_never().unwrap();
+        assert!(survey.unavailable.contains(NodeId(2)), "{survey:?}");
+        assert_eq!(survey.unfenced, 1);
+    }
 }

@@ -19,7 +19,9 @@ pub async fn health_report(broker: &Broker, transactions_timeout: Duration) -> B
     let listing = list_long_transactions(broker, &mut long_transactions);
     let _ = timeout(transactions_timeout, listing).await;
     let damage = &broker.metrics.observed.damage;
+    let image = broker.metadata.image_owned();
     BrokerReport {
+        fenced_brokers: image.brokers().filter(|it| it.fenced).map(|it| it.id.0).collect(),
         directories: directories(broker),
         observations: observations(broker).received(broker.clock.now()),
         long_transactions,

@@ -16,8 +16,8 @@ use crate::context::response_cache::LastAnswers;
 /// The latest responses of all nodes.
 #[derive(Debug, Default)]
 pub struct KnownNodes {
-    /// The health report of each broker, and when it arrived.
-    pub reports: LastAnswers<NodeId, (Arc<BrokerReport>, Instant)>,
+    /// The health report of each broker.
+    pub reports: LastAnswers<NodeId, ReceivedReport>,
     /// The metadata quorum, as its leader sees it.
     pub quorum: LastAnswers<(), QuorumStatus>,
     /// The transactions of each coordinator.
@@ -32,6 +32,14 @@ pub struct KnownNodes {
     pub sizes: LastAnswers<NodeId, ReplicaSizes>,
     /// The rates at which those replicas grow.
     pub speeds: MoveSpeeds,
+}
+
+/// A broker's health report, with the times of its request and its response.
+#[derive(Debug)]
+pub struct ReceivedReport {
+    pub report: Arc<BrokerReport>,
+    pub sent_at: Instant,
+    pub received_at: Instant,
 }
 
 /// Replica sizes in bytes, by topic and partition.

@@ -16,12 +16,13 @@ use milena_protocol::ids::NodeId;
 use tokio::time::Instant;
 
 use crate::context::error::Failure;
+use crate::context::known_nodes::ReceivedReport;
 use crate::context::path::{ClusterPath, ClusterRequest};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::CachedResponse;
 
-/// How long a broker's last report vouches for it while a newer one is outstanding. Live pages
-/// refresh more often, so a distant broker does not look unresponsive.
+/// How long the last report of a distant broker vouches for it while a newer one is outstanding.
+/// Live pages refresh more often, so that broker does not look unresponsive.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 impl HttpRequestContext {
@@ -48,22 +49,28 @@ impl HttpRequestContext {
             let report = Some(Arc::new(report.await));
             return BrokerResponse { report, state: Responsiveness::Responding };
         }
-        let broker = self.broker.clone();
+        let (broker, began_at) = (self.broker.clone(), Instant::now());
         let cached = self.nodes.reports.ask(node, timeout, move || {
             let broker = broker.clone();
             async move {
-                let report = request_health_report(&broker, node).await?;
-                Some((Arc::new(report), Instant::now()))
+                let sent_at = Instant::now();
+                let report = Arc::new(request_health_report(&broker, node).await?);
+                Some(ReceivedReport { report, sent_at, received_at: Instant::now() })
             }
         });
         let cached = cached.await;
-        let is_recent = cached.response.as_ref().is_some_and(|it| it.1.elapsed() < REPORT_LIFETIME);
+        // A broker that usually responds in time, and now does not, may have just frozen.
+        let is_recent = cached.response.as_ref().is_some_and(|last| {
+            let is_distant = last.received_at - last.sent_at > timeout / 2;
+            last.received_at >= began_at
+                || (is_distant && last.received_at.elapsed() < REPORT_LIFETIME)
+        });
         let state = match cached.silent_for {
             Some(time) => Responsiveness::Silent(Some(time)),
             None if is_recent => Responsiveness::Responding,
             None => Responsiveness::Pending,
         };
-        BrokerResponse { report: cached.response.map(|it| it.0.clone()), state }
+        BrokerResponse { report: cached.response.map(|it| it.report.clone()), state }
     }
 
     /// Returns the status of the metadata quorum; `None` if no leader responds in time.

@@ -47,17 +47,19 @@ impl BrokerRow {
         let row = |broker: DescribedBroker| {
             let id = broker.node_id;
             let unresponsive = reports.unavailable.silent.iter().find(|it| it.node_id == id);
+            let is_fenced = reports.unavailable.fenced.iter().any(|it| it.node_id == id);
             let state = match unresponsive.map(|it| it.silent_for) {
-                _ if broker.is_fenced => badge(Tone::Danger, "Offline (fenced)"),
+                _ if is_fenced => badge(Tone::Danger, "Offline (fenced)"),
                 Some(Some(time)) => {
                     badge(Tone::Danger, &format!("Not responding for {}", format_duration(time)))
                 }
                 Some(None) => badge(Tone::Danger, "Not responding"),
+                None if reports.pending.contains(&id) => badge(Tone::Warning, "Slow to respond"),
                 None => badge(Tone::Good, "Online"),
             };
             Self {
                 load: loads.get(&id).copied().unwrap_or_default(),
-                is_online: !broker.is_fenced && unresponsive.is_none(),
+                is_online: !is_fenced && unresponsive.is_none(),
                 state,
                 is_controller: id == controller,
                 disk: fullest_disk(reports, id),
