@@ -82,7 +82,7 @@ fn write_health(health: &ClusterHealth, out: &mut dyn Write) -> io::Result<()> {
 fn write_cause(cause: &Cause, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "\n  {}", cause.title)?;
     for detail in &cause.details {
-        writeln!(out, "    {}", printable(detail.clone()))?;
+        writeln!(out, "    {}", plain_text(detail))?;
     }
     if !cause.consequences.is_empty() {
         writeln!(out, "    Consequences:")?;
@@ -90,12 +90,12 @@ fn write_cause(cause: &Cause, out: &mut dyn Write) -> io::Result<()> {
     for consequence in &cause.consequences {
         writeln!(out, "      - {consequence}")?;
     }
-    writeln!(out, "    Next step: {}", cause.next_step)?;
+    writeln!(out, "    Next step: {}", plain_text(&cause.next_step))?;
     write_command(cause.command.as_deref(), out)
 }
 
 fn write_finding(severity: &str, finding: &Finding, out: &mut dyn Write) -> io::Result<()> {
-    let examples = printable(finding.examples(MAX_LISTED_ITEMS).join(", "));
+    let examples = plain_text(&finding.examples(MAX_LISTED_ITEMS).join(", "));
     let separator = if examples.is_empty() { "" } else { ": " };
     writeln!(out, "\n  {severity}: {}{separator}{examples}", finding.title)?;
     writeln!(out, "    {}", finding.advice)?;
@@ -104,4 +104,28 @@ fn write_finding(severity: &str, finding: &Finding, out: &mut dyn Write) -> io::
 
 fn write_command(command: Option<&str>, out: &mut dyn Write) -> io::Result<()> {
     command.map_or(Ok(()), |command| writeln!(out, "      $ {command}"))
+}
+
+/// Removes the backticks around commands, which the console renders as code. Others are part of a
+/// name, and stay.
+fn plain_text(text: &str) -> String {
+    let mut parts = text.split("`milena ");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        plain.push_str("milena ");
+        plain.push_str(&part.replacen('`', "", 1));
+    }
+    printable(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_commands_lose_their_backticks() {
+        let text = "group `g` waits (`milena cluster ca status`): run `milena cluster ca rotate`";
+        let plain = "group `g` waits (milena cluster ca status): run milena cluster ca rotate";
+        assert_eq!(plain_text(text), plain);
+    }
 }

@@ -96,6 +96,12 @@ fn only_the_pruned_kinds_are_deleted() {
 }
 
 #[test]
+fn an_empty_file_is_not_reported_as_a_match() {
+    let output = succeeded(Shell::start().run_with_input("apply -f -", "# Nothing yet.\n"));
+    assert!(output.starts_with("the file declares no topics"), "{output}");
+}
+
+#[test]
 fn an_invalid_file_is_reported_with_its_line() {
     let shell = Shell::start();
     for (rest, expected) in [
