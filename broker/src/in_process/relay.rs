@@ -38,6 +38,8 @@ use crate::handlers::{
 use crate::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
 use crate::security::AclOperation::{self, Delete, Describe, DescribeConfigs, Read, Write};
 use crate::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
+use crate::security::AclResourceType;
+use crate::security::audit::{self, AuditedChange};
 use crate::status::visibility;
 
 /// The resource type of brokers in DescribeConfigs.
@@ -133,6 +135,11 @@ impl Caller<'_> {
         self.broker.security.authorizer.sees(&self.context.peer.requester, operation, resource)
     }
 
+    fn audit_group(&self, group: &str, change: String) {
+        let change = AuditedChange::new(audit::resource(AclResourceType::Group, group), change);
+        self.broker.security.audit.changed(self.context.origin(), change);
+    }
+
     /// Replaces each group that names a hidden topic with an error.
     fn hide_groups<G: DescribedGroup>(&self, groups: &mut [G]) {
         for group in groups {
@@ -165,6 +172,13 @@ impl Rule for AlterShareGroupOffsetsRequest {
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         alter_share_group_offsets::notify(caller.broker, caller.context, &self.group_id, response);
     }
+
+    fn audit_unconfirmed(&self, caller: &Caller<'_>) {
+        for topic in &self.topics {
+            let change = format!("offsets of {} possibly reset", topic.topic_name);
+            caller.audit_group(&self.group_id, change);
+        }
+    }
 }
 
 impl Rule for ConsumerGroupDescribeRequest {
@@ -184,6 +198,12 @@ impl Rule for DeleteGroupsRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         delete_groups::notify(caller.broker, caller.context, response);
+    }
+
+    fn audit_unconfirmed(&self, caller: &Caller<'_>) {
+        for group in &self.groups_names {
+            caller.audit_group(group, "possibly deleted".to_owned());
+        }
     }
 }
 
@@ -354,6 +374,12 @@ impl Rule for OffsetCommitRequest {
         caller.may(Read, Group(&self.group_id))
             && topics.all(|it| it.topic_id == Uuid::ZERO && caller.may(Read, Topic(&it.name)))
     }
+
+    fn audit_unconfirmed(&self, caller: &Caller<'_>) {
+        for topic in &self.topics {
+            caller.audit_group(&self.group_id, format!("offsets of {} possibly reset", topic.name));
+        }
+    }
 }
 
 impl Rule for OffsetDeleteRequest {
@@ -364,6 +390,13 @@ impl Rule for OffsetDeleteRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         offset_delete::notify(caller.broker, caller.context, &self.group_id, response);
+    }
+
+    fn audit_unconfirmed(&self, caller: &Caller<'_>) {
+        for topic in &self.topics {
+            let change = format!("offsets of {} possibly deleted", topic.name);
+            caller.audit_group(&self.group_id, change);
+        }
     }
 }
 

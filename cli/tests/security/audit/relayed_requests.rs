@@ -77,3 +77,19 @@ fn changes_on_another_broker_need_the_permission_and_name_the_caller() {
     let group = format!("{}/consumer-groups/g", nodes[0].base);
     assert_eq!(nodes[0].call(ADMIN, "GET", &group, "").status, 404);
 }
+
+#[test]
+fn a_deletion_that_the_coordinator_does_not_confirm_is_audited() {
+    let nodes = two_nodes();
+    allow(&nodes, "DELETE", "GROUP", "g");
+    let [coordinator, other] = nodes;
+    // The audit log must outlive the coordinator.
+    coordinator.until_event(&json!({"event": "changed"}));
+    coordinator.run("topic move audit --to 2");
+    let replicas = format!("{}/topics/audit/partitions/0/replicas/1", other.base);
+    until("the move is known", || other.call(ADMIN, "GET", &replicas, "").status == 404);
+    coordinator.process.kill();
+    let response = other.call("alice", "DELETE", &format!("{}/consumer-groups/g", other.base), "");
+    assert!(response.status >= 500, "{}: {}", response.status, response.body);
+    other.until_event(&json!({"principal": "User:alice", "change": "possibly deleted"}));
+}
