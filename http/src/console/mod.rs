@@ -54,6 +54,7 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/topics/{topic}/records",
             get(erased!(records::browser::show)).post(erased!(records::produce::submit)),
         )
+        .route("/console/topics/{topic}/records/page", post(erased!(records::browser::show)))
         .route("/console/topics/{topic}/records/view", get(erased!(records::detail::show)))
         .route("/console/topics/{topic}/records/new", get(erased!(records::produce::edit)))
         .route("/console/topics/{topic}/records/export", get(erased!(records::export::download)))

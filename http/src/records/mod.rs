@@ -20,3 +20,4 @@ pub mod search;
 mod conditional;
 mod json_splitter;
 mod partitioner;
+mod timestamps;

@@ -3,9 +3,10 @@
 //! Each partition is read in offset order whatever its timestamps are. A search therefore ends at
 //! one offset per partition, and a search that resumes there neither repeats nor skips a record.
 
-use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::time::{Duration, Instant};
 
+use milena_client::admin::OffsetSpec;
 use milena_protocol::ids::{NodeId, Timestamp};
 use tokio::time::timeout;
 
@@ -22,6 +23,9 @@ use crate::context::response_cache::RECORDS_TIMEOUT;
 const TIME_LIMIT: Duration = Duration::from_secs(1);
 /// A window grows while its records have fewer bytes than this.
 const SMALL_WINDOW_BYTES: usize = 400 << 10;
+
+/// With more partitions to read than this, their timestamps are looked up first.
+const MANY_PARTITIONS: usize = 100;
 
 /// An offset range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +71,7 @@ struct PartitionScan {
     unread: SearchRange,
     /// Matches that have not been merged yet.
     matches: VecDeque<RecordPreview>,
-    /// The timestamp of the last record read.
+    /// The timestamp of the last record read or, before that, the best that the range can have.
     reached: Option<Timestamp>,
     /// How many matches the next read may keep. It starts small to bound the memory.
     capacity: usize,
@@ -76,7 +80,7 @@ struct PartitionScan {
 }
 
 impl PartitionScan {
-    /// Returns the rank in the merge, highest first. A partition that was not read yet comes first.
+    /// Returns the rank in the merge, highest first. A partition without a timestamp comes first.
     fn rank(&self, direction: Direction) -> (i128, i32) {
         let sign: i32 = if direction == Direction::Backward { 1 } else { -1 };
         let time = self.matches.front().map(|record| record.time).or(self.reached);
@@ -110,6 +114,7 @@ struct Search<'a> {
 
 impl HttpRequestContext {
     /// Returns the first `limit` matches in ranges of a topic, or those found within a second.
+    /// `since` is the time from which the ranges were derived, if any.
     ///
     /// # Errors
     /// If there is no such topic.
@@ -119,17 +124,19 @@ impl HttpRequestContext {
         ranges: &[SearchRange],
         filter: &RecordFilter,
         (direction, limit): (Direction, usize),
+        since: Option<Timestamp>,
     ) -> Result<SearchResult, Failure> {
         let mut result = SearchResult::default();
         let Some(first) = ranges.first() else { return Ok(result) };
         let filled = ranges.iter().filter(|range| range.size() > 0).count();
         let capacity = (2 * limit / filled.max(1)).min(limit).max(2);
         let window = (if filter.is_empty() { capacity } else { MAX_LIMIT }) as i64;
+        let bounds = self.timestamp_bounds(topic, ranges, direction, since).await;
         let mut scans = Vec::with_capacity(ranges.len());
         let mut queue = BinaryHeap::new();
         for (index, &unread) in ranges.iter().enumerate() {
-            let matches = VecDeque::new();
-            let scan = PartitionScan { unread, matches, reached: None, capacity, window };
+            let (matches, reached) = (VecDeque::new(), bounds.get(&unread.partition).copied());
+            let scan = PartitionScan { unread, matches, reached, capacity, window };
             queue.push((scan.rank(direction), index));
             scans.push(scan);
         }
@@ -164,6 +171,36 @@ impl HttpRequestContext {
         result.read = search.read;
         result.remaining = scans.iter().map(|scan| scan.remaining(direction)).collect();
         Ok(result)
+    }
+
+    /// Returns the newest timestamp of each partition for a backward search, and the first for a
+    /// forward one. The merge then skips the partitions that cannot contribute to a page.
+    async fn timestamp_bounds(
+        &self,
+        topic: &str,
+        ranges: &[SearchRange],
+        direction: Direction,
+        since: Option<Timestamp>,
+    ) -> BTreeMap<i32, Timestamp> {
+        let filled: Vec<i32> =
+            ranges.iter().filter(|range| range.size() > 0).map(|range| range.partition).collect();
+        let mut bounds = BTreeMap::new();
+        if filled.len() <= MANY_PARTITIONS {
+            return bounds;
+        }
+        let spec = match direction {
+            Direction::Backward => OffsetSpec::MaxTimestamp,
+            Direction::Forward => OffsetSpec::Time(since.unwrap_or(Timestamp(0))),
+        };
+        let found = self.look_up_all(topic, &filled, spec).await;
+        for range in ranges {
+            let Some(record) = found.get(&range.partition) else { continue };
+            let is_bound = direction == Direction::Backward || record.offset.0 <= range.from;
+            if record.offset.0 >= 0 && is_bound {
+                bounds.insert(range.partition, record.timestamp);
+            }
+        }
+        bounds
     }
 }
 

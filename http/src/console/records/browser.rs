@@ -5,6 +5,7 @@ use std::time::Instant;
 use maud::{Markup, html};
 
 use super::cursor::{self, Cursor};
+use super::search_form::hidden_fields;
 use super::selection::{
     FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, check_readable, query_of, records_path,
 };
@@ -23,8 +24,8 @@ const PAGE_SIZE: usize = 50;
 /// Up to this many partitions, a link holds the offsets of all of them, so that records produced
 /// meanwhile do not shift the pages. Beyond it, only those that moved.
 const MAX_PINNED_PARTITIONS: usize = 500;
-/// The longest cursor that leaves room for the rest of a request head.
-const MAX_CURSOR_BYTES: usize = 32 << 10;
+/// The longest cursor in a link. Proxies reject much longer URLs, so a longer one is posted.
+const MAX_CURSOR_BYTES: usize = 6 << 10;
 
 /// The positions at which the neighbouring pages start; `None` at an end of the topic.
 struct Neighbours {
@@ -32,7 +33,7 @@ struct Neighbours {
     newer: Option<Cursor>,
 }
 
-/// Shows a page of records.
+/// Shows a page of records. The parameters are posted if they do not fit into a URL.
 pub async fn show(
     context: HttpRequestContext,
     NameInPath(topic): NameInPath,
@@ -62,8 +63,8 @@ pub async fn show(
             Direction::Backward => SearchRange { until: offset, ..*log },
         });
     }
-    let mut found =
-        context.search(&topic, &searched, &selection.filter, (direction, PAGE_SIZE)).await?;
+    let (goal, since) = ((direction, PAGE_SIZE), selection.start.time());
+    let mut found = context.search(&topic, &searched, &selection.filter, goal, since).await?;
     if is_newest == (direction == Direction::Forward) {
         found.records.reverse();
     }
@@ -94,7 +95,7 @@ pub async fn show(
     let path = records_path(&topic);
     let filters = query_of(&input, &FILTER_PARAMETERS);
     let link = format!("{path}?{filters}{}", query_of(&input, &START_PARAMETERS));
-    let pager = pager(&link, &neighbours, is_newest);
+    let pager = pager(&link, (&path, &input), &neighbours, is_newest);
     let is_at_end = is_newest && neighbours.newer.is_none();
     let content = html! {
         (search_form::render(&topic, &input))
@@ -166,7 +167,12 @@ fn read_position(
 }
 
 /// Renders the links to the previous and the next page, in the order of the list.
-fn pager(link: &str, neighbours: &Neighbours, is_newest_first: bool) -> Markup {
+fn pager(
+    link: &str,
+    (path, input): (&str, &FormInput),
+    neighbours: &Neighbours,
+    is_newest_first: bool,
+) -> Markup {
     let mut sides = [("older", "Older", &neighbours.older), ("newer", "Newer", &neighbours.newer)];
     if is_newest_first {
         sides.reverse();
@@ -174,10 +180,16 @@ fn pager(link: &str, neighbours: &Neighbours, is_newest_first: bool) -> Markup {
     let mut links = Vec::new();
     for (name, label, position) in sides {
         let Some(position) = position.as_ref().map(cursor::format) else { continue };
-        if position.len() > MAX_CURSOR_BYTES {
-            return html! { span.quiet { "Choose a partition to page further." } };
-        }
-        links.push(link_button(label, &format!("{link}{name}={position}"), ButtonStyle::Small));
+        links.push(if position.len() <= MAX_CURSOR_BYTES {
+            link_button(label, &format!("{link}{name}={position}"), ButtonStyle::Small)
+        } else {
+            html! {
+                form method="post" action={ (path) "/page" } {
+                    (hidden_fields(input))
+                    button.button.small name=(name) value=(position) { (label) }
+                }
+            }
+        });
     }
     html! { @for link in &links { (link) } }
 }

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::search_form;
 use super::selection::{
-    FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, check_readable, records_path,
+    Selection, Start, check_readable, records_path,
 };
 use crate::console::fields::{NameInPath, read_count};
 use crate::console::topics::header::{TopicTab, topic_page};
@@ -20,8 +20,6 @@ use crate::records::export::{Export, ExportFormat};
 
 /// Renders the button and dialog that export the current search.
 pub fn dialog(topic: &str, input: &FormInput) -> Markup {
-    let is_kept =
-        |name: &str| FILTER_PARAMETERS.contains(&name) || START_PARAMETERS.contains(&name);
     html! {
         button.button type="button" commandfor="export-dialog" command="show-modal"
             aria-haspopup="dialog" { "Export" }
@@ -32,9 +30,7 @@ pub fn dialog(topic: &str, input: &FormInput) -> Markup {
                     "Downloads all records that match this search, one partition after another and "
                     "oldest first. If you entered an offset or a time, the export starts there."
                 }
-                @for (name, value) in input.pairs() {
-                    @if is_kept(name) { input type="hidden" name=(name) value=(value); }
-                }
+                (search_form::hidden_fields(input))
                 div.field {
                     label for="export-limit" { "Stop after this many records" }
                     input #export-limit type="number" name="limit" min="1" max=(i32::MAX)

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::selection::{Selection, Start, records_path};
+use super::selection::{FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, records_path};
 use crate::console::ui::command::{self, quoted};
 use crate::console::ui::{Field, FormInput};
 use crate::context::request_context::HttpRequestContext;
@@ -41,6 +41,17 @@ pub fn render(topic: &str, input: &FormInput) -> Markup {
             details open[has_more] {
                 summary { "Filter by JSON field, header or part of the key" }
                 div.filters { @for field in &more { (field.render("search", input)) } }
+            }
+        }
+    }
+}
+
+/// Renders the current search as hidden fields of another form.
+pub fn hidden_fields(input: &FormInput) -> Markup {
+    html! {
+        @for (name, value) in input.pairs() {
+            @if FILTER_PARAMETERS.contains(&name) || START_PARAMETERS.contains(&name) {
+                input type="hidden" name=(name) value=(value);
             }
         }
     }

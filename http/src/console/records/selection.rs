@@ -1,10 +1,11 @@
 //! Which records of a topic the user selected: partitions, a start and a filter.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::monitoring::OffsetRanges;
+use milena_client::admin::OffsetSpec;
 use milena_client::producer::partition_of_key;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
@@ -20,8 +21,6 @@ use crate::context::response_cache::RECORDS_TIMEOUT;
 use crate::records::filter::RecordFilter;
 use crate::records::search::SearchRange;
 
-/// How many partitions are queried for the offset of a time in parallel.
-const PARALLEL_LOOKUPS: usize = 16;
 /// The longest offset or time.
 const MAX_START_BYTES: usize = 64;
 /// The query parameters that select partitions and filter records.
@@ -40,6 +39,11 @@ pub enum Start {
 }
 
 impl Start {
+    /// Returns the time, if reading starts at one.
+    pub fn time(self) -> Option<Timestamp> {
+        if let Self::Time(time) = self { Some(time) } else { None }
+    }
+
     /// A typed offset or time wins over the drop-down list.
     fn read(input: &FormInput) -> Result<Self, FormError> {
         let text = input.text("at");
@@ -169,32 +173,29 @@ impl Selection {
         topic: &str,
         logs: &[SearchRange],
     ) -> Result<Vec<SearchRange>, Failure> {
+        let mut found = BTreeMap::new();
+        if let Some(time) = self.start.time() {
+            let filled: Vec<i32> =
+                logs.iter().filter(|log| log.size() > 0).map(|log| log.partition).collect();
+            found = context.look_up_all(topic, &filled, OffsetSpec::Time(time)).await;
+        }
         let mut ranges = Vec::with_capacity(logs.len());
-        for part in logs.chunks(PARALLEL_LOOKUPS) {
-            let mut lookups = Vec::with_capacity(part.len());
-            for log in part {
-                lookups.push(self.range_from_start(context, topic, *log));
-            }
-            ranges.extend(try_join_all(lookups).await?);
+        for log in logs {
+            let from = match self.start {
+                Start::Oldest => log.from,
+                Start::Offset(offset) => offset,
+                Start::Time(time) if log.size() > 0 => {
+                    let offset = match found.get(&log.partition) {
+                        Some(record) => record.offset.0,
+                        // This waits longer, and reports why the lookup fails.
+                        None => context.offset_at(topic, log.partition, time).await?,
+                    };
+                    if offset < 0 { log.until } else { offset }
+                }
+                Start::Newest | Start::Time(_) => log.until,
+            };
+            ranges.push(SearchRange { from: from.max(log.from).min(log.until), ..*log });
         }
         Ok(ranges)
-    }
-
-    async fn range_from_start(
-        &self,
-        context: &HttpRequestContext,
-        topic: &str,
-        log: SearchRange,
-    ) -> Result<SearchRange, Failure> {
-        let from = match self.start {
-            Start::Oldest => log.from,
-            Start::Offset(offset) => offset,
-            Start::Time(time) if log.size() > 0 => {
-                let found = context.offset_at(topic, log.partition, time).await?;
-                if found < 0 { log.until } else { found }
-            }
-            Start::Newest | Start::Time(_) => log.until,
-        };
-        Ok(SearchRange { from: from.max(log.from).min(log.until), ..log })
     }
 }

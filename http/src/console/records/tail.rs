@@ -55,7 +55,7 @@ pub async fn poll(
         }
     }
     let goal = (Direction::Backward, MAX_RECORDS);
-    let found = context.search(&topic, &unseen, &selection.filter, goal).await?;
+    let found = context.search(&topic, &unseen, &selection.filter, goal, None).await?;
     let mut skipped = 0_i64;
     for (range, left) in unseen.iter().zip(&found.remaining) {
         // A partition from which nothing was read because of an error is retried.
