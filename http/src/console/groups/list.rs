@@ -1,13 +1,15 @@
 //! The list of groups of all types, with their consumer lag.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use maud::html;
-use milena_admin::groups::GroupListing;
+use maud::{Markup, html};
+use milena_admin::groups::{GroupListing, lag};
+use milena_client::admin::ListedGroup;
 
 use super::header::{group_path, state_badge};
-use super::progress::GroupProgress;
+use super::progress::{GroupProgress, format_age, format_offset};
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     Page, PageResult, Section, Table, TableQuery, Tone, alert, empty_state, user_link,
@@ -17,50 +19,107 @@ use crate::context::response_cache::TIMEOUT;
 
 /// How long a row waits for its coordinator, and then for the partition leaders.
 const ROW_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the page measures groups before it shows what it has.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// The number of groups that are measured at the same time.
+const CONCURRENT_GROUPS: usize = 64;
 
-/// Shows a page of groups. Lag is measured only for the groups on that page.
+/// What the list of a coordinator does not say about a group.
+#[derive(Clone, Copy, Debug)]
+struct GroupTotals {
+    members: usize,
+    lag: Option<i64>,
+    age: Option<Duration>,
+}
+
+/// Shows a page of groups. Only those on the page are measured, unless the order depends on it.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
     let GroupListing { groups, missing } = context.list_all_groups(TIMEOUT).await?;
     let summary = count(groups.len(), "group");
-    let hint = "Groups appear here once a consumer joins or commits an offset.";
-    let table = Table::new("Groups", &query, groups)
-        .search("Filter by name", |row| vec![row.group.as_str()])
-        .default_sort("name")
-        .wide("Group")
-        .sort("name", |row| row.group.as_str().into())
-        .text("Type")
-        .sort("type", |row| row.kind.as_str().into())
-        .text("State")
-        .sort("state", |row| row.state.as_str().into())
-        .number("Members")
-        .number("Lag")
-        .number("Time lag")
-        .empty(empty_state("No groups", hint, &html! {}));
-    let ids: Vec<String> = table.visible().map(|row| row.group.clone()).collect();
-    let loads = ids.iter().map(|id| GroupProgress::load(&context, id, ROW_TIMEOUT));
-    let loaded: Vec<GroupProgress> = join_all(loads).await.into_iter().flatten().collect();
-    let rows = table.render(|row| {
-        let progress = loaded.iter().find(|progress| progress.group.group == row.group);
-        let figures = match progress {
-            Some(it) => [number(it.group.members.len()), it.lag(), it.time_lag()],
-            None => [NONE; 3].map(str::to_owned),
-        };
-        let mut cells = vec![
-            user_link(&group_path(&row.group), &row.group),
-            html! { (row.kind) },
-            state_badge(&row.state),
-        ];
-        cells.extend(figures.iter().map(|figure| html! { (figure) }));
-        cells
-    });
+    let needs_all = matches!(query.text("sort"), "members" | "lag" | "time");
+    let (mut totals, mut skipped) = (BTreeMap::new(), 0);
+    if needs_all {
+        let ids: Vec<String> = groups.iter().map(|listed| listed.group.clone()).collect();
+        (totals, skipped) = measure(&context, &ids).await;
+    }
+    let rows = groups.into_iter().map(|listed| (totals.get(&listed.group).copied(), listed));
+    let table = table(&query, rows.collect());
+    if !needs_all {
+        let ids: Vec<String> = table.visible().map(|(_, listed)| listed.group.clone()).collect();
+        (totals, _) = measure(&context, &ids).await;
+    }
     let content = html! {
         @if !missing.is_empty() {
             (alert(Tone::Warning, "This list may be incomplete", &html! {
                 p { "A group coordinator is not responding." }
             }))
         }
-        (rows)
+        @if skipped > 0 {
+            (alert(Tone::Warning, "This order is incomplete", &html! {
+                p { (count(skipped, "group")) " could not be measured in time." }
+            }))
+        }
+        (table.render(|(_, listed)| cells(listed, totals.get(&listed.group))))
     };
     let page = Page::new(Section::Groups, "Groups").description(&summary);
     Ok(page.command("milena group list").live().render(&context, &content))
+}
+
+/// Returns the totals by group, and the number of groups for which there was no time.
+async fn measure(
+    context: &HttpRequestContext,
+    ids: &[String],
+) -> (BTreeMap<String, GroupTotals>, usize) {
+    let deadline = Instant::now() + TIME_LIMIT;
+    let (mut totals, mut skipped) = (BTreeMap::new(), 0);
+    for batch in ids.chunks(CONCURRENT_GROUPS) {
+        if Instant::now() >= deadline {
+            skipped += batch.len();
+            continue;
+        }
+        let mut loads = Vec::with_capacity(batch.len());
+        for id in batch {
+            loads.push(GroupProgress::load(context, id, ROW_TIMEOUT));
+        }
+        for GroupProgress { group, partitions, .. } in join_all(loads).await.into_iter().flatten() {
+            let (lag, age) = (lag::total(&partitions), lag::oldest(&partitions));
+            totals.insert(group.group, GroupTotals { members: group.members.len(), lag, age });
+        }
+    }
+    (totals, skipped)
+}
+
+type GroupRow = (Option<GroupTotals>, ListedGroup);
+
+fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Table<GroupRow> {
+    let hint = "Groups appear here once a consumer joins or commits an offset.";
+    Table::new("Groups", query, rows)
+        .search("Filter by name", |(_, listed)| vec![listed.group.as_str()])
+        .default_sort("name")
+        .wide("Group")
+        .sort("name", |(_, listed)| listed.group.as_str().into())
+        .text("Type")
+        .sort("type", |(_, listed)| listed.kind.as_str().into())
+        .text("State")
+        .sort("state", |(_, listed)| listed.state.as_str().into())
+        .number("Members")
+        .sort("members", |(totals, _)| totals.map_or(0, |it| it.members).into())
+        .number("Lag")
+        .sort("lag", |(totals, _)| totals.and_then(|it| it.lag).unwrap_or(-1).into())
+        .number("Time lag")
+        .sort("time", |(totals, _)| {
+            totals.and_then(|it| it.age).map_or(-1.0, |age| age.as_secs_f64()).into()
+        })
+        .empty(empty_state("No groups", hint, &html! {}))
+}
+
+fn cells(listed: &ListedGroup, totals: Option<&GroupTotals>) -> Vec<Markup> {
+    vec![
+        user_link(&group_path(&listed.group), &listed.group),
+        html! { (listed.kind) },
+        state_badge(&listed.state),
+        html! { (totals.map_or_else(|| NONE.to_owned(), |it| number(it.members))) },
+        html! { (format_offset(totals.and_then(|it| it.lag))) },
+        html! { (format_age(totals.and_then(|it| it.age))) },
+    ]
 }
