@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::format::setting::parse_quota;
 use milena_client::admin::{Admin, QuotaEntity, QuotaSubject};
 use serde_json::{Value, json};
 
@@ -126,8 +127,8 @@ impl LimitedClients {
 /// Parses LIMIT=VALUE.
 fn limit(text: &str) -> Result<(String, f64), String> {
     let (name, value) = setting(text)?;
-    let value = value.parse().map_err(|_| {
-        format!("{value:?} is not a number; use LIMIT=VALUE, such as producer_byte_rate=1048576")
+    let value = parse_quota(&name, &value).ok_or_else(|| {
+        format!("{value:?} is not a number; use LIMIT=VALUE, such as producer_byte_rate=10MiB")
     })?;
     Ok((name, value))
 }

@@ -61,6 +61,13 @@ pub fn parse_size(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| parse(text, SIZE_UNITS))
 }
 
+/// Parses the value of a quota. A byte rate may have a unit, as in `10MiB` or `10 MiB/s`.
+#[must_use]
+pub fn parse_quota(limit: &str, text: &str) -> Option<f64> {
+    let size = || parse_size(text.trim_end_matches("/s")).filter(|_| limit.ends_with("_byte_rate"));
+    text.parse().ok().or_else(|| size().map(|bytes| bytes as f64))
+}
+
 /// Converts a value with a unit to the number that brokers expect, if the setting's name ends in
 /// `.ms` or `.bytes`. Other values are returned unchanged.
 ///
@@ -109,6 +116,13 @@ pub fn missing_unit_warning(name: &str, value: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_quotas_in_bytes_have_a_unit() {
+        assert_eq!(parse_quota("producer_byte_rate", "2 MiB/s"), Some(2_097_152.0));
+        assert_eq!(parse_quota("request_percentage", "12.5"), Some(12.5));
+        assert_eq!(parse_quota("request_percentage", "2MiB"), None);
+    }
 
     #[test]
     fn units_are_converted_to_the_unit_of_the_setting() {

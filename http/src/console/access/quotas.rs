@@ -1,6 +1,7 @@
 //! Quotas of users, client IDs and IP addresses.
 
 use maud::html;
+use milena_admin::format::setting::parse_quota;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{QuotaEntity, QuotaSubject};
 
@@ -86,7 +87,7 @@ fn set_form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
         .row(&[Field::text("ip", "IP address"), Field::select("default", "Default for", DEFAULTS)])
         .row(&[
             Field::select("limit", "Limit", LIMITS),
-            Field::text("value", "Value per broker").required(),
+            Field::text("value", "Value per broker").placeholder("10MiB").required(),
         ])
         .command(&[
             "milena quota set {limit}={value}",
@@ -186,8 +187,8 @@ fn read_entity(input: &FormInput, clean: fn(&str) -> &str) -> Result<QuotaEntity
 }
 
 fn read_value(input: &FormInput) -> Result<f64, FormError> {
-    let value = input.text("value").parse::<f64>().ok();
+    let value = parse_quota(input.text("limit"), input.text("value"));
     value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| {
-        FormError::invalid("value", "enter a number greater than zero, without a unit")
+        FormError::invalid("value", "enter a number greater than zero, or a byte rate such as 10MiB")
     })
 }
