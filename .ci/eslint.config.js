@@ -14,4 +14,9 @@ module.exports = [
     files: [".ci/*.js", "testing/interop/node/*.js"],
     languageOptions: { sourceType: "commonjs", globals: globals.node },
   },
+  {
+    // Playwright runs some of their functions in the browser.
+    files: ["testing/interop/console/*.js"],
+    languageOptions: { sourceType: "commonjs", globals: { ...globals.node, ...globals.browser } },
+  },
 ];

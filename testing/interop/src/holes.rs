@@ -34,7 +34,7 @@ pub fn run(
     let programs = java::programs(place, "java")?;
     let python = packages::python(place)?;
     let go = packages::go_program(place, "holes")?;
-    let node = packages::node(place)?;
+    let node = packages::node(place, "node")?;
     let server = TestServer::start_with(place, subject, "holes", &SETTINGS)?;
     let scratch = place.scratch("holes-readings")?;
     let readings = scratch.path().join("readings");

@@ -13,6 +13,7 @@ mod clients;
 mod cluster;
 mod configurations;
 mod connect;
+mod console;
 mod copies;
 mod delegation_tokens;
 mod disks;

@@ -10,7 +10,7 @@ use milena_programs::parallel;
 
 use super::server::TestedBroker;
 use super::{
-    acls, client, clients, configurations, connect, copies, delegation_tokens, disks, files, franz,
+    acls, client, clients, configurations, connect, console, copies, delegation_tokens, disks, files, franz,
     handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka, tools,
 };
 
@@ -24,8 +24,8 @@ pub struct InteropSuite {
     pub about: &'static str,
     /// Whether it can also run against Apache Kafka.
     pub runs_on_kafka: bool,
-    /// Whether it runs only if it is named, because it takes as long as all others and installs
-    /// packages.
+    /// Whether it runs only if it is named, because it takes as long as all others, needs an idle
+    /// machine, or changes the source tree.
     pub is_on_request: bool,
     run: fn(&TestEnvironment, TestedBroker, &mut CheckReporter) -> TaskResult,
 }
@@ -38,6 +38,27 @@ pub const SUITES: &[InteropSuite] = &[
         runs_on_kafka: false,
         is_on_request: false,
         run: mixed::run,
+    },
+    InteropSuite {
+        name: "console",
+        about: "the console's jobs in Chromium, with and without permissions, and accessibility",
+        runs_on_kafka: false,
+        is_on_request: false,
+        run: console::jobs,
+    },
+    InteropSuite {
+        name: "console-scale",
+        about: "no console page takes over 200 ms with 40,000 partitions",
+        runs_on_kafka: false,
+        is_on_request: true,
+        run: console::scale,
+    },
+    InteropSuite {
+        name: "console-manual",
+        about: "retakes the screenshots in docs",
+        runs_on_kafka: false,
+        is_on_request: true,
+        run: console::screenshots,
     },
     InteropSuite {
         name: "client",

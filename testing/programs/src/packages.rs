@@ -157,13 +157,13 @@ pub fn go_program(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> 
     Ok(program)
 }
 
-/// Prepares a directory with our Node.js programs and their dependencies.
+/// Prepares a copy of a directory of Node.js programs, with their dependencies.
 ///
 /// # Errors
 /// When there is no npm, or the packages cannot be fetched.
-pub fn node(place: &TestEnvironment) -> TaskResult<PathBuf> {
-    let folder = place.installed.join("node");
-    let sources = files(&place.sources("node"))?;
+pub fn node(place: &TestEnvironment, name: &str) -> TaskResult<PathBuf> {
+    let folder = place.installed.join(name);
+    let sources = files(&place.sources(name))?;
     let texts = sources.iter().map(|file| read(file)).collect::<TaskResult<Vec<_>>>()?;
     install_if_changed(place, &folder, &texts.concat(), || {
         let copying = || TaskError::context(format!("cannot fill {}", folder.display()));

@@ -27,7 +27,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
     let programs = java::programs(place, "java")?;
     let python = packages::python(place)?;
     let go = packages::go_program(place, "logins")?;
-    let node = packages::node(place)?;
+    let node = packages::node(place, "node")?;
     let scratch = place.scratch("secure")?;
     let files = scratch.path();
     ExternalProgram::new(&python, LIMIT)

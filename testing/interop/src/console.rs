@@ -1,0 +1,51 @@
+//! The console in Chromium. The programs in `console` start their own three nodes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use milena_programs::check::{CheckReporter, TaskResult};
+use milena_programs::environment::TestEnvironment;
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
+
+use super::server::TestedBroker;
+
+/// How long a program may run.
+const LIMIT: Duration = Duration::from_secs(1800);
+
+/// Does each job with and without permissions, and checks the accessibility of every page.
+pub fn jobs(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+    packages::ensure_program("chromium", "chromium")?;
+    run(place, "jobs.js", None, checks)
+}
+
+/// Measures every page of a cluster with 40,000 partitions.
+pub fn scale(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter) -> TaskResult {
+    run(place, "scale.js", None, checks)
+}
+
+/// Replaces the screenshots in the manual.
+pub fn screenshots(
+    place: &TestEnvironment,
+    _: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    packages::ensure_program("chromium", "chromium")?;
+    run(place, "manual.js", Some(place.root.join("docs")), checks)
+}
+
+fn run(
+    place: &TestEnvironment,
+    program: &str,
+    output: Option<PathBuf>,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let programs = packages::node(place, "console")?;
+    let scratch = place.scratch("console")?;
+    ExternalProgram::new("node", LIMIT)
+        .arg(programs.join(program))
+        .arg(&place.binary)
+        .arg(scratch.path())
+        .args(output)
+        .run_checks(checks)
+}
