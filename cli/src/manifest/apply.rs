@@ -50,7 +50,8 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
     }
     arguments.check_prune(&manifest)?;
     // The export of an empty cluster is such a file, so it is no error.
-    let is_empty = manifest.topics.is_none() && manifest.acls.is_none() && manifest.quotas.is_none();
+    let is_empty =
+        manifest.topics.is_none() && manifest.acls.is_none() && manifest.quotas.is_none();
     if is_empty && !arguments.json {
         writeln!(out, "the file declares no topics, ACLs or quotas; nothing was changed")?;
         return Ok(());

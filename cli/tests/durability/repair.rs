@@ -208,10 +208,7 @@ fn one_command_skips_offsets_that_no_replica_has() {
         assert_eq!(fetch(node, &mut 0, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
     }
     until_reported(&cluster, "2 damaged ranges have no intact replica");
-    until_reported(
-        &cluster,
-        "orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-",
-    );
+    until_reported(&cluster, "orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-");
     let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
     assert_eq!(run_milena(&cluster, &skip).status.code(), Some(1), "it needs a confirmation");
     let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();

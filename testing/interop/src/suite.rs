@@ -10,8 +10,9 @@ use milena_programs::parallel;
 
 use super::server::TestedBroker;
 use super::{
-    acls, client, clients, configurations, connect, console, copies, delegation_tokens, disks, files, franz,
-    handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka, tools,
+    acls, client, clients, configurations, connect, console, copies, delegation_tokens, disks,
+    files, franz, handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka,
+    tools,
 };
 
 const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \

@@ -189,6 +189,9 @@ fn read_entity(input: &FormInput, clean: fn(&str) -> &str) -> Result<QuotaEntity
 fn read_value(input: &FormInput) -> Result<f64, FormError> {
     let value = parse_quota(input.text("limit"), input.text("value"));
     value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| {
-        FormError::invalid("value", "enter a number greater than zero, or a byte rate such as 10MiB")
+        FormError::invalid(
+            "value",
+            "enter a number greater than zero, or a byte rate such as 10MiB",
+        )
     })
 }

@@ -7,9 +7,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 
 use super::search_form;
-use super::selection::{
-    Selection, Start, check_readable, records_path,
-};
+use super::selection::{Selection, Start, check_readable, records_path};
 use crate::console::fields::{NameInPath, read_count};
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::{FormInput, PageResult};
