@@ -73,6 +73,7 @@ pub mod metadata;
 mod offsets;
 pub mod producer;
 mod retirement;
+pub mod schema_registry;
 pub mod security;
 mod security_keys;
 pub mod settings;

@@ -103,6 +103,10 @@ impl Security {
         Self { follows_files: true, ..self }
     }
 
+    pub(crate) fn into_tls(self) -> Option<Arc<ClientConfig>> {
+        self.tls
+    }
+
     fn reload_files(&self) {
         if let Some(truststore) = &self.truststore {
             let _ = truststore.reload();

@@ -20,6 +20,7 @@ mod peer_security;
 mod protection;
 mod providers;
 mod reading;
+mod schema_registry;
 mod secure;
 mod secure_clients;
 mod settings;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_auth::tls::{LiveIdentity, LiveTruststore};
+use milena_client::schema_registry::RegistryClient;
 use milena_client::security::Security;
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_cluster::configs::{
@@ -108,6 +109,8 @@ pub struct Config {
     pub is_read_by_rack: bool,
     /// The export of traces and metrics to an OpenTelemetry collector.
     pub otlp: OtlpSettings,
+    /// The external schema registry; `None` if schemas are read from the topic `_schemas`.
+    pub schema_registry: Option<Arc<RegistryClient>>,
 
     settings: ExplicitSettings,
     static_values: StaticValues,
@@ -265,6 +268,7 @@ impl Config {
         config.read_http(reading);
         config.reserve_node_principals();
         config.check_cordoned(reading);
+        config.schema_registry = super::schema_registry::read(reading);
         config.otlp = super::otlp::read(reading, sources);
         config
     }

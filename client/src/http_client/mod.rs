@@ -1,5 +1,6 @@
-//! The HTTP client for identity providers and OpenTelemetry collectors: `reqwest`, with Milena's
-//! TLS configuration and its rules for timeouts, response sizes, redirects, proxies and retries.
+//! The HTTP client for identity providers, schema registries and OpenTelemetry collectors:
+//! `reqwest`, with Milena's TLS configuration and its rules for timeouts, response sizes,
+//! redirects, proxies and retries.
 //!
 //! Errors never contain a header, a body, the query of a URL or the URL of a proxy.
 

@@ -89,6 +89,11 @@ impl HttpUrl {
         Self(url)
     }
 
+    pub(crate) fn with_query(mut self, query: Option<&str>) -> Self {
+        self.0.set_query(query);
+        self
+    }
+
     /// This URL with another port.
     #[must_use]
     pub fn with_port(mut self, port: u16) -> Self {

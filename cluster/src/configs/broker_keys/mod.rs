@@ -10,6 +10,7 @@ mod quorum;
 mod remote;
 mod replication;
 mod sasl;
+mod schema_registry;
 mod security;
 mod share_groups;
 mod transactions;
@@ -24,6 +25,7 @@ pub use quorum::*;
 pub use remote::*;
 pub use replication::*;
 pub use sasl::*;
+pub use schema_registry::*;
 pub use security::*;
 pub use share_groups::*;
 pub use transactions::*;
@@ -42,6 +44,7 @@ pub(super) const ALL: &[&[&ConfigDeclaration]] = &[
     REMOTE_KEYS,
     REPLICATION_KEYS,
     SASL_KEYS,
+    SCHEMA_REGISTRY_KEYS,
     SECURITY_KEYS,
     SHARE_GROUPS_KEYS,
     TRANSACTIONS_KEYS,
