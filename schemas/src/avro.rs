@@ -17,11 +17,16 @@ use serde_json::Value;
 use crate::decode_failure::DecodeFailure;
 use crate::input::Input;
 use crate::json::JsonWriter;
-use crate::names::full_name;
+use crate::names::{check_length, full_name};
+use crate::payload::format_uuid;
 use crate::{calendar, decimal};
 
 /// The maximum scale of a decimal. With a larger one, the value is treated as plain bytes.
 const MAX_SCALE: u64 = 1_000;
+/// The maximum number of JSON values in a schema and its references. A field has three or more.
+const MAX_VALUES: usize = 200_000;
+/// The approximate memory use of one of those values once it is parsed, in bytes.
+const VALUE_BYTES: usize = 50;
 
 /// The index of a type in its schema.
 type TypeIndex = usize;
@@ -30,8 +35,8 @@ type TypeIndex = usize;
 enum Type {
     Null,
     Boolean,
-    /// An int or a long.
-    Integer,
+    Int,
+    Long,
     Float,
     Double,
     Bytes,
@@ -67,6 +72,7 @@ enum Type {
 pub struct AvroSchema {
     types: Vec<Type>,
     root: TypeIndex,
+    bytes: usize,
 }
 
 impl AvroSchema {
@@ -75,15 +81,30 @@ impl AvroSchema {
     ///
     /// # Errors
     /// If a text is not a schema, or uses an undefined type.
-    pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, DecodeFailure> {
+    pub fn parse(texts: &[&str]) -> Result<Self, DecodeFailure> {
+        // The tree of a JSON text can take a hundred times its size.
+        let values: usize = texts.iter().map(|text| text.matches(['{', '[', ',']).count()).sum();
+        if values > MAX_VALUES {
+            return Err("the schema has too many declarations".into());
+        }
         let mut parser = SchemaParser::default();
         let mut root = None;
         for text in texts {
             // A primitive type may be written without quotes.
-            let schema = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.trim()));
+            let schema = match serde_json::from_str(text) {
+                Ok(schema) => schema,
+                Err(_) if primitive(text.trim()).is_some() => Value::from(text.trim()),
+                Err(error) => return Err(format!("the schema is not JSON: {error}").into()),
+            };
             root = Some(parser.schema(&schema, "")?);
         }
-        Ok(Self { root: root.ok_or("there is no schema")?, types: parser.types })
+        let bytes = values * VALUE_BYTES + texts.iter().map(|text| text.len()).sum::<usize>();
+        Ok(Self { root: root.ok_or("there is no schema")?, types: parser.types, bytes })
+    }
+
+    /// Returns the approximate memory use, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Writes a value as JSON.
@@ -91,12 +112,16 @@ impl AvroSchema {
     /// # Errors
     /// If the bytes do not match the schema, or the JSON becomes too large.
     pub fn write(&self, bytes: &[u8], out: &mut JsonWriter) -> Result<(), DecodeFailure> {
-        let mut input = Input(bytes);
-        if self.types.get(self.root) == Some(&Type::Bytes) {
-            // Confluent's Java serializer writes a byte array without its length.
-            let length = input.zigzag().ok().and_then(|length| usize::try_from(length).ok());
-            return out.bytes(if length == Some(input.0.len()) { input.0 } else { bytes });
+        // For a schema that is just `bytes`, Confluent's serializers write no length.
+        match self.types.get(self.root) {
+            Some(Type::Bytes) => return out.bytes(bytes),
+            Some(Type::Decimal { scale, size: None }) => {
+                return out.string(&decimal::text(bytes, *scale)?);
+            }
+            Some(Type::BigDecimal) => return out.string(&big_decimal(bytes)?),
+            _ => {}
         }
+        let mut input = Input(bytes);
         self.write_type(self.root, &mut input, out)?;
         if !input.is_empty() {
             return Err(format!("there are {} trailing bytes", input.0.len()).into());
@@ -118,7 +143,10 @@ impl AvroSchema {
                 [1] => out.raw("true"),
                 [other] => Err(format!("a boolean is {other}").into()),
             },
-            Type::Integer => out.value(input.zigzag()?),
+            Type::Int => {
+                out.value(i32::try_from(input.zigzag()?).map_err(|_| "an int is out of range")?)
+            }
+            Type::Long => out.value(input.zigzag()?),
             Type::Float => {
                 let number = f32::from_le_bytes(input.array()?);
                 out.float(number.into(), number)
@@ -133,7 +161,11 @@ impl AvroSchema {
                 i32::try_from(input.zigzag()?).map_err(|_| "a date is out of range")?,
             ))),
             Type::Time { units_a_second } => {
-                out.string(&calendar::time(input.zigzag()?, *units_a_second))
+                let units = input.zigzag()?;
+                if !(0..calendar::SECONDS_A_DAY * units_a_second).contains(&units) {
+                    return out.value(units);
+                }
+                out.string(&calendar::time(units, *units_a_second))
             }
             Type::Timestamp { units_a_second, zone } => {
                 let time = calendar::timestamp(input.zigzag()?, *units_a_second);
@@ -146,16 +178,8 @@ impl AvroSchema {
                 };
                 out.string(&decimal::text(bytes, *scale)?)
             }
-            Type::BigDecimal => {
-                let mut parts = Input(sized(input)?);
-                let unscaled = sized(&mut parts)?;
-                out.string(&decimal::text(unscaled, parts.zigzag()?)?)
-            }
-            Type::Uuid => {
-                let digits = format!("{:032x}", u128::from_be_bytes(input.array()?));
-                let places = [0..8, 8..12, 12..16, 16..20, 20..32];
-                out.string(&places.map(|place| digits[place].to_owned()).join("-"))
-            }
+            Type::BigDecimal => out.string(&big_decimal(sized(input)?)?),
+            Type::Uuid => out.string(&format_uuid(u128::from_be_bytes(input.array()?))),
             Type::Duration => {
                 let mut part = || input.array().map(u32::from_le_bytes);
                 let (months, days, millis) = (part()?, part()?, part()?);
@@ -193,6 +217,12 @@ impl AvroSchema {
             }),
         }
     }
+}
+
+fn big_decimal(bytes: &[u8]) -> Result<String, DecodeFailure> {
+    let mut parts = Input(bytes);
+    let unscaled = sized(&mut parts)?;
+    decimal::text(unscaled, parts.zigzag()?)
 }
 
 /// Reads length-prefixed bytes.
@@ -243,9 +273,12 @@ impl SchemaParser {
         match schema {
             Value::String(name) => self.named(name, namespace),
             Value::Array(branches) => {
-                let branches: Result<_, _> =
-                    branches.iter().map(|branch| self.schema(branch, namespace)).collect();
-                Ok(self.add(Type::Union(branches?)))
+                let branches = branches.iter().map(|branch| self.schema(branch, namespace));
+                let branches = branches.collect::<Result<Vec<_>, _>>()?;
+                if branches.iter().any(|branch| matches!(self.types[*branch], Type::Union(_))) {
+                    return Err("a union of the schema directly contains a union".into());
+                }
+                Ok(self.add(Type::Union(branches)))
             }
             Value::Object(_) => self.object(schema, namespace),
             _ => Err("a part of the schema is not a type".into()),
@@ -256,7 +289,8 @@ impl SchemaParser {
         if let Some(primitive) = primitive(name) {
             return Ok(self.add(primitive));
         }
-        let here = format!("{namespace}.{name}");
+        check_length(name.len())?;
+        let here = if name.contains('.') { name.to_owned() } else { format!("{namespace}.{name}") };
         let found = self.names.get(&here).or_else(|| self.names.get(name)).copied();
         found.ok_or_else(|| format!("the schema has no type {name:?}").into())
     }
@@ -316,8 +350,7 @@ impl SchemaParser {
                     let name = field.get("name").and_then(Value::as_str);
                     let name = name.ok_or("a field of the schema has no name")?;
                     let kind = field.get("type").ok_or("a field of the schema has no type")?;
-                    // A logical type belongs inside the type, but many schemas put it next to the
-                    // field.
+                    check_length(name.len())?;
                     Ok((name.into(), self.schema(kind, namespace)?))
                 };
                 Type::Record(
@@ -336,7 +369,8 @@ fn primitive(name: &str) -> Option<Type> {
     Some(match name {
         "null" => Type::Null,
         "boolean" => Type::Boolean,
-        "int" | "long" => Type::Integer,
+        "int" => Type::Int,
+        "long" => Type::Long,
         "float" => Type::Float,
         "double" => Type::Double,
         "bytes" => Type::Bytes,
@@ -362,8 +396,9 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
         ("local-timestamp-micros", "long") => timestamp(1_000_000, ""),
         ("local-timestamp-nanos", "long") => timestamp(1_000_000_000, ""),
         ("decimal", "bytes" | "fixed") => {
-            let scale = number("scale").filter(|scale| *scale <= MAX_SCALE)?;
             let size = (kind == "fixed").then(|| number("size")).flatten();
+            let precision = number("precision").filter(|digits| *digits > 0)?;
+            let scale = number("scale").filter(|scale| *scale <= precision.min(MAX_SCALE))?;
             Type::Decimal { scale: scale.cast_signed(), size }
         }
         ("big-decimal", "bytes") => Type::BigDecimal,
@@ -378,7 +413,7 @@ mod tests {
     use super::*;
 
     fn display(schemas: &[&str], bytes: &[u8]) -> Result<String, String> {
-        let schema = AvroSchema::parse(schemas.iter().copied()).map_err(|why| why.to_string())?;
+        let schema = AvroSchema::parse(schemas).map_err(|why| why.to_string())?;
         let mut out = JsonWriter::new(1_000);
         schema.write(bytes, &mut out).map_err(|why| why.to_string())?;
         Ok(out.finish())
@@ -434,8 +469,35 @@ mod tests {
             assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
         }
         assert_eq!(display(&["\"string\""], &[2, b'x']).unwrap(), r#""x""#);
-        assert_eq!(display(&["\"bytes\""], &[0xff]).unwrap(), r#""/w==""#);
-        assert_eq!(display(&["\"bytes\""], &[2, 0xff]).unwrap(), r#""/w==""#);
+    }
+
+    #[test]
+    fn a_value_that_is_only_bytes_has_no_length() {
+        assert_eq!(display(&["\"bytes\""], &[2, 0x41]).unwrap(), r#""AkE=""#);
+        let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
+        assert_eq!(display(&[decimal], &[2, 0x41]).unwrap(), r#""5.77""#);
+    }
+
+    #[test]
+    fn a_full_name_is_not_relative_to_the_namespace() {
+        let right = r#"{"type":"enum","name":"b.E","symbols":["RIGHT"]}"#;
+        let wrong = r#"{"type":"enum","name":"a.b.E","symbols":["WRONG"]}"#;
+        let main = r#"{"type":"record","name":"a.R","fields":[{"name":"e","type":"b.E"}]}"#;
+        assert_eq!(display(&[right, wrong, main], &[0]).unwrap(), r#"{"e":"RIGHT"}"#);
+    }
+
+    #[test]
+    fn oversized_schemas_are_rejected() {
+        let long = format!(r#"{{"type":"fixed","size":1,"name":"{}.F"}}"#, "p".repeat(600));
+        let wide = format!("[{}\"int\"]", "\"int\",".repeat(MAX_VALUES));
+        for (schema, expected) in [
+            (long.as_str(), "more than 512 bytes"),
+            (wide.as_str(), "too many declarations"),
+            (r#"[["int"]]"#, "directly contains a union"),
+        ] {
+            let error = display(&[schema], &[]).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     /// A schema can use the types of another schema.

@@ -1,6 +1,6 @@
 //! Formats the numeric dates and times in records.
 
-const SECONDS_A_DAY: i64 = 86_400;
+pub const SECONDS_A_DAY: i64 = 86_400;
 
 /// Formats a date given as days since 1970.
 pub fn date(days: i64) -> String {
@@ -14,7 +14,9 @@ pub fn date(days: i64) -> String {
     let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
     let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
     let year = year_of_era + era * 400 + i64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}")
+    // ISO 8601 requires a sign for the other years.
+    let year = if (0..=9999).contains(&year) { format!("{year:04}") } else { format!("{year:+05}") };
+    format!("{year}-{month:02}-{day:02}")
 }
 
 /// Formats a time of day given as units since midnight, with as many digits as the units need.
@@ -47,6 +49,8 @@ mod tests {
             (11_016, "2000-02-29"),
             (20_454, "2026-01-01"),
             (-719_162, "0001-01-01"),
+            (-719_529, "-0001-12-31"),
+            (2_932_897, "+10000-01-01"),
         ] {
             assert_eq!(date(days), expected);
         }

@@ -14,36 +14,33 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
+use crate::context;
 use crate::payload::SchemaId;
-use crate::schema::SchemaType;
+use crate::sources::{MAX_SUBJECT_BYTES, SchemaReference};
 
 /// The maximum memory use of the index, in bytes: enough for a hundred thousand versions.
 const MAX_BYTES: usize = 32 << 20;
 /// The approximate memory use of a version, without its subject name.
 const VERSION_BYTES: usize = 250;
-/// The maximum length of a subject name, in bytes.
-const MAX_SUBJECT_BYTES: usize = 1_000;
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SchemaVersion {
+pub struct IndexedVersion {
     /// The subject, usually the topic name followed by `-key` or `-value`.
     pub subject: Arc<str>,
     /// The version number, starting at 1.
     pub version: i32,
     /// The schema id, which several subjects may share.
     pub id: u32,
-    /// The language of its schema.
-    pub kind: SchemaType,
     /// Whether the version is soft-deleted. Records may still need it.
     pub is_deleted: bool,
     /// The offset of the `_schemas` record that holds its text.
-    pub(crate) offset: i64,
+    pub offset: i64,
     guid: u128,
 }
 
 /// A key of the index: subject and version.
-type Place = (Arc<str>, i32);
+type VersionKey = (Arc<str>, i32);
 
 /// The value of a record that deletes the versions of a subject up to this one.
 #[derive(Deserialize)]
@@ -54,12 +51,12 @@ struct SubjectDeletion {
 /// An index of all schema versions.
 #[derive(Debug, Default)]
 pub struct SchemaIndex {
-    versions: BTreeMap<Place, SchemaVersion>,
-    ids: BTreeSet<(u32, Place)>,
-    guids: BTreeSet<(u128, Place)>,
+    versions: BTreeMap<VersionKey, IndexedVersion>,
+    ids: BTreeSet<(u32, VersionKey)>,
+    guids: BTreeSet<(u128, VersionKey)>,
     bytes: usize,
     /// The offset after the last record that was added.
-    pub(crate) next_offset: i64,
+    pub next_offset: i64,
 }
 
 #[derive(Deserialize)]
@@ -73,42 +70,22 @@ struct RecordKey {
 
 /// The value of a record with a schema.
 #[derive(Debug, Deserialize)]
-pub(crate) struct SchemaRecord {
+struct SchemaRecord {
     id: u32,
     /// A hash, in base64, if the registry has stored it.
     md5: Option<String>,
-    #[serde(rename = "schemaType")]
-    kind: Option<String>,
-    pub references: Option<Vec<SchemaReference>>,
+    references: Option<Vec<SchemaReference>>,
     metadata: Option<guid::Metadata>,
     #[serde(rename = "ruleSet")]
     rules: Option<guid::RuleSet>,
-    pub schema: String,
+    schema: String,
     #[serde(default)]
     deleted: bool,
 }
 
-/// A reference from one schema to another.
-#[derive(Debug, Deserialize)]
-pub(crate) struct SchemaReference {
-    /// The type or file name that the referring schema uses.
-    #[serde(default)]
-    pub name: String,
-    #[serde(default)]
-    pub subject: String,
-    #[serde(default)]
-    pub version: i32,
-}
-
-impl SchemaRecord {
-    pub fn kind(&self) -> SchemaType {
-        self.kind.as_deref().map_or(SchemaType::Avro, SchemaType::from_name)
-    }
-}
-
 impl SchemaIndex {
     /// Applies a record of `_schemas`. Records that do not concern a schema are ignored.
-    pub(crate) fn add(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
+    pub fn add(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
         if offset < self.next_offset {
             return;
         }
@@ -116,11 +93,11 @@ impl SchemaIndex {
         let Ok(key) = serde_json::from_slice::<RecordKey>(key) else { return };
         match key.keytype.as_str() {
             "SCHEMA" => {
-                let place = (Arc::from(key.subject), key.version);
-                self.remove(&place);
+                let version_key = (Arc::from(key.subject), key.version);
+                self.remove(&version_key);
                 let value = value.and_then(|value| serde_json::from_slice(value).ok());
                 if let Some(value) = value {
-                    self.insert(place, offset, &value);
+                    self.insert(version_key, offset, &value);
                 }
             }
             "DELETE_SUBJECT" => {
@@ -138,59 +115,73 @@ impl SchemaIndex {
         }
     }
 
-    fn remove(&mut self, place: &Place) {
-        if let Some(old) = self.versions.remove(place) {
-            self.ids.remove(&(old.id, place.clone()));
-            self.guids.remove(&(old.guid, place.clone()));
-            self.bytes -= VERSION_BYTES + place.0.len();
+    fn remove(&mut self, version_key: &VersionKey) {
+        if let Some(old) = self.versions.remove(version_key) {
+            self.ids.remove(&(old.id, version_key.clone()));
+            self.guids.remove(&(old.guid, version_key.clone()));
+            self.bytes -= VERSION_BYTES + version_key.0.len();
         }
     }
 
-    fn insert(&mut self, place: Place, offset: i64, record: &SchemaRecord) {
-        let bytes = VERSION_BYTES + place.0.len();
-        if place.0.len() > MAX_SUBJECT_BYTES || self.bytes + bytes > MAX_BYTES {
+    fn insert(&mut self, version_key: VersionKey, offset: i64, record: &SchemaRecord) {
+        let bytes = VERSION_BYTES + version_key.0.len();
+        if version_key.0.len() > MAX_SUBJECT_BYTES || self.bytes + bytes > MAX_BYTES {
             return;
         }
-        let version = SchemaVersion {
-            subject: place.0.clone(),
-            version: place.1,
+        let version = IndexedVersion {
+            subject: version_key.0.clone(),
+            version: version_key.1,
             id: record.id,
-            kind: record.kind(),
             is_deleted: record.deleted,
             offset,
             guid: record.guid(),
         };
         self.bytes += bytes;
-        self.ids.insert((version.id, place.clone()));
-        self.guids.insert((version.guid, place.clone()));
-        self.versions.insert(place, version);
+        self.ids.insert((version.id, version_key.clone()));
+        self.guids.insert((version.guid, version_key.clone()));
+        self.versions.insert(version_key, version);
     }
 
-    /// Looks up a version of a subject.
-    pub(crate) fn version(&self, subject: &str, version: i32) -> Option<&SchemaVersion> {
-        self.versions.get(&(subject.into(), version))
+    /// Returns the offset of the record with a version of a subject.
+    pub fn offset_of(&self, subject: &str, version: i32) -> Option<i64> {
+        self.versions.get(&(subject.into(), version)).map(|found| found.offset)
     }
 
-    /// Finds the version that an id refers to in a record of `topic`. Several subjects can have the
-    /// same schema, and each context of a registry numbers its ids independently.
-    pub(crate) fn find(&self, id: SchemaId, topic: &str, is_key: bool) -> Option<&SchemaVersion> {
+    /// Finds the version that an id refers to in a record whose usual subject is `own`. Several
+    /// subjects can have the same schema, and each context numbers its ids independently.
+    ///
+    /// # Errors
+    /// A sentence, if there is no such schema or contexts disagree about it.
+    pub fn find(&self, id: SchemaId, own: &str) -> Result<&IndexedVersion, String> {
         let least = || (Arc::from(""), i32::MIN);
-        let found: Vec<&Place> = match id {
+        let found: Vec<&VersionKey> = match id {
             SchemaId::Number(id) => {
                 let found = self.ids.range((id, least())..).take_while(|one| one.0 == id);
-                found.map(|(_, place)| place).collect()
+                found.map(|(_, version_key)| version_key).collect()
             }
             SchemaId::Guid(id) => {
                 let found = self.guids.range((id, least())..).take_while(|one| one.0 == id);
-                found.map(|(_, place)| place).collect()
+                found.map(|(_, version_key)| version_key).collect()
             }
         };
-        let own = format!("{topic}-{}", if is_key { "key" } else { "value" });
-        let found = found.into_iter().filter_map(|place| self.versions.get(place));
-        found.max_by_key(|one| {
-            let is_in_context = one.subject.starts_with(':');
-            (*one.subject == *own, !is_in_context, !one.is_deleted, one.version)
-        })
+        let found = found.into_iter().filter_map(|key| self.versions.get(key));
+        // The topic's own subject in any context, then the default context, then the others.
+        let rank = |one: &IndexedVersion| match context::split(&one.subject) {
+            (_, name) if name == own => 2,
+            (context::DEFAULT, _) => 1,
+            _ => 0,
+        };
+        let best = found.clone().max_by_key(|one| (rank(one), !one.is_deleted, one.version));
+        let best = best.ok_or_else(|| format!("Its schema {id} is not in the topic _schemas."))?;
+        let context = context::split(&best.subject).0;
+        let mut rivals = found.filter(|one| rank(one) == rank(best) && one.guid != best.guid);
+        match rivals.find(|one| context::split(&one.subject).0 != context) {
+            None => Ok(best),
+            Some(other) => Err(format!(
+                "Its schema {id} is ambiguous: {} and {} have different schemas with this id.",
+                best.subject, other.subject
+            )),
+        }
     }
 }
 

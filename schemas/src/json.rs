@@ -8,6 +8,8 @@ use crate::decode_failure::DecodeFailure;
 
 /// The maximum nesting depth of records, arrays and maps.
 const MAX_DEPTH: usize = 64;
+/// How many bytes a conversion may copy, index or reread for each byte of its size limit.
+const WORK_FACTOR: usize = 16;
 
 /// A JSON document under construction.
 #[derive(Debug)]
@@ -16,12 +18,27 @@ pub struct JsonWriter {
     /// The maximum size of the document, in bytes.
     limit: usize,
     depth: usize,
+    /// The bytes of work so far; see [`JsonWriter::spend`].
+    work: usize,
 }
 
 impl JsonWriter {
     /// Creates an empty document of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        Self { text: Vec::new(), limit, depth: 0 }
+        Self { text: Vec::new(), limit, depth: 0, work: 0 }
+    }
+
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Accounts for work that adds nothing to the document, and fails if there is too much.
+    pub fn spend(&mut self, bytes: usize) -> Result<(), DecodeFailure> {
+        self.work += bytes;
+        if self.work / WORK_FACTOR > self.limit {
+            return Err("it has too many parts".into());
+        }
+        Ok(())
     }
 
     /// Returns the finished document.
@@ -70,7 +87,12 @@ impl JsonWriter {
 
     /// Adds a floating-point number. Infinity and NaN become strings, since JSON lacks them.
     pub fn float(&mut self, number: f64, displayed: impl Serialize) -> Result<(), DecodeFailure> {
-        if number.is_finite() { self.value(displayed) } else { self.string(&number.to_string()) }
+        match number {
+            f64::INFINITY => self.string("Infinity"),
+            f64::NEG_INFINITY => self.string("-Infinity"),
+            _ if number.is_nan() => self.string("NaN"),
+            _ => self.value(displayed),
+        }
     }
 
     /// Adds an object or an array, whose items `write` adds.

@@ -1,9 +1,9 @@
-//! Reads the schemas that a schema registry stores in Kafka, and decodes records written with them
-//! into JSON.
+//! Decodes records that were written with a schema into JSON.
 //!
-//! Confluent's registry and Karapace write every schema to the topic `_schemas`. Their clients'
-//! serializers prefix a key or a value with the id of its schema, or put the id in a header.
-//! [`registry::SchemaRegistry`] follows that topic and converts keys and values to JSON.
+//! Confluent's serializers prefix a key or a value with the id of its schema, or put the id in a
+//! header. A [`decoder::Decoder`] reports which schema it needs. [`topic::TopicRegistry`] finds it
+//! in the topic `_schemas`, to which Confluent's registry and Karapace write every schema, and
+//! [`remote::RemoteRegistry`] through a registry's REST API.
 //!
 //! Nothing here has a clock or a socket. Schemas and records are untrusted input: memory grows with
 //! the bytes received and the JSON size limit, never with a length that they declare, and excessive
@@ -11,17 +11,21 @@
 
 #![forbid(unsafe_code)]
 
-pub mod index;
+pub mod decoder;
+pub mod lookup;
 pub mod payload;
-pub mod registry;
+pub mod remote;
 pub mod schema;
+pub mod topic;
 
 mod avro;
 mod calendar;
+mod context;
 mod decimal;
 mod decode_failure;
+mod index;
 mod input;
 mod json;
-mod loading;
 mod names;
 mod protobuf;
+mod sources;

@@ -47,6 +47,12 @@ impl SchemaId {
     }
 }
 
+/// Formats 16 bytes as a UUID.
+pub(crate) fn format_uuid(uuid: u128) -> String {
+    let digits = format!("{uuid:032x}");
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
+}
+
 /// A key or a value that references a schema, or appears to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Payload<'a> {

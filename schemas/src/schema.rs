@@ -1,13 +1,13 @@
 //! A parsed schema that can convert keys and values to JSON.
 
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
+use crate::sources::SchemaSources;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl SchemaType {
 }
 
 #[derive(Debug)]
-pub enum Schema {
+pub(crate) enum Schema {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
     /// JSON Schema: the data is JSON already.
@@ -53,22 +53,22 @@ pub enum Schema {
 }
 
 impl Schema {
-    /// Parses a schema. `references` are the schemas that it refers to, each with the name that the
-    /// reference gives it.
-    pub(crate) fn parse(
-        kind: SchemaType,
-        references: &[(&str, &str)],
-        text: &str,
-    ) -> Result<Self, DecodeFailure> {
+    pub(crate) fn parse(kind: SchemaType, sources: &SchemaSources) -> Result<Self, DecodeFailure> {
         Ok(match kind {
-            SchemaType::Avro => {
-                let texts = references.iter().map(|(_, text)| *text).chain([text]);
-                Self::Avro(AvroSchema::parse(texts)?)
-            }
-            SchemaType::Protobuf => Self::Protobuf(ProtobufSchema::parse(references, text)?),
+            SchemaType::Avro => Self::Avro(AvroSchema::parse(&sources.in_dependency_order())?),
+            SchemaType::Protobuf => Self::Protobuf(ProtobufSchema::parse(&sources.sources)?),
             SchemaType::Json => Self::Json,
             SchemaType::Other => return Err("its type is unknown".into()),
         })
+    }
+
+    /// Returns the approximate memory use, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Avro(schema) => schema.bytes(),
+            Self::Protobuf(schema) => schema.bytes(),
+            Self::Json => 0,
+        }
     }
 
     /// Writes a key or a value as JSON of at most `limit` bytes, without line breaks.
@@ -82,19 +82,16 @@ impl Schema {
             Self::Avro(schema) => schema.write(payload.data(), &mut out)?,
             Self::Protobuf(schema) => {
                 let (path, message) = payload.message()?;
-                schema.write(&path, message, &mut out)?;
+                return schema.json(&path, message, limit);
             }
             Self::Json => {
                 const NO_JSON: &str = "it is not JSON";
                 let text = std::str::from_utf8(payload.data()).map_err(|_| NO_JSON)?;
-                // Check the size before parsing into a tree, which can take 100 times as much
-                // memory.
                 out.check_room(text.len())?;
-                if text.contains(['\n', '\r']) {
-                    out.value(serde_json::from_str::<Value>(text).map_err(|_| NO_JSON)?)?;
-                } else {
-                    serde_json::from_str::<IgnoredAny>(text).map_err(|_| NO_JSON)?;
-                    out.raw(text)?;
+                serde_json::from_str::<IgnoredAny>(text).map_err(|_| NO_JSON)?;
+                // No string contains a line break. Parsing would round numbers and sort keys.
+                for line in text.split(['\n', '\r']) {
+                    out.raw(line.trim_matches([' ', '\t']))?;
                 }
             }
         }

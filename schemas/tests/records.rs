@@ -5,14 +5,20 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use milena_schemas::decoder::{Decoded, Decoder, Encoded};
+use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::payload::VALUE_HEADER;
-use milena_schemas::registry::{Decoded, Encoded, LogPart, SchemaLog, SchemaRegistry, TOPIC};
+use milena_schemas::remote::{RegistryApi, RemoteRegistry};
+use milena_schemas::topic::{LogPart, SchemaLog, TOPIC, TopicRegistry};
 use milena_seeds::Rng;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[derive(Deserialize)]
 struct Line {
@@ -38,35 +44,42 @@ struct Log(Vec<(Vec<u8>, Option<Vec<u8>>)>);
 impl SchemaLog for Log {
     type Error = Infallible;
 
-    async fn read(&mut self, from: i64, is_single: bool) -> Result<Option<LogPart>, Infallible> {
+    async fn offsets(&mut self) -> Result<Range<i64>, Infallible> {
+        Ok(0..self.0.len() as i64)
+    }
+
+    async fn read(&mut self, from: i64, is_single: bool) -> Result<LogPart, Infallible> {
         let count = if is_single { 1 } else { 2 };
         let records = self.0.iter().zip(0..).skip(from as usize).take(count);
         let records: Vec<_> =
             records.map(|((key, value), at)| (at, key.clone(), value.clone())).collect();
         let next_offset = from + records.len() as i64;
-        Ok((!records.is_empty()).then_some(LogPart { records, next_offset }))
+        Ok(LogPart { records, next_offset })
     }
 }
 
-async fn decode(registry: &SchemaRegistry, log: &mut Log, encoded: Encoded<'_>) -> String {
-    for is_ready in [false, true] {
-        match registry.decode(encoded, 10_000) {
-            Decoded::Plain => return "plain".to_owned(),
-            Decoded::DecodeFailure(reason) => return reason,
-            Decoded::Json(version, json) => {
-                let name = version.kind.name();
-                return format!("{} {} {name} {json}", version.subject, version.version);
-            }
-            Decoded::Unready { schema, .. } if !is_ready => {
-                let Ok(()) = registry.catch_up(log).await;
-                let Ok(()) = registry.load(schema, (encoded.topic, encoded.is_key), log).await;
-            }
-            Decoded::Unready { schema, is_certain } => {
-                return format!("unknown {schema}, certain: {is_certain}");
-            }
-        }
+async fn decode_with(encoded: Encoded<'_>, find: impl AsyncFnOnce(&SchemaQuery) -> Lookup) -> String {
+    let mut decoder = Decoder::default();
+    if let Decoded::Unready(query) = decoder.decode(encoded, 10_000) {
+        let lookup = find(&query).await;
+        decoder.insert(query, lookup);
     }
-    unreachable!("the second time returns")
+    match decoder.decode(encoded, 10_000) {
+        Decoded::Plain => "plain".to_owned(),
+        Decoded::DecodeFailure(reason) => reason,
+        Decoded::Json(version, json) => {
+            format!("{} {} {} {json}", version.subject, version.version, version.kind.name())
+        }
+        Decoded::Unready(query) => panic!("{query:?} was inserted"),
+    }
+}
+
+async fn decode(registry: &TopicRegistry, log: &mut Log, encoded: Encoded<'_>) -> String {
+    decode_with(encoded, async |query| {
+        registry.catch_up(log).await.unwrap();
+        registry.find(query, log).await.unwrap()
+    })
+    .await
 }
 
 fn log() -> Log {
@@ -80,7 +93,7 @@ fn json(value: &Value) -> Vec<u8> {
 
 #[tokio::test]
 async fn records_of_real_clients_are_decoded() {
-    let (mut log, registry) = (log(), SchemaRegistry::default());
+    let (mut log, registry) = (log(), TopicRegistry::default());
     let mut displayed = Vec::new();
     for line in lines().iter().filter(|line| line.topic != TOPIC) {
         let header = line.headers.get(VALUE_HEADER).map(|value| BASE64.decode(value).unwrap());
@@ -112,7 +125,7 @@ async fn records_of_real_clients_are_decoded() {
             "plain",
             "It does not match version 1 of customers-key: it is truncated, in \"id\".",
             "plain",
-            "unknown 256, certain: true",
+            "Its schema 256 is not in the topic _schemas.",
             "plain",
             "orders-value 1 Protobuf {\"id\":7,\"items\":[{\"sku\":\"A7\",\"count\":2}],\
              \"labels\":{\"a\":\"b\"},\"at\":\"2026-05-04T13:30:00Z\",\
@@ -149,7 +162,7 @@ async fn the_registry_follows_its_topic() {
         schema("loop", 2, r#"{"name":"l","subject":"loop","version":1}"#, "int"),
         schema("lost", 3, r#"{"name":"l","subject":"gone","version":1}"#, "int"),
     ]);
-    let registry = SchemaRegistry::default();
+    let registry = TopicRegistry::default();
     let value = |bytes| Encoded { topic: "t", is_key: false, header: None, bytes };
     let decoded = decode(&registry, &mut log, value(&[0, 0, 0, 0, 1, 2])).await;
     assert_eq!(decoded, "t-value 1 Avro 1");
@@ -168,6 +181,109 @@ async fn the_registry_follows_its_topic() {
     assert_eq!(decode(&registry, &mut log, value(&[0, 0, 0, 0, 4, 0])).await, "late 1 Avro \"\"");
     let decoded = decode(&registry, &mut log, value(&[0, 0, 0, 0, 1, 2])).await;
     assert_eq!(decoded, "t-value 1 Avro 1", "records need deleted schemas");
+}
+
+/// Returns a record of `_schemas` for an Avro record with one field. With a reference, the field
+/// has the type of that subject, and otherwise it is an int.
+fn register(
+    subject: &str,
+    id: u32,
+    field: &str,
+    reference: Option<&str>,
+) -> (Vec<u8>, Option<Vec<u8>>) {
+    let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1});
+    (json(&key), Some(json(&stored(id, field, reference))))
+}
+
+fn stored(id: u32, field: &str, reference: Option<&str>) -> Value {
+    let (name, kind) = if reference.is_some() { ("Outer", "Inner") } else { ("Inner", "int") };
+    let schema = json!({"type": "record", "name": name, "fields": [{"name": field, "type": kind}]});
+    let references = reference.map(|it| json!([{"name": "Inner", "subject": it, "version": 1}]));
+    json!({"id": id, "schema": schema.to_string(), "references": references})
+}
+
+/// The number 42 with the schema id 1, as a value of the topic `t`.
+const VALUE: Encoded<'_> =
+    Encoded { topic: "t", is_key: false, header: None, bytes: &[0, 0, 0, 0, 1, 84] };
+
+#[tokio::test]
+async fn a_cached_schema_follows_changes_of_its_id_and_its_references() {
+    let (mut log, registry) = (Log(Vec::new()), TopicRegistry::default());
+    for (record, expected) in [
+        (register("t-value", 1, "price", None), r#"{"price":42}"#),
+        (register("t-value", 1, "a", Some("inner")), "which does not exist."),
+        (register("inner", 2, "b", None), r#"{"a":{"b":42}}"#),
+        (register("inner", 3, "c", None), r#"{"a":{"c":42}}"#),
+    ] {
+        log.0.push(record);
+        let decoded = decode(&registry, &mut log, VALUE).await;
+        assert!(decoded.ends_with(expected), "{decoded}");
+    }
+    let mut truncated = Log(vec![register("t-value", 1, "age", None)]);
+    assert_eq!(decode(&registry, &mut truncated, VALUE).await, r#"t-value 1 Avro {"age":42}"#);
+}
+
+#[tokio::test]
+async fn ids_and_references_belong_to_a_context() {
+    let mut log = Log(vec![
+        register("inner", 1, "wrong", None),
+        register(":.x:inner", 2, "right", None),
+        register(":.x:t-value", 1, "a", Some("inner")),
+    ]);
+    let registry = TopicRegistry::default();
+    let decoded = decode(&registry, &mut log, VALUE).await;
+    assert_eq!(decoded, r#":.x:t-value 1 Avro {"a":{"right":42}}"#);
+    log.0.push(register(":.y:t-value", 1, "b", None));
+    let decoded = decode(&registry, &mut log, VALUE).await;
+    assert!(decoded.starts_with("Its schema 1 is ambiguous"), "{decoded}");
+}
+
+#[tokio::test]
+async fn json_with_line_breaks_keeps_its_numbers_and_order() {
+    let key = json!({"keytype": "SCHEMA", "subject": "s", "version": 1});
+    let value = json!({"id": 1, "schemaType": "JSON", "schema": "{}"});
+    let mut log = Log(vec![(json(&key), Some(json(&value)))]);
+    let bytes = b"\0\0\0\0\x01{\"b\":1.10,\r\n  \"a\":123456789012345678901234567890}";
+    let decoded = decode(&TopicRegistry::default(), &mut log, Encoded { bytes, ..VALUE }).await;
+    assert_eq!(decoded, r#"s 1 JSON Schema {"b":1.10,"a":123456789012345678901234567890}"#);
+}
+
+/// A registry's responses by path, and the number of requests.
+#[derive(Default)]
+struct Api(BTreeMap<&'static str, Value>, AtomicUsize);
+
+impl RegistryApi for Api {
+    async fn get(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        Ok(self.0.get(path).map(json))
+    }
+}
+
+#[tokio::test]
+async fn a_remote_schema_has_its_context_and_expires() {
+    const INNER: &str = "subjects/%3A.x%3Aa%2Fb/versions/1?deleted=true";
+    let versions = json!([{"subject": ":.x:t-value", "version": 3}]);
+    let mut api = Api::default();
+    api.0.insert("schemas/ids/1?subject=t-value&deleted=true", stored(1, "a", Some("a/b")));
+    api.0.insert("schemas/ids/1/versions?subject=t-value&deleted=true", versions);
+    let (registry, start) = (RemoteRegistry::default(), Instant::now());
+    for (seconds, field, expected) in [(0, "old", "old"), (1, "new", "old"), (6, "new", "new")] {
+        api.0.insert(INNER, stored(2, field, None));
+        let now = start + Duration::from_secs(seconds);
+        let decoded = decode_with(VALUE, async |it| registry.find(it, &api, now).await.unwrap());
+        assert_eq!(decoded.await, format!(r#":.x:t-value 3 Avro {{"a":{{"{expected}":42}}}}"#));
+    }
+}
+
+#[tokio::test]
+async fn records_of_another_format_do_not_flood_a_remote_registry() {
+    let (api, registry, now) = (Api::default(), RemoteRegistry::default(), Instant::now());
+    for number in 0..1_000_u64 {
+        let encoded = Encoded { bytes: &(number << 24).to_be_bytes(), ..VALUE };
+        let decoded = decode_with(encoded, async |it| registry.find(it, &api, now).await.unwrap());
+        assert_eq!(decoded.await, "plain");
+    }
+    assert_eq!(api.1.into_inner(), 100);
 }
 
 /// A seeded mutator that corrupts texts or bytes.
@@ -201,7 +317,7 @@ async fn damaged_schemas_and_records_do_no_harm() {
     let mut damage = Damage(Rng::new(7));
     let mut decoded = 0;
     for round in 0..400 {
-        let (mut log, registry) = (Log(Vec::new()), SchemaRegistry::default());
+        let (mut log, registry) = (Log(Vec::new()), TopicRegistry::default());
         for mut line in lines() {
             if line.topic == TOPIC {
                 if round % 2 == 0

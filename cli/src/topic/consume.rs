@@ -77,7 +77,7 @@ pub struct Consume {
     #[arg(long)]
     json: bool,
     /// Decodes keys and values that reference an Avro or Protobuf schema and prints them as JSON.
-    /// Schemas are read from the topic _schemas, where schema registries store them.
+    /// Schemas are read from the client property schema.registry.url, or else the topic _schemas.
     #[arg(long)]
     decode: bool,
     #[command(flatten)]
@@ -98,7 +98,10 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
         format: arguments.format.clone(),
         null: arguments.null,
         json: arguments.json,
-        decoder: arguments.decode.then(|| RecordDecoder::new(&client)),
+        decoder: match arguments.decode {
+            true => Some(RecordDecoder::new(&client, arguments.connect.settings()?.properties)?),
+            false => None,
+        },
     };
     let isolation =
         if arguments.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

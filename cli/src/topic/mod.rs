@@ -18,6 +18,7 @@ mod position;
 mod produce;
 mod record_style;
 mod relocate;
+mod schema_source;
 mod schemas;
 mod share_reader;
 mod skip_damaged;

@@ -19,4 +19,5 @@ mod openapi;
 mod operations;
 mod records;
 mod resources;
+mod schemas;
 mod telemetry;

@@ -16,3 +16,4 @@ pub mod request_context;
 pub mod request_limits;
 pub mod resource;
 pub mod response_cache;
+pub mod schema_cache;

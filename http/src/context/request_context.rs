@@ -15,12 +15,12 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, Meta
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_schemas::registry::SchemaRegistry;
 use tokio::sync::Notify;
 
 use crate::context::connection::{Caller, ClientConnection, LISTENER};
 use crate::context::error::Failure;
 use crate::context::known_nodes::KnownNodes;
+use crate::context::schema_cache::SchemaCache;
 use milena_broker::access::{AclOperation, AclResource, Requester};
 use milena_broker::admission::{HeldResponse, MIN_COUNTED_BYTES};
 use milena_broker::api::{Broker, ConnectionPeer, ListenerScope, RequestContext, metadata};
@@ -36,7 +36,7 @@ pub struct HttpRequestContext {
     /// The cached state of the other nodes.
     pub nodes: Arc<KnownNodes>,
     /// The schemas of records.
-    pub schemas: Arc<SchemaRegistry>,
+    pub schemas: Arc<SchemaCache>,
     peer: Arc<ConnectionPeer>,
     /// Whether the caller is authenticated, or authentication is not required.
     is_admitted: bool,
@@ -56,7 +56,7 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
         let caller: &Caller = caller.ok_or_else(Failure::without_connection)?;
         let nodes: &Arc<KnownNodes> =
             parts.extensions.get().ok_or_else(Failure::without_connection)?;
-        let schemas: &Arc<SchemaRegistry> =
+        let schemas: &Arc<SchemaCache> =
             parts.extensions.get().ok_or_else(Failure::without_connection)?;
         let ends = client.ends;
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());

@@ -20,4 +20,5 @@ pub mod search;
 mod conditional;
 mod json_splitter;
 mod partitioner;
+mod schema_source;
 mod timestamps;

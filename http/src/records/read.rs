@@ -70,7 +70,7 @@ pub struct RecordPage {
 #[derive(Clone, Debug)]
 pub struct ReadRequest {
     topic: String,
-    topic_id: Uuid,
+    pub topic_id: Uuid,
     index: i32,
     /// The first offset.
     pub offset: i64,

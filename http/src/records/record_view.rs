@@ -9,7 +9,7 @@ use milena_protocol::ids::Timestamp;
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::record::Record;
-use milena_schemas::index::SchemaVersion;
+use milena_schemas::lookup::SchemaVersion;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -58,7 +58,7 @@ pub struct StreamQuery {
     #[serde(default, rename = "where")]
     conditions: String,
     /// Whether to decode keys and values that reference an Avro or Protobuf schema into JSON. The
-    /// schemas are read from the topic `_schemas`.
+    /// caller needs the permission to read the topic `_schemas`.
     #[serde(default)]
     decode: bool,
     /// Return keys and values as strings of at most this many characters: text as it is, other
@@ -75,6 +75,8 @@ struct RecordSubscription {
     characters: Option<usize>,
     ready: VecDeque<ShownRecord>,
     decodes: bool,
+    /// The decoder for the records in `ready`.
+    decoder: Option<RecordDecoder>,
     /// The memory reserved for a large record.
     _room: Option<SemaphorePermit<'static>>,
     /// Counts the records in `ready`.
@@ -129,6 +131,7 @@ pub async fn watch(
         _held: hold(&at, &first.records),
         ready: first.records.into(),
         decodes: decode,
+        decoder: None,
         _room: first.room,
         has_failed: false,
     };
@@ -145,8 +148,11 @@ impl RecordSubscription {
         if self.ready.is_empty() {
             return None;
         }
-        let mut decoder =
-            if self.decodes { self.call.decoder().await } else { RecordDecoder::idle() };
+        let mut decoder = match self.decoder.take() {
+            Some(decoder) => decoder,
+            None if self.decodes => self.call.decoder().await,
+            None => RecordDecoder::default(),
+        };
         let mut found = None;
         let ready = std::mem::take(&mut self.ready);
         let take = |record| {
@@ -154,6 +160,7 @@ impl RecordSubscription {
             found.is_none()
         };
         self.ready = decoder.each(&self.call, ready, take).await;
+        self.decoder = (!self.ready.is_empty()).then_some(decoder);
         found
     }
 

@@ -13,6 +13,7 @@ use crate::console;
 use crate::context::erased_handler::erased;
 use crate::context::error::{self, ErrorBody};
 use crate::context::known_nodes::KnownNodes;
+use crate::context::schema_cache::SchemaCache;
 use crate::context::{request_context, request_limits};
 use crate::monitoring::reassignment_jobs::Migrations;
 use crate::monitoring::{cluster_health, probes};
@@ -27,7 +28,6 @@ use crate::rest::{
 use crate::server::authentication::{self, Logins};
 use crate::server::host;
 use milena_broker::api::Broker;
-use milena_schemas::registry::SchemaRegistry;
 
 /// `utoipa_axum::routes!` with erased handlers, which must all be of one module.
 macro_rules! routes {
@@ -98,7 +98,7 @@ pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> R
         .method_not_allowed_fallback(error::no_such_method)
         .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
         .layer(Extension(shared.nodes.clone()))
-        .layer(Extension(Arc::new(SchemaRegistry::default())))
+        .layer(Extension(Arc::new(SchemaCache::default())))
         // Each handler has its own limit for the size of its body.
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(logins, authentication::check))

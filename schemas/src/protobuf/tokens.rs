@@ -62,31 +62,6 @@ impl<'a> Tokens<'a> {
         self.clone().next()
     }
 
-    /// Consumes the next token if it is this character.
-    pub fn skips(&mut self, sign: char) -> Result<bool, DecodeFailure> {
-        let is_next = self.peek()? == Some(Token::Sign(sign));
-        if is_next {
-            self.next()?;
-        }
-        Ok(is_next)
-    }
-
-    /// Consumes a required character.
-    pub fn sign(&mut self, expected: char) -> Result<(), DecodeFailure> {
-        match self.next()? {
-            Some(Token::Sign(sign)) if sign == expected => Ok(()),
-            _ => Err(format!("the schema lacks a {expected:?}").into()),
-        }
-    }
-
-    /// Consumes a required name or number.
-    pub fn word(&mut self) -> Result<&'a str, DecodeFailure> {
-        match self.next()? {
-            Some(Token::Word(word)) => Ok(word),
-            _ => Err("the schema lacks a name".into()),
-        }
-    }
-
     /// Skips the remainder of a statement, up to a semicolon outside of brackets.
     pub fn skip_statement(&mut self) -> Result<(), DecodeFailure> {
         let mut open = 0_usize;

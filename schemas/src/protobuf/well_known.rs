@@ -1,22 +1,41 @@
-//! The files that every schema may import, and the messages whose JSON differs from their fields.
+//! The messages whose JSON differs from their fields.
 
-/// Returns the file at an import path; `None` if it is unknown or has no messages for records.
-pub fn source(path: &str) -> Option<&'static str> {
-    let found = FILES.iter().find(|(known, _)| *known == path);
-    found.map(|(_, text)| *text)
-}
+use std::ops::RangeInclusive;
+
+use super::wire::{self, OTHER_TYPE, Raw};
+use crate::decode_failure::DecodeFailure;
+use crate::{calendar, decimal};
+
+/// The years 1 to 9999, in seconds since 1970.
+const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+/// 10,000 years.
+const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
+const NANOS_A_SECOND: u32 = 1_000_000_000;
 
 /// The JSON representation of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shape {
     /// As an object with its fields.
+    #[default]
     Object,
-    /// As the value of its only field; null without one.
+    /// As the value of its only field.
+    Wrapper,
+    /// As the value of its oneof; null without one.
     Value,
+    /// As the message that it holds, with `@type`.
+    Any,
+    /// As a string.
+    Text(TextShape),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextShape {
     /// `2026-05-04T13:30:00Z`
     Timestamp,
-    /// `1.5s`
+    /// `1.500s`
     Duration,
+    /// `user.displayName,photo`
+    FieldMask,
     /// `12.34`
     Decimal,
 }
@@ -26,111 +45,84 @@ impl Shape {
     pub fn of(name: &str) -> Self {
         let Some(known) = name.strip_prefix("google.protobuf.") else {
             let is_decimal = name == "confluent.type.Decimal";
-            return if is_decimal { Self::Decimal } else { Self::Object };
+            return if is_decimal { Self::Text(TextShape::Decimal) } else { Self::Object };
         };
         match known {
-            "Timestamp" => Self::Timestamp,
-            "Duration" => Self::Duration,
-            "Struct" | "Value" | "ListValue" | "DoubleValue" | "FloatValue" | "Int64Value"
+            "Timestamp" => Self::Text(TextShape::Timestamp),
+            "Duration" => Self::Text(TextShape::Duration),
+            "FieldMask" => Self::Text(TextShape::FieldMask),
+            "Any" => Self::Any,
+            "Value" => Self::Value,
+            "Struct" | "ListValue" | "DoubleValue" | "FloatValue" | "Int64Value"
             | "UInt64Value" | "Int32Value" | "UInt32Value" | "BoolValue" | "StringValue"
-            | "BytesValue" => Self::Value,
+            | "BytesValue" => Self::Wrapper,
             _ => Self::Object,
         }
     }
 }
 
-const FILES: [(&str, &str); 18] = [
-    (
-        "google/protobuf/timestamp.proto",
-        "package google.protobuf; message Timestamp { int64 seconds = 1; int32 nanos = 2; }",
-    ),
-    (
-        "google/protobuf/duration.proto",
-        "package google.protobuf; message Duration { int64 seconds = 1; int32 nanos = 2; }",
-    ),
-    (
-        "google/protobuf/any.proto",
-        "package google.protobuf; message Any { string type_url = 1; bytes value = 2; }",
-    ),
-    ("google/protobuf/empty.proto", "package google.protobuf; message Empty {}"),
-    (
-        "google/protobuf/field_mask.proto",
-        "package google.protobuf; message FieldMask { repeated string paths = 1; }",
-    ),
-    (
-        "google/protobuf/struct.proto",
-        "package google.protobuf;
-         message Struct { map<string, Value> fields = 1; }
-         message Value { oneof kind { double number_value = 2; string string_value = 3;
-             bool bool_value = 4; Struct struct_value = 5; ListValue list_value = 6; } }
-         enum NullValue { NULL_VALUE = 0; }
-         message ListValue { repeated Value values = 1; }",
-    ),
-    (
-        "google/protobuf/wrappers.proto",
-        "syntax = \"proto3\"; package google.protobuf;
-         message DoubleValue { double value = 1; }
-         message FloatValue { float value = 1; }
-         message Int64Value { int64 value = 1; }
-         message UInt64Value { uint64 value = 1; }
-         message Int32Value { int32 value = 1; }
-         message UInt32Value { uint32 value = 1; }
-         message BoolValue { bool value = 1; }
-         message StringValue { string value = 1; }
-         message BytesValue { bytes value = 1; }",
-    ),
-    (
-        "confluent/type/decimal.proto",
-        "package confluent.type;
-         message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    (
-        "google/type/date.proto",
-        "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "package google.type; message TimeOfDay { int32 hours = 1; int32 minutes = 2;
-             int32 seconds = 3; int32 nanos = 4; }",
-    ),
-    (
-        "google/type/datetime.proto",
-        "package google.type; message DateTime { int32 year = 1; int32 month = 2; int32 day = 3;
-             int32 hours = 4; int32 minutes = 5; int32 seconds = 6; int32 nanos = 7;
-             oneof time_offset { google.protobuf.Duration utc_offset = 8; TimeZone time_zone = 9; }
-         }
-         message TimeZone { string id = 1; string version = 2; }
-         import \"google/protobuf/duration.proto\";",
-    ),
-    ("google/type/decimal.proto", "package google.type; message Decimal { string value = 1; }"),
-    (
-        "google/type/money.proto",
-        "package google.type;
-         message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }",
-    ),
-    (
-        "google/type/latlng.proto",
-        "package google.type; message LatLng { double latitude = 1; double longitude = 2; }",
-    ),
-    (
-        "google/type/interval.proto",
-        "package google.type; message Interval { google.protobuf.Timestamp start_time = 1;
-             google.protobuf.Timestamp end_time = 2; }
-         import \"google/protobuf/timestamp.proto\";",
-    ),
-    (
-        "google/type/fraction.proto",
-        "package google.type; message Fraction { int64 numerator = 1; int64 denominator = 2; }",
-    ),
-    (
-        "google/type/dayofweek.proto",
-        "package google.type; enum DayOfWeek { DAY_OF_WEEK_UNSPECIFIED = 0; MONDAY = 1;
-             TUESDAY = 2; WEDNESDAY = 3; THURSDAY = 4; FRIDAY = 5; SATURDAY = 6; SUNDAY = 7; }",
-    ),
-    (
-        "google/type/month.proto",
-        "package google.type; enum Month { MONTH_UNSPECIFIED = 0; JANUARY = 1; FEBRUARY = 2;
-             MARCH = 3; APRIL = 4; MAY = 5; JUNE = 6; JULY = 7; AUGUST = 8; SEPTEMBER = 9;
-             OCTOBER = 10; NOVEMBER = 11; DECEMBER = 12; }",
-    ),
-];
+impl TextShape {
+    /// Formats a message; `None` if the string could not express its value.
+    pub fn format(self, bytes: &[u8]) -> Result<Option<String>, DecodeFailure> {
+        let number = |field| wire::last_number(bytes, field);
+        Ok(match self {
+            Self::Timestamp => timestamp(number(1)?, number(2)? as i32),
+            Self::Duration => duration(number(1)?, number(2)? as i32),
+            Self::FieldMask => field_mask(bytes)?,
+            Self::Decimal => {
+                Some(decimal::text(wire::last_bytes(bytes, 1)?, i64::from(number(3)? as i32))?)
+            }
+        })
+    }
+}
+
+/// Whether a `google.protobuf.Value` has a number that JSON lacks, which would look like a string.
+pub fn has_infinite_number(value: &[u8]) -> Result<bool, DecodeFailure> {
+    let last = wire::fields(value).last().transpose()?;
+    Ok(matches!(last, Some((2, Raw::Bits64(bits))) if !f64::from_bits(bits).is_finite()))
+}
+
+fn timestamp(seconds: i64, nanos: i32) -> Option<String> {
+    let fraction = fraction(u32::try_from(nanos).ok()?)?;
+    let is_valid = TIMESTAMP_SECONDS.contains(&seconds);
+    is_valid.then(|| format!("{}{fraction}Z", calendar::timestamp(seconds, 1)))
+}
+
+fn duration(seconds: i64, nanos: i32) -> Option<String> {
+    let (whole, fraction) = (seconds.unsigned_abs(), fraction(nanos.unsigned_abs())?);
+    let has_one_sign = seconds.signum() * i64::from(nanos.signum()) >= 0;
+    let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
+    (has_one_sign && whole <= MAX_DURATION_SECONDS).then(|| format!("{sign}{whole}{fraction}s"))
+}
+
+/// Formats a fraction of a second with 0, 3, 6 or 9 digits.
+fn fraction(nanos: u32) -> Option<String> {
+    let digits = format!(".{nanos:09}");
+    (nanos < NANOS_A_SECOND).then(|| digits.trim_end_matches("000").trim_end_matches('.').into())
+}
+
+/// Joins the paths in lowerCamelCase, if that loses nothing.
+fn field_mask(bytes: &[u8]) -> Result<Option<String>, DecodeFailure> {
+    let mut text = String::new();
+    for path in wire::values(bytes, 1) {
+        let Raw::Bytes(path) = path? else { return Err(OTHER_TYPE.into()) };
+        if path.is_empty() {
+            return Ok(None);
+        }
+        if !text.is_empty() {
+            text.push(',');
+        }
+        let mut letters = path.iter().copied().map(char::from);
+        while let Some(letter) = letters.next() {
+            match letter {
+                '_' => match letters.next().filter(char::is_ascii_lowercase) {
+                    Some(next) => text.push(next.to_ascii_uppercase()),
+                    None => return Ok(None),
+                },
+                'A'..='Z' | ',' | '\u{80}'.. => return Ok(None),
+                _ => text.push(letter),
+            }
+        }
+    }
+    Ok(Some(text))
+}

@@ -13,6 +13,12 @@ use serde::Deserialize;
 const LIMIT: Duration = Duration::from_secs(120);
 /// The prefixes of licence files.
 const NAMES: [&str; 4] = ["LICENSE", "LICENCE", "COPYING", "NOTICE"];
+/// The licence and the title of each vendored work.
+const VENDORED: [(&str, &str); 3] = [
+    ("http/src/console/assets/vendor/uplot.LICENSE", "uPlot 1.6.32 (MIT)"),
+    ("schemas/proto/google/protobuf/LICENSE", ".proto files of Protocol Buffers (BSD-3-Clause)"),
+    ("schemas/proto/google/type/LICENSE", ".proto files of Google APIs (Apache-2.0)"),
+];
 
 #[derive(Deserialize)]
 struct CargoMetadata {
@@ -81,11 +87,12 @@ pub fn of(root: &Path, target: &str) -> TaskResult<String> {
         let version = package.version.rsplit('+').next().unwrap_or_default();
         texts.entry(text).or_default().push(format!("OpenSSL {version} (Apache-2.0)"));
     }
-    // The console's chart library is vendored.
-    let path = root.join("http/src/console/assets/vendor/uplot.LICENSE");
-    let text = fs::read_to_string(&path)
-        .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
-    texts.entry(text).or_default().push("uPlot 1.6.32 (MIT)".to_owned());
+    for (file, title) in VENDORED {
+        let path = root.join(file);
+        let text = fs::read_to_string(&path)
+            .map_err(TaskError::context(format!("cannot read {}", path.display())))?;
+        texts.entry(text).or_default().push(title.to_owned());
+    }
     let mut notices = "Milena contains these libraries, under their licences:\n".to_owned();
     for (text, titles) in &texts {
         let _ = write!(notices, "\n{}\n{}\n\n{text}\n", "=".repeat(80), titles.join("\n"));

@@ -1,7 +1,8 @@
-//! Real nodes and commands with identity providers, proxies and collectors on loopback.
+//! Real nodes and commands with identity providers, proxies, collectors and registries on loopback.
 
 mod identity_provider;
 mod key_endpoint;
 mod mock_server;
 mod otlp_export;
+mod schema_registry;
 mod token_endpoint;

@@ -8,6 +8,7 @@ pub mod export;
 mod json_tree;
 pub mod list;
 pub mod produce;
+mod schema_guard;
 mod search_form;
 mod selection;
 pub mod tail;

@@ -5,6 +5,7 @@ use milena_protocol::api::ApiKey;
 
 use super::detail::read_record;
 use super::draft::{self, Draft};
+use super::schema_guard;
 use super::selection::records_path;
 use crate::console::fields::NameInPath;
 use crate::console::topics::header::{TopicTab, topic_page};
@@ -26,7 +27,8 @@ pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput)
         ("crlf", "Text with CRLF line breaks"),
         ("hex", "Hexadecimal"),
     ];
-    Form::new("produce", "Produce record", &records_path(topic), input)
+    let form = Form::new("produce", "Produce record", &records_path(topic), input);
+    schema_guard::explain(form, input)
         .row(&[
             Field::text("key", "Key").placeholder("No key"),
             Field::select("key_format", "Key format", &key_formats),
@@ -70,7 +72,7 @@ pub async fn edit(
             ))
             .into());
         }
-        input = draft::input_of(&stored.record);
+        input = schema_guard::with_schemas(&context, &topic, draft::input_of(&stored.record)).await;
     }
     Ok(form(&context, &topic, &input).respond(&context, page(&topic)))
 }
@@ -96,7 +98,9 @@ async fn produce(
 ) -> Result<(), FormError> {
     context.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(topic)))?;
     let partition_count = find_topic(context, topic)?.partition_count();
-    let Draft { partition, key, value, headers } = Draft::read(input, partition_count)?;
+    let draft = Draft::read(input, partition_count)?;
+    schema_guard::check(context, topic, input, &draft).await?;
+    let Draft { partition, key, value, headers } = draft;
     let content = RecordContent { timestamp: context.broker.clock.now(), key, value, headers };
     let mut producer = TopicProducer::new(context, topic).await?;
     producer.append_bytes(partition, content).await?.acknowledged().await?;

@@ -1,0 +1,129 @@
+//! Looks up schemas for a command: in the registry that its client properties name, or else in the
+//! topic `_schemas`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_client::ClientError;
+use milena_client::admin::{Admin, OffsetSpec};
+use milena_client::client::Client;
+use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
+use milena_client::schema_registry::RegistryClient;
+use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_schemas::lookup::{Lookup, SchemaQuery};
+use milena_schemas::remote::{RegistryApi, RemoteRegistry};
+use milena_schemas::topic::{CurrentTopic, LogPart, SchemaLog, TOPIC, TopicRegistry};
+
+use crate::output::CliError;
+
+/// The prefix of a registry's client properties.
+const PREFIX: &str = "schema.registry.";
+/// The properties that Confluent's serializers also accept without the prefix.
+const UNPREFIXED: [&str; 2] = ["basic.auth.user.info", "bearer.auth.token"];
+/// How long one poll of `_schemas` waits.
+const POLL: Duration = Duration::from_millis(500);
+const PARTITION: PartitionIndex = PartitionIndex(0);
+
+/// Where a command reads schemas.
+pub struct SchemaSource {
+    client: Client,
+    remote: Option<(RemoteApi, RemoteRegistry)>,
+    topic: CurrentTopic,
+    /// The schemas of `_schemas`, if they have been brought up to date since the last expiry.
+    current: Option<Arc<TopicRegistry>>,
+}
+
+impl SchemaSource {
+    /// # Errors
+    /// If the properties of a registry are invalid.
+    pub fn new(
+        client: &Client,
+        mut properties: BTreeMap<String, String>,
+    ) -> Result<Self, CliError> {
+        for key in UNPREFIXED {
+            if let Some(value) = properties.remove(key) {
+                properties.entry(format!("{PREFIX}{key}")).or_insert(value);
+            }
+        }
+        let remote = RegistryClient::from_properties(PREFIX, &properties)
+            .map_err(|error| CliError::Usage(error.to_string()))?
+            .map(|client| (RemoteApi(client), RemoteRegistry::default()));
+        Ok(Self { client: client.clone(), remote, topic: CurrentTopic::default(), current: None })
+    }
+
+    /// Makes the next lookup check `_schemas` for changes.
+    pub fn expire(&mut self) {
+        self.current = None;
+    }
+
+    /// # Errors
+    /// If the registry or the topic cannot be read.
+    pub async fn find(&mut self, query: &SchemaQuery) -> Result<Lookup, CliError> {
+        if let Some((api, registry)) = &self.remote {
+            let found = registry.find(query, api, Instant::now()).await;
+            return found
+                .map_err(|why| CliError::Cannot(format!("the schema registry is unavailable: {why}")));
+        }
+        let options =
+            ConsumerOptions { reset: Reset::Beginning, max_wait: POLL, ..Default::default() };
+        let mut log = SchemaTopic { consumer: Consumer::new(&self.client, options), offsets: 0..0 };
+        if let Some(schemas) = &self.current {
+            let lookup = schemas.find(query, &mut log).await?;
+            // Otherwise it may have been registered a moment ago.
+            if matches!(lookup, Lookup::Found(_)) {
+                return Ok(lookup);
+            }
+        }
+        let admin = Admin::new(self.client.clone());
+        let schemas = self.topic.registry(admin.describe_topic(TOPIC).await?.id.0);
+        let offset = async |spec| {
+            let found = admin.list_offsets(TOPIC, spec, Isolation::ReadUncommitted).await;
+            found.map(|found| found.first().map_or(0, |found| found.offset.0))
+        };
+        log.offsets = offset(OffsetSpec::Earliest).await?..offset(OffsetSpec::Latest).await?;
+        schemas.catch_up(&mut log).await?;
+        Ok(self.current.insert(schemas).find(query, &mut log).await?)
+    }
+}
+
+struct RemoteApi(RegistryClient);
+
+impl RegistryApi for RemoteApi {
+    async fn get(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.0.get(path).await
+    }
+}
+
+struct SchemaTopic {
+    consumer: Consumer,
+    offsets: Range<i64>,
+}
+
+impl SchemaLog for SchemaTopic {
+    type Error = ClientError;
+
+    async fn offsets(&mut self) -> Result<Range<i64>, ClientError> {
+        Ok(self.offsets.clone())
+    }
+
+    async fn read(&mut self, offset: i64, _: bool) -> Result<LogPart, ClientError> {
+        let consumer = &mut self.consumer;
+        if consumer.position(TOPIC, PARTITION) != Some(Offset(offset)) {
+            consumer.assign(TOPIC, PARTITION, Start::Offset(Offset(offset)));
+        }
+        loop {
+            let records = consumer.poll(POLL).await?;
+            if !records.is_empty() || consumer.is_at_end() {
+                let next_offset = records.last().map_or(offset, |last| last.offset.0 + 1);
+                let bytes = |bytes: Option<&bytes::Bytes>| bytes.map(|bytes| bytes.to_vec());
+                let records = records.iter().map(|one| {
+                    let key = bytes(one.key.as_ref()).unwrap_or_default();
+                    (one.offset.0, key, bytes(one.value.as_ref()))
+                });
+                return Ok(LogPart { records: records.collect(), next_offset });
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Records with a schema, when `_schemas` changes and in the produce form.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::rest_client::{Reply, Rest};
+use serde_json::{Value, json};
+
+const RECORDS: &str = "/console/topics/people/records";
+
+fn produce(rest: &Rest, topic: &str, record: &Value) {
+    let path = rest.at(&format!("/topics/{topic}/records"));
+    let (status, report) = rest.json("POST", &path, &record.to_string());
+    assert_eq!(status, 200, "{report}");
+}
+
+/// Produces the number 42 with the schema id 1.
+fn produce_value(rest: &Rest) {
+    produce(rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAFU"}}));
+}
+
+/// Creates `_schemas` with one schema, which has the id 1 and one int field.
+fn create_schemas(rest: &Rest, field: &str) {
+    rest.create("_schemas", 1);
+    let schema = json!({"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]});
+    let key = json!({"keytype": "SCHEMA", "subject": "people-value", "version": 1});
+    let value = json!({"id": 1, "schema": schema.to_string()});
+    let typed = |data| json!({"type": "JSON", "data": data});
+    produce(rest, "_schemas", &json!({"key": typed(key), "value": typed(value)}));
+}
+
+fn recreate_schemas(rest: &Rest, field: &str) {
+    assert_eq!(rest.call("DELETE", &rest.at("/topics/_schemas"), "").status, 204);
+    create_schemas(rest, field);
+}
+
+fn start() -> Rest {
+    let rest = Rest::start();
+    rest.create("people", 1);
+    create_schemas(&rest, "price");
+    produce_value(&rest);
+    rest
+}
+
+#[test]
+fn a_node_forgets_the_schemas_of_a_recreated_topic() {
+    let rest = start();
+    assert!(rest.call("GET", RECORDS, "").body.contains("{&quot;price&quot;:42}"));
+    recreate_schemas(&rest, "age");
+    let page = rest.call("GET", RECORDS, "").body;
+    assert!(page.contains("{&quot;age&quot;:42}"), "{page}");
+}
+
+#[test]
+fn a_running_command_forgets_the_schemas_of_a_recreated_topic() {
+    let rest = start();
+    let mut command = Command::new(milena());
+    command.args(["topic", "consume", "people", "--decode", "-b", &rest.process.address]);
+    let mut consumer = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), r#"{"price":42}"#);
+    recreate_schemas(&rest, "age");
+    until("the new schema is used", || {
+        produce_value(&rest);
+        lines.next().unwrap() == r#"{"age":42}"#
+    });
+    consumer.kill().unwrap();
+    consumer.wait().unwrap();
+}
+
+fn submit(rest: &Rest, fields: &str) -> Reply {
+    let request = format!(
+        "POST {RECORDS} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
+         Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+         Content-Length: {}\r\n\r\n{fields}",
+        rest.address,
+        fields.len()
+    );
+    rest.raw(request.as_bytes())
+}
+
+#[test]
+fn resending_explains_a_schema_and_warns_of_a_value_that_no_longer_decodes() {
+    let rest = start();
+    let form = rest.call("GET", &format!("{RECORDS}/new?partition=0&offset=0"), "").body;
+    for expected in ["The value is encoded with a schema", "value_schema", "000000000154<"] {
+        assert!(form.contains(expected), "{expected}: {form}");
+    }
+    for (fields, expected) in [
+        ("value_format=hex&value=0000000001", "it is truncated"),
+        ("value_format=json&value=%7B%7D", "It has no schema id"),
+    ] {
+        let warned = submit(&rest, &format!("value_schema=s&{fields}"));
+        assert!(warned.status == 400 && warned.body.contains(expected), "{warned:?}");
+    }
+    for fields in ["value_format=hex&value=000000000156", "value=x&confirm.value=x"] {
+        assert_eq!(submit(&rest, &format!("value_schema=s&{fields}")).status, 303, "{fields}");
+    }
+}

@@ -1,0 +1,118 @@
+//! Looks up schemas for a request: in the configured schema registry, or else in this cluster's
+//! `_schemas` topic. Either needs the caller's permission to read that topic.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_broker::access::{AclOperation, AclResource};
+use milena_client::schema_registry::RegistryClient;
+use milena_protocol::api::ApiKey;
+use milena_schemas::lookup::{Lookup, SchemaQuery};
+use milena_schemas::remote::RegistryApi;
+use milena_schemas::topic::{LogPart, SchemaLog, TOPIC, TopicRegistry};
+
+use super::read::{MAX_LIMIT, ReadRequest};
+use super::record_view::ShownData;
+use crate::context::error::Failure;
+use crate::context::request_context::HttpRequestContext;
+
+/// How long a request may spend on all of its lookups. The next request continues where it stopped.
+const TIME_LIMIT: Duration = Duration::from_secs(3);
+
+/// The schemas that one request may read.
+pub struct SchemaSource {
+    registry: Registry,
+    time_left: Duration,
+}
+
+enum Registry {
+    Remote(RemoteApi),
+    Topic { schemas: Arc<TopicRegistry>, request: ReadRequest, is_current: bool },
+}
+
+struct RemoteApi(Arc<RegistryClient>);
+
+impl RegistryApi for RemoteApi {
+    async fn get(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.0.get(path).await
+    }
+}
+
+struct SchemaTopic<'a> {
+    call: &'a HttpRequestContext,
+    request: &'a ReadRequest,
+}
+
+impl SchemaLog for SchemaTopic<'_> {
+    type Error = Failure;
+
+    async fn offsets(&mut self) -> Result<Range<i64>, Failure> {
+        Ok(self.call.earliest_offset(TOPIC, 0).await?..self.call.latest_offset(TOPIC, 0).await?)
+    }
+
+    async fn read(&mut self, offset: i64, is_single: bool) -> Result<LogPart, Failure> {
+        let mut wanted = self.request.clone();
+        (wanted.offset, wanted.limit) = (offset, if is_single { 1 } else { MAX_LIMIT });
+        let page = self.call.read(&wanted).await?;
+        let bytes = |data: &ShownData| data.bytes().into_owned();
+        let records = page.records.iter().map(|record| {
+            let key = record.key.as_ref().map(bytes).unwrap_or_default();
+            (record.offset, key, record.value.as_ref().map(bytes))
+        });
+        Ok(LogPart { records: records.collect(), next_offset: page.next_offset })
+    }
+}
+
+impl SchemaSource {
+    /// Returns `None` if there is no registry, or the caller may not read it.
+    pub async fn of(call: &HttpRequestContext) -> Option<Self> {
+        call.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(TOPIC))).ok()?;
+        let registry = match &call.broker.config.schema_registry {
+            Some(client) => Registry::Remote(RemoteApi(Arc::clone(client))),
+            None => {
+                let request = call.read_request(TOPIC, 0).await.ok()?;
+                let schemas = call.schemas.topic.registry(request.topic_id.0);
+                Registry::Topic { schemas, request, is_current: false }
+            }
+        };
+        Some(Self { registry, time_left: TIME_LIMIT })
+    }
+
+    /// Looks up a schema. A failure becomes the reason why the record is shown as bytes.
+    pub async fn find(&mut self, call: &HttpRequestContext, query: &SchemaQuery) -> Lookup {
+        let started_at = Instant::now();
+        let mut found = Err("it is not read in time; try again".to_owned());
+        if !self.time_left.is_zero() {
+            let finding = self.registry.find(call, query);
+            found = tokio::time::timeout(self.time_left, finding).await.unwrap_or(found);
+        }
+        self.time_left = self.time_left.saturating_sub(started_at.elapsed());
+        let name = match self.registry {
+            Registry::Remote(_) => "schema registry",
+            Registry::Topic { .. } => "topic _schemas",
+        };
+        found.unwrap_or_else(|why| Lookup::Unavailable(format!("The {name} is unavailable: {why}.")))
+    }
+}
+
+impl Registry {
+    async fn find(
+        &mut self,
+        call: &HttpRequestContext,
+        query: &SchemaQuery,
+    ) -> Result<Lookup, String> {
+        match self {
+            Self::Remote(api) => call.schemas.remote.find(query, &*api, Instant::now()).await,
+            Self::Topic { schemas, request, is_current } => {
+                let message = |failure: Failure| failure.into_body().message;
+                let mut log = SchemaTopic { call, request };
+                if !*is_current {
+                    schemas.catch_up(&mut log).await.map_err(message)?;
+                    *is_current = true;
+                }
+                schemas.find(query, &mut log).await.map_err(message)
+            }
+        }
+    }
+}

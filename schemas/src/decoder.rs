@@ -1,0 +1,77 @@
+//! Converts keys and values to JSON with the schemas that have been looked up for them.
+
+use std::collections::BTreeMap;
+
+use crate::lookup::{Lookup, MAX_CACHE_BYTES, SchemaQuery, SchemaVersion};
+use crate::payload::{Payload, SchemaId};
+
+/// A key or a value, and where it comes from.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoded<'a> {
+    pub topic: &'a str,
+    /// Whether it is a key.
+    pub is_key: bool,
+    /// The header that identifies its schema, if there is one.
+    pub header: Option<&'a [u8]>,
+    /// The key or the value.
+    pub bytes: &'a [u8],
+}
+
+/// The result of decoding a key or a value.
+#[derive(Debug)]
+pub enum Decoded {
+    /// It references no schema.
+    Plain,
+    /// Its schema must first be looked up, and passed to [`Decoder::insert`].
+    Unready(SchemaQuery),
+    /// It was decoded with this schema version.
+    Json(SchemaVersion, String),
+    /// It has no usable schema, or does not match it. The reason is a full sentence.
+    DecodeFailure(String),
+}
+
+/// Remembers lookups for a short time, such as one request. It never notices that a registry has
+/// changed, so a reader that runs for long replaces it regularly.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    /// By topic, then by id and whether it is for keys.
+    lookups: BTreeMap<String, BTreeMap<(SchemaId, bool), Lookup>>,
+    bytes: usize,
+}
+
+impl Decoder {
+    /// Converts a key or a value to JSON of at most `limit` bytes.
+    #[must_use]
+    pub fn decode(&self, encoded: Encoded<'_>, limit: usize) -> Decoded {
+        let Encoded { topic, is_key, header, bytes } = encoded;
+        let Some(payload) = Payload::of(bytes, header) else { return Decoded::Plain };
+        let id = payload.schema;
+        let found = match self.lookups.get(topic).and_then(|known| known.get(&(id, is_key))) {
+            None => return Decoded::Unready(SchemaQuery { id, topic: topic.to_owned(), is_key }),
+            Some(Lookup::Found(found)) => found,
+            Some(Lookup::Unavailable(_)) if !payload.is_certain() => return Decoded::Plain,
+            Some(Lookup::Unavailable(reason)) => return Decoded::DecodeFailure(reason.clone()),
+        };
+        let SchemaVersion { subject, version, .. } = &found.version;
+        match found.schema.as_ref() {
+            Err(error) => Decoded::DecodeFailure(format!(
+                "Its schema, version {version} of {subject}, cannot be read: {error}."
+            )),
+            Ok(schema) => match schema.json(&payload, limit) {
+                Ok(json) => Decoded::Json(found.version.clone(), json),
+                Err(error) => Decoded::DecodeFailure(format!(
+                    "It does not match version {version} of {subject}: {error}."
+                )),
+            },
+        }
+    }
+
+    /// Remembers the result of a lookup. Earlier ones may be forgotten.
+    pub fn insert(&mut self, query: SchemaQuery, lookup: Lookup) {
+        if self.bytes > MAX_CACHE_BYTES {
+            *self = Self::default();
+        }
+        self.bytes += lookup.bytes();
+        self.lookups.entry(query.topic).or_default().insert((query.id, query.is_key), lookup);
+    }
+}

@@ -1,0 +1,75 @@
+//! The request for a schema and its result, which are the same for every kind of registry.
+
+use std::sync::Arc;
+
+use crate::decode_failure::DecodeFailure;
+use crate::payload::SchemaId;
+use crate::schema::{Schema, SchemaType};
+use crate::sources::SchemaSources;
+
+/// The maximum memory use of one cache of schemas, in bytes. Beyond it the cache is cleared.
+pub(crate) const MAX_CACHE_BYTES: usize = 32 << 20;
+/// The approximate memory use of a cache entry without its schema, in bytes.
+const ENTRY_BYTES: usize = 2_000;
+
+/// A schema that a key or a value references.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SchemaQuery {
+    pub(crate) id: SchemaId,
+    pub(crate) topic: String,
+    pub(crate) is_key: bool,
+}
+
+impl SchemaQuery {
+    /// Returns the subject that serializers use by default.
+    pub(crate) fn subject(&self) -> String {
+        format!("{}-{}", self.topic, if self.is_key { "key" } else { "value" })
+    }
+}
+
+/// A version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaVersion {
+    /// The subject, usually the topic name followed by `-key` or `-value`.
+    pub subject: Arc<str>,
+    /// The version number, starting at 1.
+    pub version: i32,
+    /// The language of its schema.
+    pub kind: SchemaType,
+}
+
+/// The result of looking for a schema. Clones share the schema.
+#[derive(Clone, Debug)]
+pub enum Lookup {
+    Found(FoundSchema),
+    /// There is no usable schema. The reason is a full sentence.
+    Unavailable(String),
+}
+
+/// A version that exists, whether or not its schema can be parsed.
+#[derive(Clone, Debug)]
+pub struct FoundSchema {
+    pub(crate) version: SchemaVersion,
+    pub(crate) schema: Arc<Result<Schema, DecodeFailure>>,
+}
+
+impl FoundSchema {
+    /// Parses the sources of a version, unless collecting them failed.
+    pub(crate) fn parse(
+        (subject, version): (Arc<str>, i32),
+        sources: &SchemaSources,
+        collected: Result<(), DecodeFailure>,
+    ) -> Self {
+        let kind = sources.kind.as_deref().map_or(SchemaType::Avro, SchemaType::from_name);
+        let schema = Arc::new(collected.and_then(|()| Schema::parse(kind, sources)));
+        Self { version: SchemaVersion { subject, version, kind }, schema }
+    }
+}
+
+impl Lookup {
+    /// Returns the approximate memory use in a cache, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let Self::Found(found) = self else { return ENTRY_BYTES };
+        ENTRY_BYTES + found.schema.as_ref().as_ref().map_or(0, Schema::bytes)
+    }
+}

@@ -1,0 +1,119 @@
+//! Reads the fields of a binary message, without its schema.
+
+use crate::decode_failure::DecodeFailure;
+use crate::input::Input;
+
+/// The maximum nesting depth of groups.
+const MAX_GROUPS: usize = 64;
+pub const OTHER_TYPE: &str = "a field's type does not match the schema";
+
+/// A wire value, before its schema type is known.
+#[derive(Clone, Copy, Debug)]
+pub enum Raw<'a> {
+    Varint(u64),
+    Bits64(u64),
+    Bits32(u32),
+    Bytes(&'a [u8]),
+    /// The fields of a group.
+    Group(&'a [u8]),
+}
+
+impl<'a> Raw<'a> {
+    /// Returns the fields of a nested message.
+    pub fn message(self) -> Result<&'a [u8], DecodeFailure> {
+        match self {
+            Self::Bytes(bytes) | Self::Group(bytes) => Ok(bytes),
+            _ => Err(OTHER_TYPE.into()),
+        }
+    }
+}
+
+/// Reads the number of a field and its value.
+pub fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Raw<'a>), DecodeFailure> {
+    let (number, wire_type) = tag(input)?;
+    let value = match wire_type {
+        0 => Raw::Varint(input.varint()?),
+        1 => Raw::Bits64(u64::from_le_bytes(input.array()?)),
+        2 => {
+            let length = input.varint()?;
+            Raw::Bytes(input.take(length)?)
+        }
+        3 => Raw::Group(group(number, input)?),
+        5 => Raw::Bits32(u32::from_le_bytes(input.array()?)),
+        other => return Err(format!("a field has the unknown wire type {other}").into()),
+    };
+    Ok((number, value))
+}
+
+fn tag(input: &mut Input<'_>) -> Result<(u32, u8), DecodeFailure> {
+    let tag = input.varint()?;
+    let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0);
+    Ok((number.ok_or("a field has no valid number")?, (tag & 7) as u8))
+}
+
+/// Returns the bytes of a group's fields, up to its end tag.
+fn group<'a>(number: u32, input: &mut Input<'a>) -> Result<&'a [u8], DecodeFailure> {
+    let whole = input.0;
+    let mut open = vec![number];
+    loop {
+        let length = whole.len() - input.0.len();
+        let before = *input;
+        match tag(input)? {
+            (number, 3) if open.len() < MAX_GROUPS => open.push(number),
+            (_, 3) => return Err("its groups are nested too deeply".into()),
+            (number, 4) if open.pop() == Some(number) => {
+                if open.is_empty() {
+                    return Ok(whole.get(..length).unwrap_or_default());
+                }
+            }
+            (_, 4) => return Err("a group end has no matching start".into()),
+            _ => {
+                *input = before;
+                field(input)?;
+            }
+        }
+    }
+}
+
+/// Returns the fields of a message. They end after the first error.
+pub fn fields(bytes: &[u8]) -> impl Iterator<Item = Result<(u32, Raw<'_>), DecodeFailure>> {
+    let mut input = Input(bytes);
+    std::iter::from_fn(move || {
+        let next = (!input.is_empty()).then(|| field(&mut input))?;
+        if next.is_err() {
+            input = Input(&[]);
+        }
+        Some(next)
+    })
+}
+
+/// Returns every value of a field.
+pub fn values(bytes: &[u8], wanted: u32) -> impl Iterator<Item = Result<Raw<'_>, DecodeFailure>> {
+    fields(bytes).filter_map(move |field| match field {
+        Ok((number, value)) => (number == wanted).then_some(Ok(value)),
+        Err(error) => Some(Err(error)),
+    })
+}
+
+/// Returns the last value of a field; `None` if it is missing.
+pub fn last(bytes: &[u8], wanted: u32) -> Result<Option<Raw<'_>>, DecodeFailure> {
+    values(bytes, wanted).last().transpose()
+}
+
+/// Returns the last number in a field; zero if it is missing.
+pub fn last_number(bytes: &[u8], wanted: u32) -> Result<i64, DecodeFailure> {
+    match last(bytes, wanted)? {
+        None => Ok(0),
+        Some(Raw::Varint(value)) => Ok(value.cast_signed()),
+        Some(_) => Err(OTHER_TYPE.into()),
+    }
+}
+
+/// Returns the last bytes in a field; empty if it is missing.
+pub fn last_bytes(bytes: &[u8], wanted: u32) -> Result<&[u8], DecodeFailure> {
+    match last(bytes, wanted)? {
+        None => Ok(&[]),
+        Some(Raw::Bytes(value)) => Ok(value),
+        Some(_) => Err(OTHER_TYPE.into()),
+    }
+}

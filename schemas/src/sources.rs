@@ -1,0 +1,121 @@
+//! Collects the texts of a schema and of its references, one at a time.
+
+use serde::Deserialize;
+
+use crate::context;
+use crate::decode_failure::DecodeFailure;
+
+/// The maximum number of schemas that one may reference, directly or transitively.
+const MAX_REFERENCES: usize = 200;
+/// The maximum size of a schema including its references, in bytes.
+const MAX_BYTES: usize = 4 << 20;
+/// The maximum length of a subject name, in bytes.
+pub const MAX_SUBJECT_BYTES: usize = 1_000;
+
+/// A schema, as a record of `_schemas` or a response of a registry has it.
+#[derive(Deserialize)]
+struct StoredSchema {
+    #[serde(rename = "schemaType")]
+    kind: Option<String>,
+    references: Option<Vec<SchemaReference>>,
+    schema: String,
+}
+
+/// A reference from one schema to another.
+#[derive(Debug, Deserialize)]
+pub struct SchemaReference {
+    /// The type or file name that the referring schema uses.
+    #[serde(default)]
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+/// The text of one schema.
+#[derive(Debug)]
+pub struct Source {
+    pub text: String,
+    /// The name and the source index of each reference.
+    pub references: Vec<(String, usize)>,
+}
+
+/// The parts of a schema that are known so far. The schema itself comes first.
+#[derive(Debug)]
+pub struct SchemaSources {
+    /// The subject and version of each source, and then of those that are still to be read.
+    versions: Vec<(String, i32)>,
+    pub sources: Vec<Source>,
+    /// The registry's name for the type of the schema.
+    pub kind: Option<String>,
+    bytes: usize,
+}
+
+impl SchemaSources {
+    /// Starts with a version of a subject.
+    pub fn of(subject: &str, version: i32) -> Self {
+        let versions = vec![(subject.to_owned(), version)];
+        Self { versions, sources: Vec::new(), kind: None, bytes: 0 }
+    }
+
+    /// Returns the subject and version to read next; `None` once all are there.
+    pub fn missing(&self) -> Option<(String, i32)> {
+        self.versions.get(self.sources.len()).cloned()
+    }
+
+    /// Adds the JSON of the version that [`Self::missing`] returned; `None` if it does not exist.
+    pub fn add(&mut self, json: Option<&[u8]>) -> Result<(), DecodeFailure> {
+        let Some((subject, version)) = self.missing() else { return Ok(()) };
+        let json = json.ok_or_else(|| match self.sources.len() {
+            0 => "it no longer exists".to_owned(),
+            _ => format!("it refers to version {version} of {subject:?}, which does not exist"),
+        })?;
+        self.bytes += json.len();
+        if self.bytes > MAX_BYTES {
+            return Err(format!("it has more than {MAX_BYTES} bytes").into());
+        }
+        let stored: StoredSchema = serde_json::from_slice(json)
+            .map_err(|_| format!("version {version} of {subject:?} is malformed"))?;
+        let mut references = Vec::new();
+        for reference in stored.references.unwrap_or_default() {
+            let wanted = (context::resolve(&reference.subject, &subject), reference.version);
+            references.push((reference.name, self.index_of(wanted)?));
+        }
+        if self.sources.is_empty() {
+            self.kind = stored.kind;
+        }
+        self.sources.push(Source { text: stored.schema, references });
+        Ok(())
+    }
+
+    fn index_of(&mut self, wanted: (String, i32)) -> Result<usize, DecodeFailure> {
+        if let Some(index) = self.versions.iter().position(|known| *known == wanted) {
+            return Ok(index);
+        }
+        if self.versions.len() > MAX_REFERENCES {
+            return Err(format!("it refers to more than {MAX_REFERENCES} schemas").into());
+        }
+        if wanted.0.len() > MAX_SUBJECT_BYTES {
+            return Err(format!("a subject has more than {MAX_SUBJECT_BYTES} bytes").into());
+        }
+        self.versions.push(wanted);
+        Ok(self.versions.len() - 1)
+    }
+
+    /// Returns the texts, each after those that it references.
+    pub fn in_dependency_order(&self) -> Vec<&str> {
+        let mut order = Vec::new();
+        self.visit(0, &mut vec![false; self.sources.len()], &mut order);
+        order
+    }
+
+    fn visit<'a>(&'a self, index: usize, is_seen: &mut [bool], order: &mut Vec<&'a str>) {
+        if let Some(source) = self.sources.get(index)
+            && !std::mem::replace(&mut is_seen[index], true)
+        {
+            for (_, reference) in &source.references {
+                self.visit(*reference, is_seen, order);
+            }
+            order.push(&source.text);
+        }
+    }
+}

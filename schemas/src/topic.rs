@@ -1,0 +1,171 @@
+//! Finds schemas in the topic `_schemas`.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::index::SchemaIndex;
+use crate::lookup::{FoundSchema, Lookup, MAX_CACHE_BYTES, SchemaQuery};
+use crate::sources::SchemaSources;
+
+/// The topic in which registries store their schemas.
+pub const TOPIC: &str = "_schemas";
+
+/// Records of `_schemas`, in order.
+#[derive(Debug, Default)]
+pub struct LogPart {
+    /// Offset, key and value.
+    pub records: Vec<(i64, Vec<u8>, Option<Vec<u8>>)>,
+    /// The offset at which to continue reading.
+    pub next_offset: i64,
+}
+
+/// A reader of the `_schemas` topic.
+pub trait SchemaLog: Send {
+    /// The error of a failed read.
+    type Error: Send;
+
+    /// Returns the log start offset and the high watermark.
+    fn offsets(&mut self) -> impl Future<Output = Result<Range<i64>, Self::Error>> + Send;
+
+    /// Reads records starting at an offset; with `is_single`, one is enough.
+    fn read(
+        &mut self,
+        offset: i64,
+        is_single: bool,
+    ) -> impl Future<Output = Result<LogPart, Self::Error>> + Send;
+}
+
+/// Holds the registry of the current `_schemas` topic. A recreated topic reuses ids and offsets, so
+/// it shares nothing with its predecessor.
+#[derive(Debug, Default)]
+pub struct CurrentTopic(Mutex<([u8; 16], Arc<TopicRegistry>)>);
+
+impl CurrentTopic {
+    /// Returns the registry of the topic with this id.
+    #[must_use]
+    pub fn registry(&self, topic_id: [u8; 16]) -> Arc<TopicRegistry> {
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.0 != topic_id {
+            *current = (topic_id, Arc::default());
+        }
+        Arc::clone(&current.1)
+    }
+}
+
+/// The schemas in one `_schemas` topic.
+#[derive(Debug, Default)]
+pub struct TopicRegistry(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    index: SchemaIndex,
+    log_start_offset: i64,
+    /// The parsed schemas, by the offsets of their records.
+    parsed: HashMap<i64, Lookup>,
+    parsed_bytes: usize,
+}
+
+impl State {
+    fn forget_parsed(&mut self) {
+        (self.parsed, self.parsed_bytes) = (HashMap::new(), 0);
+    }
+}
+
+impl TopicRegistry {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Indexes the schemas that were written since the last call. A registry can assign a deleted
+    /// id again, so this must precede lookups even of known ids. Progress survives cancellation.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub async fn catch_up<L: SchemaLog>(&self, log: &mut L) -> Result<(), L::Error> {
+        let indexed = self.state().index.next_offset;
+        let offsets = log.offsets().await?;
+        if offsets.end < indexed {
+            // The log was truncated.
+            *self.state() = State::default();
+        }
+        self.state().log_start_offset = offsets.start;
+        loop {
+            let indexed = self.state().index.next_offset;
+            let offset = indexed.max(offsets.start);
+            if offset >= offsets.end {
+                return Ok(());
+            }
+            let part = log.read(offset, false).await?;
+            if part.next_offset <= offset {
+                return Ok(());
+            }
+            let mut state = self.state();
+            // Unless another reader has moved the index meanwhile.
+            if state.index.next_offset == indexed {
+                for (offset, key, value) in part.records {
+                    state.index.add(offset, &key, value.as_deref());
+                }
+                state.index.next_offset = part.next_offset;
+                // Any version may be a reference of a parsed schema.
+                state.forget_parsed();
+            }
+        }
+    }
+
+    /// Looks up a schema, as of the last [`Self::catch_up`].
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    pub async fn find<L: SchemaLog>(
+        &self,
+        query: &SchemaQuery,
+        log: &mut L,
+    ) -> Result<Lookup, L::Error> {
+        let (root, indexed) = {
+            let state = self.state();
+            let root = match state.index.find(query.id, &query.subject()) {
+                Ok(root) => root,
+                Err(reason) => return Ok(Lookup::Unavailable(reason)),
+            };
+            if let Some(lookup) = state.parsed.get(&root.offset) {
+                return Ok(lookup.clone());
+            }
+            (root.clone(), state.index.next_offset)
+        };
+        let mut sources = SchemaSources::of(&root.subject, root.version);
+        let mut collected = Ok(());
+        while let Some((subject, version)) = sources.missing().filter(|_| collected.is_ok()) {
+            let value = self.read_version(&subject, version, log).await?;
+            collected = sources.add(value.as_deref());
+        }
+        let found = FoundSchema::parse((root.subject, root.version), &sources, collected);
+        let lookup = Lookup::Found(found);
+        let mut state = self.state();
+        if state.index.next_offset == indexed {
+            if state.parsed_bytes > MAX_CACHE_BYTES {
+                state.forget_parsed();
+            }
+            state.parsed_bytes += lookup.bytes();
+            state.parsed.insert(root.offset, lookup.clone());
+        }
+        Ok(lookup)
+    }
+
+    async fn read_version<L: SchemaLog>(
+        &self,
+        subject: &str,
+        version: i32,
+        log: &mut L,
+    ) -> Result<Option<Vec<u8>>, L::Error> {
+        let offset = {
+            let state = self.state();
+            state.index.offset_of(subject, version).filter(|at| *at >= state.log_start_offset)
+        };
+        let Some(offset) = offset else { return Ok(None) };
+        // Compaction may have removed the record since it was indexed.
+        let mut records = log.read(offset, true).await?.records.into_iter();
+        Ok(records.find(|record| record.0 == offset).and_then(|(.., value)| value))
+    }
+}
