@@ -162,17 +162,22 @@ fn count_under_replicated(broker: &Broker) -> usize {
 
 /// Reads the counters and sizes of the topics that have traffic or a replica on this node.
 fn read_topics(broker: &Broker) -> BTreeMap<String, TopicReading> {
+    let image = broker.metadata.image();
+    let reading_of = |topic: &str, totals, size_bytes| {
+        let topic_id = image.topic(topic).map(|topic| topic.id()).unwrap_or_default();
+        (topic.to_owned(), TopicReading { topic_id, totals, size_bytes })
+    };
     let counted = broker.metrics.topic_totals().into_iter();
     let mut topics: BTreeMap<String, TopicReading> =
-        counted.map(|(topic, totals)| (topic, TopicReading { totals, size_bytes: 0 })).collect();
+        counted.map(|(topic, totals)| reading_of(&topic, totals, 0)).collect();
     for partition in broker.replicas.all() {
         let is_leader = partition.leader() == broker.node_id;
         let size_bytes = if is_leader { partition.reader().size_bytes() } else { 0 };
         match topics.get_mut(partition.topic().as_str()) {
             Some(reading) => reading.size_bytes += size_bytes,
             None => {
-                let reading = TopicReading { totals: [0; 3], size_bytes };
-                topics.insert(partition.topic().to_string(), reading);
+                let (topic, reading) = reading_of(partition.topic().as_str(), [0; 3], size_bytes);
+                topics.insert(topic, reading);
             }
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use milena_admin::history::{Metric, Samples};
 use milena_admin::status::{StatusKind, StatusQuery};
+use milena_protocol::ids::Uuid;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -123,6 +124,7 @@ pub type TopicTotals = [u64; 3];
 /// A topic's counters and size at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicReading {
+    pub topic_id: Uuid,
     pub totals: TopicTotals,
     /// The size of the partitions that this node leads.
     pub size_bytes: u64,
@@ -136,6 +138,7 @@ struct TopicSample {
 
 #[derive(Debug, Default)]
 struct TopicSeries {
+    topic_id: Uuid,
     totals: TopicTotals,
     latest: TopicSample,
     /// The samples since the topic began to change, oldest first.
@@ -207,7 +210,10 @@ impl TopicRates {
     ) {
         let mut table = self.0.lock();
         table.sampled_at = Some(Instant::now());
-        table.topics.retain(|topic, _| readings.contains_key(topic));
+        // A topic that was recreated since the last sample starts a new history.
+        table.topics.retain(|topic, series| {
+            readings.get(topic).is_some_and(|reading| reading.topic_id == series.topic_id)
+        });
         let mut histories = table.topics.values().filter(|it| !it.samples.is_empty()).count();
         for (topic, reading) in readings {
             let earlier = table.topics.get(&topic).map(|series| series.totals).unwrap_or_default();
@@ -218,7 +224,7 @@ impl TopicRates {
             let records_out = size.filter(|size| *size > 0.0).map_or(0.0, |size| bytes_out / size);
             let rate = [records_in, bytes_in, records_out, bytes_out].map(|it| it as f32).into();
             let series = table.topics.entry(topic).or_default();
-            series.totals = reading.totals;
+            (series.topic_id, series.totals) = (reading.topic_id, reading.totals);
             series
                 .push(TopicSample { rate, size_bytes: reading.size_bytes as f32 }, &mut histories);
         }
@@ -268,7 +274,8 @@ mod tests {
     use super::*;
 
     fn sample(rates: &TopicRates, topics: usize, totals: TopicTotals, size_bytes: u64) {
-        let readings = (0..topics).map(|n| (format!("t{n}"), TopicReading { totals, size_bytes }));
+        let reading = TopicReading { topic_id: Uuid::ZERO, totals, size_bytes };
+        let readings = (0..topics).map(|n| (format!("t{n}"), reading));
         rates.sample(readings.collect(), 10.0, |_| Some(20.0));
     }
 
@@ -290,6 +297,15 @@ mod tests {
         assert_eq!(history.values(Metric::BytesIn), [0.0, 500.0, 0.0].map(Some));
         assert_eq!(history.values(Metric::Size), [700.0, 5_700.0, 5_700.0].map(Some));
         assert!(rates.history("t1").values(Metric::Size).is_empty(), "it was deleted");
+    }
+
+    #[test]
+    fn a_recreated_topic_does_not_inherit_a_history() {
+        let rates = TopicRates::default();
+        sample(&rates, 1, [100, 5_000, 0], 5_000);
+        let reading = TopicReading { topic_id: Uuid([1; 16]), totals: [1, 50, 0], size_bytes: 50 };
+        rates.sample([("t0".to_owned(), reading)].into(), 10.0, |_| None);
+        assert_eq!(rates.history("t0").values(Metric::BytesIn), [Some(5.0)]);
     }
 
     #[test]

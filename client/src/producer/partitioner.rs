@@ -65,6 +65,8 @@ impl StickyPartitioner {
         options: &ProducerOptions,
     ) -> PartitionIndex {
         if let Some(place) = self.topics.get_mut(&topic.name)
+            // A recreated topic may have fewer partitions.
+            && usize::try_from(place.partition.0).is_ok_and(|index| index < topic.partitions.len())
             && place.bytes + bytes <= options.batch_bytes
         {
             place.bytes += bytes;
@@ -90,7 +92,10 @@ pub(super) fn lock(sticky: &Mutex<StickyPartitioner>) -> MutexGuard<'_, StickyPa
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::ids::{LeaderEpoch, Uuid};
+
     use super::*;
+    use crate::metadata::Partition;
 
     /// A key must map to the same partition as with the Java producer. The expected hashes come
     /// from Kafka's own `Utils.murmur2`.
@@ -100,6 +105,24 @@ mod tests {
         for (key, hash) in vectors {
             assert_eq!(murmur2(key.as_bytes()) as i32, *hash, "{key:?}");
         }
+    }
+
+    #[test]
+    fn a_partition_that_no_longer_exists_is_not_kept() {
+        let partition = Partition {
+            index: PartitionIndex(0),
+            leader: None,
+            leader_epoch: LeaderEpoch(0),
+            replicas: Vec::new(),
+            isr: Vec::new(),
+            offline: Vec::new(),
+        };
+        let (name, partitions) = (Arc::from("t"), vec![partition]);
+        let topic = Topic { name, id: Uuid::ZERO, is_internal: false, partitions };
+        let mut sticky = StickyPartitioner::default();
+        let former = StickyPartition { partition: PartitionIndex(5), bytes: 1 };
+        sticky.topics.insert(Arc::clone(&topic.name), former);
+        assert_eq!(sticky.choose(&topic, 1, &ProducerOptions::default()), PartitionIndex(0));
     }
 
     const MURMUR2_OF_JAVA: &[(&str, i32)] = &[
