@@ -58,7 +58,10 @@ impl SchemaLog for Log {
     }
 }
 
-async fn decode_with(encoded: Encoded<'_>, find: impl AsyncFnOnce(&SchemaQuery) -> Lookup) -> String {
+async fn decode_with(
+    encoded: Encoded<'_>,
+    find: impl AsyncFnOnce(&SchemaQuery) -> Lookup,
+) -> String {
     let mut decoder = Decoder::default();
     if let Decoded::Unready(query) = decoder.decode(encoded, 10_000) {
         let lookup = find(&query).await;

@@ -63,8 +63,9 @@ impl SchemaSource {
     pub async fn find(&mut self, query: &SchemaQuery) -> Result<Lookup, CliError> {
         if let Some((api, registry)) = &self.remote {
             let found = registry.find(query, api, Instant::now()).await;
-            return found
-                .map_err(|why| CliError::Cannot(format!("the schema registry is unavailable: {why}")));
+            return found.map_err(|why| {
+                CliError::Cannot(format!("the schema registry is unavailable: {why}"))
+            });
         }
         let options =
             ConsumerOptions { reset: Reset::Beginning, max_wait: POLL, ..Default::default() };

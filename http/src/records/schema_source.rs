@@ -92,7 +92,8 @@ impl SchemaSource {
             Registry::Remote(_) => "schema registry",
             Registry::Topic { .. } => "topic _schemas",
         };
-        found.unwrap_or_else(|why| Lookup::Unavailable(format!("The {name} is unavailable: {why}.")))
+        found
+            .unwrap_or_else(|why| Lookup::Unavailable(format!("The {name} is unavailable: {why}.")))
     }
 }
 

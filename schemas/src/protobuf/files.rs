@@ -30,7 +30,8 @@ pub fn parse(sources: &[Source]) -> Result<Vec<ParsedFile>, DecodeFailure> {
     while let Some(text) = texts.get(files.len()).copied() {
         let outline = Outline::of(text, &mut tokens_left)?;
         // Two files may import different versions under one path.
-        let own: HashMap<_, _> = sources.get(files.len()).into_iter().flat_map(references).collect();
+        let own: HashMap<_, _> =
+            sources.get(files.len()).into_iter().flat_map(references).collect();
         let mut find = |path: &str| {
             if let Some(index) = own.get(path).or_else(|| paths.get(path)) {
                 return Some(*index);

@@ -136,8 +136,7 @@ fn relevant_option(
     let (mut name, mut open, mut found) = (None, 0_usize, None);
     loop {
         let token = tokens.next()?.ok_or("an option in the schema is not terminated")?;
-        let is_feature =
-            matches!(name, Some(Token::Word("features" | "features.field_presence")));
+        let is_feature = matches!(name, Some(Token::Word("features" | "features.field_presence")));
         match token {
             Token::Sign(sign) if sign == end && open == 0 => return Ok(found),
             Token::Sign(',') if open == 0 => {

@@ -111,6 +111,26 @@ pub fn schemas(
     programs.program("Schemas", LIMIT).arg(server.address()).run_checks(checks)
 }
 
+/// Suite `formats`: `milena topic consume --decode` against the official Avro and Protobuf
+/// libraries.
+///
+/// # Errors
+/// When a check fails.
+pub fn formats(
+    place: &TestEnvironment,
+    subject: TestedBroker,
+    checks: &mut CheckReporter,
+) -> TaskResult {
+    let python = packages::python(place)?;
+    let server = TestServer::start(place, subject, "formats")?;
+    ExternalProgram::new(&python, LIMIT)
+        .arg(place.sources("python").join("formats.py"))
+        .arg(server.address())
+        .arg(&place.binary)
+        .display_name("formats.py")
+        .run_checks(checks)
+}
+
 /// Suite `streams`: Kafka Streams with both protocols, with its state stores in a separate
 /// directory.
 ///

@@ -146,6 +146,13 @@ pub const SUITES: &[InteropSuite] = &[
         run: clients::schemas,
     },
     InteropSuite {
+        name: "formats",
+        about: "generated schemas and values, compared with the Avro and Protobuf libraries",
+        runs_on_kafka: true,
+        is_on_request: false,
+        run: clients::formats,
+    },
+    InteropSuite {
         name: "connect",
         about: "Kafka Connect standalone: a file through a topic into a file",
         runs_on_kafka: true,

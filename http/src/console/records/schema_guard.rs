@@ -78,7 +78,8 @@ pub async fn check(
 
 fn encoded<'a>(draft: &'a Draft, topic: &'a str, part: &str) -> Option<Encoded<'a>> {
     let is_key = part == "key";
-    let (name, bytes) = if is_key { (KEY_HEADER, &draft.key) } else { (VALUE_HEADER, &draft.value) };
+    let (name, bytes) =
+        if is_key { (KEY_HEADER, &draft.key) } else { (VALUE_HEADER, &draft.value) };
     let header = draft.headers.iter().rev().find(|(other, _)| other == name);
     let header = header.and_then(|(_, value)| value.as_deref());
     Some(Encoded { topic, is_key, header, bytes: bytes.as_deref()? })
