@@ -33,6 +33,8 @@ pub enum Opcode {
     AddWatch = 106,
     WhoAmI = 107,
     CloseSession = -11,
+    /// Only Milena has it.
+    Import = 1000,
 }
 
 impl Opcode {
@@ -68,6 +70,7 @@ impl Opcode {
             106 => Self::AddWatch,
             107 => Self::WhoAmI,
             -11 => Self::CloseSession,
+            1000 => Self::Import,
             _ => return None,
         })
     }

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::opcode::Opcode;
 use super::primitives::{DecodeError, Reader, Writer};
-use super::types::{Acl, CreateMode, WatchKind};
+use super::types::{Acl, CreateMode, Stat, WatchKind};
 
 /// What precedes the body of every request after the first frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,6 +156,9 @@ pub enum Request<'a> {
     },
     WhoAmI,
     CloseSession,
+    /// Creates or overwrites a persistent node with its stat from another cluster, and moves this
+    /// cluster's zxid above that stat's. Only Milena serves it, and only to the super user.
+    Import { path: &'a str, data: Option<&'a [u8]>, acl: Vec<Acl<'a>>, stat: Stat },
 }
 
 impl<'a> Request<'a> {
@@ -190,6 +193,7 @@ impl<'a> Request<'a> {
             Self::GetAllChildrenNumber { .. } => Opcode::GetAllChildrenNumber,
             Self::WhoAmI => Opcode::WhoAmI,
             Self::CloseSession => Opcode::CloseSession,
+            Self::Import { .. } => Opcode::Import,
         }
     }
 
@@ -285,6 +289,12 @@ impl<'a> Request<'a> {
             Opcode::GetAllChildrenNumber => Self::GetAllChildrenNumber { path: reader.string()? },
             Opcode::WhoAmI => Self::WhoAmI,
             Opcode::CloseSession => Self::CloseSession,
+            Opcode::Import => Self::Import {
+                path: reader.string()?,
+                data: reader.buffer()?,
+                acl: reader.list(Acl::read)?,
+                stat: Stat::read(reader)?,
+            },
         })
     }
 
@@ -362,6 +372,10 @@ impl<'a> Request<'a> {
             }
             Self::Sasl { token } => {
                 writer.buffer(Some(token));
+            }
+            Self::Import { path, data, acl, stat } => {
+                Acl::write_list(acl, writer.string(path).buffer(*data));
+                stat.write(writer);
             }
             Self::Ping | Self::WhoAmI | Self::CloseSession => {}
         }

@@ -121,6 +121,7 @@ impl<'a> Response<'a> {
             | Opcode::Auth
             | Opcode::SetWatches
             | Opcode::SetWatches2
+            | Opcode::Import
             | Opcode::CloseSession => Self::Empty,
         })
     }
