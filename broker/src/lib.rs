@@ -29,6 +29,7 @@ mod share;
 mod status;
 mod system;
 mod telemetry;
+mod zookeeper;
 
 #[warn(missing_docs)]
 pub mod embedded;

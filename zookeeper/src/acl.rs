@@ -149,7 +149,8 @@ impl StoredAcl {
 
     /// Returns whether the caller has at least one of these permissions.
     pub fn permits(&self, caller: &Identities, permissions: i32) -> bool {
-        let grants = |entry: Acl<'_>| entry.permissions & permissions != 0 && caller.matches(&entry);
+        let grants =
+            |entry: Acl<'_>| entry.permissions & permissions != 0 && caller.matches(&entry);
         self.0.is_none() || caller.is_super_user || self.entries().any(grants)
     }
 
@@ -239,7 +240,8 @@ mod tests {
 
     #[test]
     fn malformed_entries_are_rejected() {
-        for (scheme, id) in [("world", "x"), ("digest", "x"), ("ip", "10.0.0.0/33"), ("sasl", "x")] {
+        for (scheme, id) in [("world", "x"), ("digest", "x"), ("ip", "10.0.0.0/33"), ("sasl", "x")]
+        {
             let resolved = StoredAcl::resolve(&[Acl::OPEN, entry(scheme, id)], &client("::1"));
             assert_eq!(resolved, Err(ErrorCode::InvalidAcl), "{scheme}:{id}");
         }

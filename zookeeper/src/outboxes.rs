@@ -152,7 +152,8 @@ impl Outboxes {
             let connection = self.ready.pop_front()?;
             let Some(outbox) = self.by_connection.get_mut(&connection) else { continue };
             let (mut bytes, mut completed_bytes) = (0, 0);
-            while let Some(part) = outbox.parts.pop_front_if(|it| it.round <= self.committed_round) {
+            while let Some(part) = outbox.parts.pop_front_if(|it| it.round <= self.committed_round)
+            {
                 bytes += part.bytes;
                 completed_bytes += part.completed_bytes;
             }

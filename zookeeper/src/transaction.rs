@@ -101,7 +101,12 @@ impl<'a> Transaction<'a> {
         Ok((path, stat))
     }
 
-    pub fn delete(&mut self, path: &str, version: i32, caller: &Identities) -> Result<(), ErrorCode> {
+    pub fn delete(
+        &mut self,
+        path: &str,
+        version: i32,
+        caller: &Identities,
+    ) -> Result<(), ErrorCode> {
         if RESERVED_PATHS.contains(&path) {
             return Err(ErrorCode::BadArguments);
         }
@@ -177,7 +182,8 @@ impl<'a> Transaction<'a> {
         if existing.is_some_and(|node| node.owner().is_some()) {
             return Err(ErrorCode::NodeExists);
         }
-        let (is_new, own) = (existing.is_none(), existing.map(|it| it.children).unwrap_or_default());
+        let (is_new, own) =
+            (existing.is_none(), existing.map(|it| it.children).unwrap_or_default());
         // Unsigned, because cversion overflows at half of the sequence numbers.
         let created = (stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2) as i32;
         let node = Node {

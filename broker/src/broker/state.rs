@@ -26,6 +26,7 @@ use crate::security::{AuthenticationGuard, Requester, SecurityState, Visibility}
 use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+use crate::zookeeper::ZooKeeperService;
 
 /// One broker. It dereferences to its `Subsystems`.
 ///
@@ -59,6 +60,8 @@ pub struct Subsystems {
     pub coordinators: Coordinators,
     /// Share coordinators, partitions and sessions.
     pub share: ShareGroups,
+    /// The tree, sessions and watches of ZooKeeper clients.
+    pub zookeeper: Arc<ZooKeeperService>,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessionCache,
     /// The broker addresses advertised to clients.

@@ -27,6 +27,8 @@ use crate::security::tokens::token_key;
 
 /// The listener name used for HTTP.
 pub(super) const HTTP: &str = "http";
+/// The listener name used for ZooKeeper's client protocol.
+pub(super) const ZOOKEEPER: &str = "zookeeper";
 
 /// How one listener is secured.
 #[derive(Clone, Default)]

@@ -197,6 +197,15 @@ impl fmt::Display for HttpListener {
     }
 }
 
+/// A listener for ZooKeeper's client protocol.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZooKeeperListener {
+    /// The endpoint to bind.
+    pub endpoint: HostPort,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+}
+
 /// A voter in `controller.quorum.voters`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredVoter {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_cluster::configs::{self, broker_keys};
 
-use super::listener_security::{HTTP, ListenerSecurity};
+use super::listener_security::{HTTP, ListenerSecurity, ZOOKEEPER};
 use super::listeners::{
     self, HostPort, LISTENER_PREFIX, ListenerConfig, SecurityProtocol, listener_prefix,
 };
@@ -66,7 +66,7 @@ impl Config {
         let own = self.listeners.iter().map(|listener| &listener.name);
         let names = own.chain(&self.controller_listener_names).chain(mapped);
         let mut known: Vec<String> = names.map(|name| listener_prefix(name)).collect();
-        known.push(listener_prefix(HTTP));
+        known.extend([HTTP, ZOOKEEPER].map(listener_prefix));
         let is_lost = |key: &&str| {
             let protects = configs::broker(key).is_some_and(|declaration| {
                 let is_of_connections =
@@ -86,6 +86,7 @@ impl Config {
         let protocols = || self.listeners.iter().map(|listener| listener.security_protocol);
         let client_auth = broker_keys::SSL_CLIENT_AUTH;
         let has_tls = protocols().any(SecurityProtocol::is_encrypted)
+            || self.has_zookeeper_tls()
             || self.http_listeners.iter().any(|listener| listener.is_encrypted);
         if reading.get(client_auth) != "none" && !has_tls {
             let expected = "none: no listener uses TLS, so client certificates cannot be requested";
@@ -102,7 +103,8 @@ impl Config {
     /// Rejects a demand for client certificates that no listener would follow.
     fn check_client_auth_applies(&self, reading: &mut ConfigReader<'_>) {
         let client_auth = broker_keys::SSL_CLIENT_AUTH;
-        let mut applies = self.http_listeners.iter().any(|listener| listener.is_encrypted);
+        let mut applies = self.has_zookeeper_tls()
+            || self.http_listeners.iter().any(|listener| listener.is_encrypted);
         let mut ignored_by = None;
         for ListenerConfig { name, security_protocol: protocol, .. } in &self.listeners {
             let own = format!("{}{}", listener_prefix(name), client_auth.name());

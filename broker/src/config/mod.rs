@@ -26,12 +26,13 @@ mod secure_clients;
 mod settings;
 mod sources;
 mod typed;
+mod zookeeper;
 
 pub use client_ca::ClientCa;
 pub use cordoned::{is_cordoned, unknown_cordoned_dirs};
 pub use error::{ConfigError, ConfigWarning};
 pub use listener_security::ListenerSecurity;
-pub use listeners::{ConfiguredVoter, HostPort, HttpListener};
+pub use listeners::{ConfiguredVoter, HostPort, HttpListener, ZooKeeperListener};
 pub use load::nearest;
 pub use milena_auth::properties::parse as parse_properties;
 pub use milena_cluster::configs::Secret;

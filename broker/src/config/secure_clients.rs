@@ -7,12 +7,12 @@
 
 use milena_cluster::configs::broker_keys;
 
-use super::listener_security::HTTP;
+use super::listener_security::{HTTP, ZOOKEEPER};
 use super::listeners::listener_prefix;
 use super::secure::{CERTIFICATE_LISTENER, CLIENT_LISTENER, SecureConflict};
 use super::settings::{ExplicitSettings, Setting, SettingSource, SettingValue};
 
-const CLIENT_LISTENERS: [&str; 3] = [CLIENT_LISTENER, CERTIFICATE_LISTENER, HTTP];
+const CLIENT_LISTENERS: [&str; 4] = [CLIENT_LISTENER, CERTIFICATE_LISTENER, HTTP, ZOOKEEPER];
 
 /// Prefixes of the keys that say which certificate a listener presents and which ones it accepts.
 const CERTIFICATE_KEYS: [&str; 5] = [
@@ -24,6 +24,7 @@ const CERTIFICATE_KEYS: [&str; 5] = [
 ];
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
+const ZOOKEEPER_LISTENERS: &str = "milena.zookeeper.listeners";
 
 /// Whether a key concerns clients only, so that it combines with `--secure`.
 pub(super) fn is_client_key(key: &str) -> bool {
@@ -58,7 +59,8 @@ pub(super) fn conflicts(
             }
             has_certificate_listener.then(|| "listeners".to_owned())
         } else {
-            let inherits = listener == HTTP && !is_set(&client_auth);
+            let exists = listener == HTTP || listener == ZOOKEEPER && is_set(ZOOKEEPER_LISTENERS);
+            let inherits = exists && !is_set(&client_auth);
             let key = if inherits { CLIENT_AUTH.to_owned() } else { client_auth };
             wants_certificates(&key).then_some(key)
         };
@@ -79,7 +81,12 @@ pub(super) fn confine_to_clients(
     source: &SettingSource,
 ) {
     let moved: Vec<_> = settings.extract_if(.., |key, _| is_certificate_key(key)).collect();
-    let exists = |name: &&str| has_certificate_listener || *name != CERTIFICATE_LISTENER;
+    let has_zookeeper = settings.contains_key(ZOOKEEPER_LISTENERS);
+    let exists = |name: &&str| match *name {
+        CERTIFICATE_LISTENER => has_certificate_listener,
+        ZOOKEEPER => has_zookeeper,
+        _ => true,
+    };
     for prefix in CLIENT_LISTENERS.into_iter().filter(exists).map(listener_prefix) {
         for (key, setting) in &moved {
             settings.entry(format!("{prefix}{key}")).or_insert_with(|| setting.clone());

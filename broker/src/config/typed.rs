@@ -22,7 +22,9 @@ use milena_protocol::ids::NodeId;
 use super::cordoned::unknown_cordoned_dirs;
 use super::error::ConfigWarning;
 use super::listener_security::ListenerSecurity;
-use super::listeners::{self, ConfiguredVoter, HostPort, HttpListener, ListenerConfig};
+use super::listeners::{
+    self, ConfiguredVoter, HostPort, HttpListener, ListenerConfig, ZooKeeperListener,
+};
 use super::peer_security::PeerSecurity;
 use super::reading::ConfigReader;
 use super::secure::{NODE_LISTENER, SecureFiles};
@@ -94,6 +96,10 @@ pub struct Config {
     pub http_listeners: Vec<HttpListener>,
     /// The security settings of the HTTP listeners.
     pub http_security: ListenerSecurity,
+    /// The ZooKeeper listeners; empty if that service is off.
+    pub zookeeper_listeners: Vec<ZooKeeperListener>,
+    /// The security settings of the ZooKeeper listeners that use TLS.
+    pub zookeeper_security: ListenerSecurity,
 
     /// The data directories, at least one.
     pub log_dirs: Vec<PathBuf>,
@@ -164,7 +170,8 @@ impl Config {
 
     /// Returns this node's reloadable keys and certificates.
     pub fn identities(&self) -> impl Iterator<Item = &Arc<LiveIdentity>> {
-        let listeners = self.listener_security.values().chain([&self.http_security]);
+        let listeners =
+            self.listener_security.values().chain([&self.http_security, &self.zookeeper_security]);
         let own = listeners.filter_map(|one| one.identity.as_ref());
         let peers = [&self.peer_security.brokers, &self.peer_security.controllers];
         own.chain(peers.into_iter().filter_map(Security::identity))
@@ -172,7 +179,8 @@ impl Config {
 
     /// The truststores of this node's listeners, and of its connections to other nodes.
     pub fn truststores(&self) -> impl Iterator<Item = &Arc<LiveTruststore>> {
-        let listeners = self.listener_security.values().chain([&self.http_security]);
+        let listeners =
+            self.listener_security.values().chain([&self.http_security, &self.zookeeper_security]);
         let own = listeners.filter_map(|one| one.truststore.as_ref());
         let peers = [&self.peer_security.brokers, &self.peer_security.controllers];
         own.chain(peers.into_iter().filter_map(Security::truststore))
@@ -264,6 +272,7 @@ impl Config {
                 == ReplicaSelector::RackAware,
             ..Self::default()
         };
+        config.read_zookeeper(reading);
         config.read_listeners(reading);
         config.read_http(reading);
         config.reserve_node_principals();

@@ -59,6 +59,7 @@ pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod push_telemetry;
 pub mod quorum;
+pub mod relay_zookeeper;
 pub mod sasl;
 pub mod share_acknowledge;
 pub mod share_fetch;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::{SAFE_REPLICATION_FACTOR, broker_keys};
-use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
+use milena_cluster::metadata::image::{MetadataImage, PartitionImage, ZOOKEEPER_TOPIC};
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
@@ -55,6 +55,7 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
             broker.share.coordinators.topic(),
             config.get(broker_keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
         ),
+        (ZOOKEEPER_TOPIC, config.zookeeper_replication_factor()),
     ];
     let named = [broker_keys::MILENA_AUDIT_TOPIC, broker_keys::MILENA_CLIENT_METRICS_TOPIC];
     let named = named.map(|key| config.get(key));

@@ -22,7 +22,9 @@ use milena_protocol::message::Message;
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
-use crate::handlers::{api_versions, describe_node_status, envelope, fetch, share_state};
+use crate::handlers::{
+    api_versions, describe_node_status, envelope, fetch, relay_zookeeper, share_state,
+};
 use crate::request::api_table::{self, RespondingNode};
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
@@ -125,6 +127,9 @@ macro_rules! start_handler {
         ) -> Result<StartedRequest, RequestRejection> {
             if request.number == api_table::NODE_STATUS.number {
                 return respond_later(broker, request, describe_node_status::handle);
+            }
+            if request.number == api_table::ZOOKEEPER_RELAY.number {
+                return relay_zookeeper::start(broker, request);
             }
             match request.key {
                 $(<api::$module::$request as Request>::KEY => {

@@ -12,3 +12,4 @@ pub mod listener;
 pub mod node_gate;
 pub mod rejected_clients;
 pub mod truststores;
+pub mod zookeeper;

@@ -28,6 +28,7 @@ use crate::security::{AuditLog, Authorizer, SecurityState};
 use crate::share::{ShareGroups, state_changes};
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+use crate::zookeeper::ZooKeeperService;
 
 /// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
 const DEFAULT_REQUEST_BUDGET_BYTES: usize = 1 << 30;
@@ -85,6 +86,7 @@ pub(super) fn new_broker(
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let tracer = tracer(config);
     let share = ShareGroups::new(resources.node_id, config, &coordinators);
+    let zookeeper = ZooKeeperService::new(config, coordinators.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators =
         Coordinators::new(resources.node_id, config, coordinators, tracer.clone(), change_states);
@@ -101,6 +103,7 @@ pub(super) fn new_broker(
         metadata,
         coordinators,
         share,
+        zookeeper,
         fetch_sessions: FetchSessionCache::new(sessions),
         endpoints: AdvertisedEndpoints::new(resources.node_id, config.advertised_listeners.clone()),
         security: SecurityState {

@@ -7,10 +7,11 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::EndpointImage;
 
 use super::error::StartError;
-use crate::config::{Config, HostPort, HttpListener};
+use crate::config::{Config, HostPort, HttpListener, ZooKeeperListener};
 use crate::membership;
 use crate::network::advertised_address::advertised_address;
 use crate::network::listener::{self, BoundListener};
+use crate::network::zookeeper;
 use crate::request::ListenerScope;
 
 /// The listener on which controllers reach each other: their own, or that of the brokers.
@@ -36,6 +37,8 @@ fn scope(config: &Config, listener: &str) -> ListenerScope {
 pub(super) struct NodePorts {
     pub(super) bound: Vec<BoundListener>,
     pub(super) http: Vec<BoundHttpListener>,
+    /// The sockets of `Config::zookeeper_listeners`, in their order.
+    pub(super) zookeeper: Vec<BoundListener>,
 }
 
 /// A bound socket for HTTP.
@@ -51,7 +54,11 @@ impl NodePorts {
     /// reached should not touch its data.
     pub(super) fn take(config: &mut Config) -> Result<Self, StartError> {
         membership::listen_towards(config);
-        Ok(Self { bound: bind_all(config)?, http: bind_http(config)? })
+        Ok(Self {
+            bound: bind_all(config)?,
+            http: bind_http(config)?,
+            zookeeper: bind_zookeeper(config)?,
+        })
     }
 }
 
@@ -95,6 +102,25 @@ fn bind_http(config: &Config) -> Result<Vec<BoundHttpListener>, StartError> {
             })
         })
         .collect()
+}
+
+/// Binds the ZooKeeper listeners, and stores the bound ports in the configuration.
+fn bind_zookeeper(config: &mut Config) -> Result<Vec<BoundListener>, StartError> {
+    let backlog = config.get(broker_keys::SOCKET_LISTEN_BACKLOG_SIZE);
+    let bind = |listener: &mut ZooKeeperListener| {
+        let bound = bind_first(&listener.endpoint, |address| {
+            listener::bind(zookeeper::LISTENER_NAME, ListenerScope::Brokers, address, backlog)
+        });
+        let key = broker_keys::MILENA_ZOOKEEPER_LISTENERS.name();
+        let bound = bound.map_err(|error| StartError::Bind {
+            key,
+            listener: listener.to_string(),
+            error,
+        })?;
+        listener.endpoint.port = bound.address.port();
+        Ok(bound)
+    };
+    config.zookeeper_listeners.iter_mut().map(bind).collect()
 }
 
 /// Binds the first address of an endpoint that can be bound.

@@ -33,7 +33,7 @@ use crate::diagnostics::stall_watch::{self, WatchedNode};
 use crate::membership::registration::{BrokerLifecycle, EndOfLife};
 use crate::membership::{self, reachability, removal_notice::RemovalNotice};
 use crate::network::listener::{self, BoundListener};
-use crate::network::truststores;
+use crate::network::{truststores, zookeeper};
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::fetcher::{self, FetchRules};
 use crate::replicas::isr_changes;
@@ -63,7 +63,14 @@ impl Node {
     ) -> Result<(), ServeError> {
         let mut banner = self.banner();
         let Self {
-            broker, lifecycle, quorum_member, bound, http_listeners, deleted_topics, ..
+            broker,
+            lifecycle,
+            quorum_member,
+            bound,
+            http_listeners,
+            zookeeper_listeners,
+            deleted_topics,
+            ..
         } = self;
         drop(http_listeners);
         // Open it before anything that may hang. It closes when the node stops.
@@ -123,6 +130,12 @@ impl Node {
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
+        for (bound, listener) in
+            zookeeper_listeners.into_iter().zip(&broker.config.zookeeper_listeners)
+        {
+            broker.zookeeper.start(tasks);
+            tasks::spawn(zookeeper::accept(broker.clone(), bound, listener.is_encrypted));
+        }
         tasks::spawn(decoy_secret::keep_decoy_secret(
             broker.controllers.local.clone(),
             broker.metadata.clone(),
@@ -177,6 +190,7 @@ impl Node {
                 .map(|bound| (bound.name.to_string(), endpoint(bound.address)))
                 .collect(),
             http: self.served_http.clone(),
+            zookeeper: broker.config.zookeeper_listeners.iter().map(ToString::to_string).collect(),
             log_dirs: broker.config.log_dirs.clone(),
             start: StartupMode::Fresh,
             took: self.began.elapsed(),

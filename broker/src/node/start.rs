@@ -12,11 +12,11 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::coordinator::placement::with_placement_flag;
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL};
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
-use milena_protocol::metadata_record::MetadataRecord;
+use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
@@ -53,6 +53,8 @@ pub struct Node {
     pub(super) bound: Vec<BoundListener>,
     /// The sockets of `http.listeners`, until the caller takes them.
     pub(super) http_listeners: Vec<BoundHttpListener>,
+    /// The sockets of `milena.zookeeper.listeners`.
+    pub(super) zookeeper_listeners: Vec<BoundListener>,
     /// The addresses where the caller serves HTTP.
     pub(super) served_http: Vec<HttpListener>,
     /// Whether the node had no metadata when it started.
@@ -113,15 +115,14 @@ impl Node {
         incarnation_id: Option<Uuid>,
     ) -> Result<Self, StartError> {
         check_roles(&config)?;
-        let NodePorts { bound, http: http_listeners } = ports;
+        let NodePorts { bound, http: http_listeners, zookeeper: zookeeper_listeners } = ports;
         let resources = NodeResources::open(&mut config, bound, environment)?;
         let mut driver = restore(&config, &resources, environment)?;
         warn_of_open_metadata(&resources, driver.controller().image());
         let is_new = driver.controller().image().offset() == Offset::NONE;
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
-            let identities = config.secure.as_ref().map(|_| secure::node_identity_level());
             driver.begin_cluster_with(
-                initial_users(&config)?.into_iter().chain(identities).collect(),
+                initial_users(&config)?.into_iter().chain(initial_level(&config)).collect(),
             );
         }
         if let Some(files) = &config.secure {
@@ -166,6 +167,7 @@ impl Node {
             quorum_member,
             bound: resources.bound,
             http_listeners,
+            zookeeper_listeners,
             served_http: Vec::new(),
             is_new,
             began,
@@ -199,6 +201,16 @@ fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
              permissions with chmod o="
         );
     }
+}
+
+/// The record that starts a new cluster at the level of `milena.version` that its settings need.
+fn initial_level(config: &Config) -> Option<MetadataRecord> {
+    if config.zookeeper_listeners.is_empty() {
+        return config.secure.as_ref().map(|_| secure::node_identity_level());
+    }
+    let level =
+        FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: OWN_FORMATS_LEVEL };
+    Some(MetadataRecord::FeatureLevel(level))
 }
 
 /// The records of the users that the configuration names for a new cluster.

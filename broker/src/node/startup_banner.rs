@@ -44,6 +44,8 @@ pub struct StartupBanner {
     pub listeners: Vec<(String, HostPort)>,
     /// The bound HTTP listeners; empty if HTTP is off.
     pub http: Vec<HttpListener>,
+    /// The bound ZooKeeper listeners; empty if that service is off.
+    pub zookeeper: Vec<String>,
     /// The data directories.
     pub log_dirs: Vec<PathBuf>,
     /// How the node started.
@@ -72,6 +74,9 @@ impl fmt::Display for StartupBanner {
         for (index, listener) in self.http.iter().enumerate() {
             let title = if index == 0 { "http" } else { "" };
             writeln!(f, "  {title:<8} {}://{}", listener.scheme(), display(&listener.endpoint))?;
+        }
+        for (index, listener) in self.zookeeper.iter().enumerate() {
+            writeln!(f, "  {:<8} {listener}", if index == 0 { "zk" } else { "" })?;
         }
         for (index, path) in self.log_dirs.iter().enumerate() {
             let title = if index == 0 { "data" } else { "" };
@@ -179,6 +184,7 @@ mod tests {
                 is_encrypted: false,
                 requires_login: false,
             }],
+            zookeeper: Vec::new(),
             log_dirs: vec!["/var/lib/milena".into()],
             start: StartupMode::Fresh,
             took: Duration::from_micros(31_700),

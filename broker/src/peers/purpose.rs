@@ -53,6 +53,8 @@ pub enum PeerPurpose {
     DeadLetters,
     /// Metrics of clients for their topic.
     Metrics,
+    /// The requests of ZooKeeper clients, for the leader of that service.
+    ZooKeeperRelay,
     /// The check that a new voter serves Vote requests at its advertised address.
     VoterCheck,
     /// The search for voters that have moved.
@@ -143,6 +145,7 @@ impl PeerPurpose {
             Self::Audit => format!("broker-{node}-audit"),
             Self::DeadLetters => format!("broker-{node}-dead-letters"),
             Self::Metrics => format!("broker-{node}-client-metrics"),
+            Self::ZooKeeperRelay => format!("broker-{node}-zookeeper"),
             Self::VoterCheck | Self::VoterSearch => Self::VOTERS_CLIENT_ID.to_owned(),
             Self::Reachability => Self::REACHABILITY_CLIENT_ID.to_owned(),
             Self::Join => "milena-join".to_owned(),
@@ -164,6 +167,8 @@ impl PeerPurpose {
             Self::ControllerProbe | Self::BrokerProbe => Duration::from_secs(5),
             // A coordinator waits 5 s itself until a state is replicated.
             Self::ShareStates => Duration::from_secs(10),
+            // The leader delays a poll for at most 1.5 s.
+            Self::ZooKeeperRelay => Duration::from_secs(3),
             // The controller may have to be elected first.
             Self::HttpAdministration => Duration::from_secs(30),
             // The leader may have to read from its disk.

@@ -1,11 +1,12 @@
 //! The configuration of topics, as their logs and leaders need it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_cluster::configs::{
     CompressionType, ConfigKey, ConfigResolver, StaticValues, broker_keys, topic_keys as keys,
 };
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
 use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
@@ -74,7 +75,7 @@ fn resolve(
 ) -> TopicConfig {
     let cleanup = resolver.topic(topic, keys::CLEANUP_POLICY);
     let segment_bytes = resolver.topic(topic, keys::INTERNAL_SEGMENT_BYTES);
-    let log = LogConfig {
+    let mut log = LogConfig {
         segment_bytes: segment_bytes.unwrap_or_else(|| resolver.topic(topic, keys::SEGMENT_BYTES)),
         segment_ms: resolver.topic(topic, keys::SEGMENT_MS),
         segment_jitter_ms: resolver.topic(topic, keys::SEGMENT_JITTER_MS),
@@ -104,10 +105,13 @@ fn resolve(
         record_validation,
         conditional_append: resolver.topic(topic, keys::MILENA_CONDITIONAL_APPEND),
     };
-    let leader = LeaderSettings {
+    let mut leader = LeaderSettings {
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),
         max_lag: resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS),
     };
+    if topic == ZOOKEEPER_TOPIC {
+        pin_zookeeper_settings(resolver, &mut log, &mut leader);
+    }
     let throttled = |key: ConfigKey<String>| {
         lists.read(resolver.node, (topic, key.name()), resolver.topic(topic, key))
     };
@@ -117,6 +121,23 @@ fn resolve(
         throttled_as_leader: throttled(keys::LEADER_REPLICATION_THROTTLED_REPLICAS),
         throttled_as_follower: throttled(keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
     }
+}
+
+/// Overrides the settings on which the ZooKeeper service depends, whatever the topic's are.
+fn pin_zookeeper_settings(
+    resolver: &ConfigResolver<'_>,
+    log: &mut LogConfig,
+    leader: &mut LeaderSettings,
+) {
+    log.flush_messages = 1;
+    // Only a snapshot makes records obsolete.
+    log.cleanup = LogCleanupPolicy { delete: false, compact: false };
+    log.compression = LogCompression::Producer;
+    log.segment_bytes = 32 << 20;
+    log.max_message_bytes = milena_zookeeper::Round::MAX_RECORD_BYTES as u32;
+    // A follower that stalls must leave the ISR before the clients' pings time out.
+    let fetch_wait = resolver.broker(broker_keys::REPLICA_FETCH_WAIT_MAX_MS);
+    leader.max_lag = leader.max_lag.min((2 * fetch_wait).max(Duration::from_secs(1)));
 }
 
 fn compression(resolver: &ConfigResolver<'_>, topic: &str) -> LogCompression {

@@ -201,6 +201,12 @@ impl Partition {
         self.leadership.is_own()
     }
 
+    /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.
+    #[must_use]
+    pub fn leading_since(&self) -> LeaderEpoch {
+        self.leadership.own_since()
+    }
+
     /// The epoch of its leader.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {

@@ -338,11 +338,24 @@ pub const NODE_STATUS: &ServedApi = &ServedApi {
     permissions: &[(AclOperation::Describe, AclResourceType::Cluster)],
 };
 
+/// The row of RelayZooKeeper. Only nodes use it, so it is not advertised.
+pub const ZOOKEEPER_RELAY: &ServedApi = &ServedApi {
+    key: ApiKey::Envelope,
+    number: 24_001,
+    versions: Versions { min: 0, max: 0 },
+    advertised: Versions { min: 0, max: 0 },
+    handled_by: RespondingNode::Broker,
+    permissions: &[(AclOperation::ClusterAction, AclResourceType::Cluster)],
+};
+
 /// The row of the API with this key on the wire; none if it is not served.
 #[must_use]
 pub fn find_by_number(number: i16) -> Option<&'static ServedApi> {
     if number == NODE_STATUS.number {
         return Some(NODE_STATUS);
+    }
+    if number == ZOOKEEPER_RELAY.number {
+        return Some(ZOOKEEPER_RELAY);
     }
     ApiKey::from_number(number).and_then(find)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use milena_cluster::authorization::{AclRequest, AclSubject, StandardAuthorizer};
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_protocol::acl::CLUSTER_NAME;
 use milena_protocol::ids::Offset;
 use tokio::time::{Instant, timeout_at};
@@ -120,6 +120,9 @@ impl Authorizer {
         operation: AclOperation,
         resource: AclResource<'_>,
     ) -> bool {
+        if is_denied_to_all(operation, resource) {
+            return false;
+        }
         let Some(enforced) = &self.enforced else { return true };
         let request = question(origin.requester, operation, resource);
         let is_allowed = enforced.allows(&request);
@@ -139,7 +142,8 @@ impl Authorizer {
         resource: AclResource<'_>,
     ) -> bool {
         let question = || question(requester, operation, resource);
-        self.enforced.as_ref().is_none_or(|enforced| enforced.allows(&question()))
+        !is_denied_to_all(operation, resource)
+            && self.enforced.as_ref().is_none_or(|enforced| enforced.allows(&question()))
     }
 
     /// Waits until the requester may not do the operation to the resource, which is never without
@@ -224,6 +228,12 @@ impl EnforcedRules {
         let image = self.metadata.image();
         self.audit.decided(origin, request, &self.rules.decide(image.acls(), request));
     }
+}
+
+/// Whether no client may do this, even without an authorizer.
+fn is_denied_to_all(operation: AclOperation, resource: AclResource<'_>) -> bool {
+    resource == AclResource::Topic(ZOOKEEPER_TOPIC)
+        && matches!(operation, AclOperation::Read | AclOperation::Write)
 }
 
 /// Whether this image comes from the metadata log, rather than being the initial empty one.

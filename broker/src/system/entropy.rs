@@ -32,6 +32,14 @@ pub fn new_uuid() -> Uuid {
     }
 }
 
+/// Generates 64 random bits.
+#[must_use]
+pub fn random_u64() -> u64 {
+    // The fixed bits of a UUID are at different positions in its two halves.
+    let bits = u128::from_be_bytes(new_uuid().0);
+    (bits >> 64) as u64 ^ bits as u64
+}
+
 /// Fills bytes with entropy, and returns how many were filled.
 fn fill(bytes: &mut [u8; 16]) -> usize {
     #[cfg(feature = "simulation")]

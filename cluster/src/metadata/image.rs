@@ -29,8 +29,11 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The level of `metadata.version` if no record sets one: 3.3-IV3.
 pub const MINIMUM_METADATA_VERSION: i16 = 7;
 /// Topics that brokers create for their own use.
-pub const INTERNAL_TOPICS: [&str; 3] =
-    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+pub const INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", ZOOKEEPER_TOPIC];
+
+/// The log of the ZooKeeper service. It holds session passwords, so no client may read or write it.
+pub const ZOOKEEPER_TOPIC: &str = "__milena_zookeeper";
 
 /// A resource that has a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

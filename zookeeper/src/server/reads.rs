@@ -63,7 +63,8 @@ impl Server {
             (Request::Exists { watch: true, .. }, Ok(_) | Err(ErrorCode::NoNode))
             | (Request::GetData { watch: true, .. }, Ok(_)) => Some(DATA),
             (
-                Request::GetChildren { watch: true, .. } | Request::GetChildren2 { watch: true, .. },
+                Request::GetChildren { watch: true, .. }
+                | Request::GetChildren2 { watch: true, .. },
                 Ok(_),
             ) => Some(CHILDREN),
             _ => None,
@@ -160,7 +161,8 @@ impl Server {
             (&request.persistent, PERSISTENT, |_, _| None),
             (&request.recursive, RECURSIVE, |_, _| None),
         ];
-        let (connection, replays) = (caller.connection, !is_planted!(self, MissedEventsNotReplayed));
+        let (connection, replays) =
+            (caller.connection, !is_planted!(self, MissedEventsNotReplayed));
         let barrier = self.read_barrier(connection, ALL_CHANGES);
         for (paths, kinds, missed_event) in lists {
             for path in paths {

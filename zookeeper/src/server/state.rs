@@ -101,7 +101,6 @@ pub(super) enum PlantedBug {
     ReadsWithoutLease,
     SyncWithoutRound,
     ReadsUncommitted,
-    NoGraceAfterFailover,
     SessionClockNeverStops,
     EventsAfterResponse,
     MissedEventsNotReplayed,
@@ -148,7 +147,12 @@ pub struct Server {
 
 impl Server {
     /// Starts to lead in the partition's `leader_epoch`, with the state of the whole log.
-    pub fn new(recovered: Recovered, leader_epoch: i32, settings: ServerSettings, now: Now) -> Self {
+    pub fn new(
+        recovered: Recovered,
+        leader_epoch: i32,
+        settings: ServerSettings,
+        now: Now,
+    ) -> Self {
         let Recovered { tree, sessions: stored, mut zxids, log_bytes } = recovered;
         let mut sessions = Sessions::default();
         stored.into_iter().for_each(|(id, terms)| sessions.insert(id, terms, None, LEASE_MS));

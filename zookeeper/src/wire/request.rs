@@ -158,7 +158,12 @@ pub enum Request<'a> {
     CloseSession,
     /// Creates or overwrites a persistent node with its stat from another cluster, and moves this
     /// cluster's zxid above that stat's. Only Milena serves it, and only to the super user.
-    Import { path: &'a str, data: Option<&'a [u8]>, acl: Vec<Acl<'a>>, stat: Stat },
+    Import {
+        path: &'a str,
+        data: Option<&'a [u8]>,
+        acl: Vec<Acl<'a>>,
+        stat: Stat,
+    },
 }
 
 impl<'a> Request<'a> {

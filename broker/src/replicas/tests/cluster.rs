@@ -54,6 +54,7 @@ use crate::security::SecurityState;
 use crate::share::{ShareGroups, state_changes};
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+use crate::zookeeper::ZooKeeperService;
 
 pub const TOPIC: &str = "t";
 pub const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);
@@ -259,6 +260,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         controller: Arc::new(ActiveController::disconnected(node)),
     };
     let share = ShareGroups::new(node, &config, &ground);
+    let zookeeper = ZooKeeperService::new(&config, ground.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators = Coordinators::new(node, &config, ground, None, change_states);
     Broker::new(Subsystems {
@@ -275,6 +277,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         metadata,
         coordinators,
         share,
+        zookeeper,
         fetch_sessions: FetchSessionCache::new(100),
         endpoints: AdvertisedEndpoints::default(),
         security: SecurityState::default(),

@@ -14,6 +14,7 @@ mod schema_registry;
 mod security;
 mod share_groups;
 mod transactions;
+mod zookeeper;
 
 pub use compaction::*;
 pub use connections::*;
@@ -29,6 +30,7 @@ pub use schema_registry::*;
 pub use security::*;
 pub use share_groups::*;
 pub use transactions::*;
+pub use zookeeper::*;
 
 use super::declaration::ConfigDeclaration;
 
@@ -48,4 +50,5 @@ pub(super) const ALL: &[&[&ConfigDeclaration]] = &[
     SECURITY_KEYS,
     SHARE_GROUPS_KEYS,
     TRANSACTIONS_KEYS,
+    ZOOKEEPER_KEYS,
 ];

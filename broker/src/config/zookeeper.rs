@@ -1,0 +1,105 @@
+//! The listeners and settings of the ZooKeeper service.
+
+use std::fmt;
+
+use milena_cluster::configs::{broker_keys, elements};
+use milena_zookeeper::ServerSettings;
+
+use super::listener_security::{ListenerSecurity, ZOOKEEPER};
+use super::listeners::{HostPort, SecurityProtocol, ZooKeeperListener, listener_prefix};
+use super::reading::ConfigReader;
+use super::typed::Config;
+
+const LISTENERS_FORM: &str = "a list of HOST:PORT or SSL://HOST:PORT, such as 127.0.0.1:2181";
+const PROTECTED: &str = "a loopback address such as 127.0.0.1:2181, or SSL://HOST:PORT with \
+    listener.name.zookeeper.ssl.client.auth=required; milena.zookeeper.allow.unauthenticated=true \
+    lets everyone who can reach this machine create nodes and sessions";
+const DIGEST_FORM: &str = "USER:HASH, where HASH is the output of `printf USER:PASSWORD | openssl \
+    sha1 -binary | base64`";
+/// The length of a SHA-1 hash in Base64.
+const HASH_CHARS: usize = 28;
+
+impl Config {
+    /// Reads the ZooKeeper listeners and their TLS settings. Errors are added to the problems.
+    pub(super) fn read_zookeeper(&mut self, reading: &mut ConfigReader<'_>) {
+        let key = broker_keys::MILENA_ZOOKEEPER_LISTENERS;
+        self.zookeeper_listeners = reading.parsed(key, parse_listeners);
+        if !self.zookeeper_listeners.is_empty() && !self.process_roles.broker {
+            reading.reject(key.name(), "no value on a node without the broker role".to_owned());
+        }
+        if self.has_zookeeper_tls() {
+            self.zookeeper_security =
+                ListenerSecurity::read(reading, ZOOKEEPER, SecurityProtocol::Ssl);
+        }
+        let client_auth = broker_keys::SSL_CLIENT_AUTH;
+        let own = format!("{}{}", listener_prefix(ZOOKEEPER), client_auth.name());
+        let name = if reading.is_set(&own) { own.as_str() } else { client_auth.name() };
+        let needs_certificate = reading.get_as(client_auth, name) == "required";
+        let is_protected = |it: &ZooKeeperListener| {
+            it.endpoint.is_loopback() || it.is_encrypted && needs_certificate
+        };
+        if !self.zookeeper_listeners.iter().all(is_protected)
+            && !reading.get(broker_keys::MILENA_ZOOKEEPER_ALLOW_UNAUTHENTICATED)
+        {
+            reading.reject(key.name(), PROTECTED.to_owned());
+        }
+        check_settings(reading);
+    }
+
+    pub(super) fn has_zookeeper_tls(&self) -> bool {
+        self.zookeeper_listeners.iter().any(|listener| listener.is_encrypted)
+    }
+
+    /// Returns the settings with which this node serves ZooKeeper clients while it is their leader.
+    pub(crate) fn zookeeper_settings(&self) -> ServerSettings {
+        let super_digest = self.get(broker_keys::MILENA_ZOOKEEPER_SUPER_DIGEST);
+        ServerSettings {
+            min_session_timeout_ms: self.get(broker_keys::MILENA_ZOOKEEPER_MIN_SESSION_TIMEOUT_MS),
+            max_session_timeout_ms: self.get(broker_keys::MILENA_ZOOKEEPER_MAX_SESSION_TIMEOUT_MS),
+            super_digest: super_digest.map(|digest| digest.reveal().clone()),
+            container_check_interval_ms: self
+                .get(broker_keys::MILENA_ZOOKEEPER_CONTAINER_CHECK_INTERVAL_MS),
+            max_tree_bytes: self.get(broker_keys::MILENA_ZOOKEEPER_MAX_TREE_BYTES),
+            max_watch_bytes: self.get(broker_keys::MILENA_ZOOKEEPER_MAX_WATCH_BYTES),
+            snapshot_threshold_bytes: self
+                .get(broker_keys::MILENA_ZOOKEEPER_SNAPSHOT_THRESHOLD_BYTES),
+        }
+    }
+
+    pub(crate) fn zookeeper_replication_factor(&self) -> i16 {
+        self.get(broker_keys::MILENA_ZOOKEEPER_REPLICATION_FACTOR)
+    }
+}
+
+fn check_settings(reading: &mut ConfigReader<'_>) {
+    let (min, max) = (
+        broker_keys::MILENA_ZOOKEEPER_MIN_SESSION_TIMEOUT_MS,
+        broker_keys::MILENA_ZOOKEEPER_MAX_SESSION_TIMEOUT_MS,
+    );
+    if reading.get(max) < reading.get(min) {
+        reading.reject(max.name(), format!("at least {}", min.name()));
+    }
+    let digest = broker_keys::MILENA_ZOOKEEPER_SUPER_DIGEST;
+    let is_digest = |id: &str| {
+        id.split_once(':').is_some_and(|(_, hash)| hash.len() == HASH_CHARS && hash.ends_with('='))
+    };
+    if reading.get(digest).is_some_and(|id| !is_digest(id.reveal())) {
+        reading.reject(digest.name(), DIGEST_FORM.to_owned());
+    }
+}
+
+fn parse_listeners(value: &str) -> Result<Vec<ZooKeeperListener>, String> {
+    let parse = |element: &str| {
+        let (protocol, endpoint) = element.split_once("://").unwrap_or(("PLAINTEXT", element));
+        let protocol = SecurityProtocol::parse(protocol).filter(|it| !it.has_login())?;
+        let endpoint = HostPort::parse(endpoint)?;
+        Some(ZooKeeperListener { endpoint, is_encrypted: protocol.is_encrypted() })
+    };
+    elements(value).map(|it| parse(it).ok_or_else(|| LISTENERS_FORM.to_owned())).collect()
+}
+
+impl fmt::Display for ZooKeeperListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_encrypted { "SSL://" } else { "" }, self.endpoint)
+    }
+}

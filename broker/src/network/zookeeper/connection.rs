@@ -1,0 +1,274 @@
+//! One ZooKeeper connection: passes whole frames to the leader, and writes what the leader returns.
+//!
+//! Memory is bounded in both directions. Reading pauses while too many request bytes lack a
+//! response, and the leader pauses a connection until its responses are reported as sent.
+
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, frame_length};
+use milena_zookeeper::{Client, Output, SENT_REPORT_BYTES};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::super::client_stream::{ClientStream, is_temporary};
+use super::four_letter_words;
+use crate::broker::Broker;
+use crate::limits::memory_budget::MemoryReservation;
+use crate::security::SessionWatch;
+use crate::zookeeper::{ClientInput, ClientLink};
+
+/// The limit on the first frame, which has 45 bytes.
+const MAX_FIRST_FRAME_BYTES: usize = 1024;
+/// Reading pauses while this many request bytes lack a response.
+const WINDOW_BYTES: usize = 256 << 10;
+/// The bounds of one read's size, which doubles whenever a read fills it.
+const MIN_READ_BYTES: usize = 512;
+const MAX_READ_BYTES: usize = 64 << 10;
+/// How often pings are read while the client does not accept responses.
+const BLOCKED_READ_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a client may take to read the last bytes before its connection closes.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_SLICES: usize = 32;
+
+/// A client that has passed the TLS handshake, if there is one.
+pub struct NewConnection {
+    pub stream: ClientStream,
+    pub client: Client,
+    /// Reports the revocation of the client's certificate.
+    pub revocation: SessionWatch,
+    /// When the first frame must have arrived.
+    pub deadline: Instant,
+}
+
+/// Why a connection ends early.
+enum Disconnect {
+    /// The client or the network ended it.
+    Lost,
+    /// The server ends it, for a cause that the operator should see.
+    Rejected(String),
+}
+
+/// Requests that arrived together and lack a response.
+struct PendingRequests {
+    count: u64,
+    bytes: usize,
+    received_at: Instant,
+}
+
+struct ZooKeeperConnection<'a> {
+    broker: &'a Broker,
+    stream: ClientStream,
+    received: BytesMut,
+    read_bytes: usize,
+    memory: MemoryReservation<'a>,
+    pending: VecDeque<PendingRequests>,
+    pending_bytes: usize,
+    unsent: VecDeque<Bytes>,
+    /// The bytes that were written, and not yet reported to the leader.
+    unreported_bytes: usize,
+}
+
+/// Serves a connection until it ends. An error is a cause that the operator should see.
+pub async fn serve(broker: &Broker, new: NewConnection) -> Result<(), String> {
+    let NewConnection { stream, client, mut revocation, deadline } = new;
+    let mut connection = ZooKeeperConnection {
+        broker,
+        stream,
+        received: BytesMut::new(),
+        read_bytes: MIN_READ_BYTES,
+        memory: MemoryReservation::new(broker.limits.requests()),
+        pending: VecDeque::new(),
+        pending_bytes: 0,
+        unsent: VecDeque::new(),
+        unreported_bytes: 0,
+    };
+    let ended = tokio::select! {
+        biased;
+        end = revocation.ended() => Err(Disconnect::Rejected(end.to_string())),
+        ended = connection.run(client, deadline) => ended,
+    };
+    let abandoned = connection.pending.iter().map(|requests| requests.count).sum();
+    broker.zookeeper.traffic.outstanding.fetch_sub(abandoned, Relaxed);
+    match ended {
+        Ok(()) | Err(Disconnect::Lost) => Ok(()),
+        Err(Disconnect::Rejected(cause)) => Err(cause),
+    }
+}
+
+impl ZooKeeperConnection<'_> {
+    async fn run(&mut self, client: Client, deadline: Instant) -> Result<(), Disconnect> {
+        let first = timeout_at(deadline, self.read_first_frame()).await;
+        if let Some(word) = first.map_err(|_| Disconnect::Lost)?? {
+            self.unsent.push_back(four_letter_words::respond(self.broker, word).await.into());
+        } else {
+            // Without a response, the client keeps its session and tries another server.
+            let link = self.broker.zookeeper.connect(client).await;
+            self.exchange(link.ok_or(Disconnect::Lost)?).await?;
+        }
+        timeout(CLOSE_TIMEOUT, self.flush()).await.unwrap_or(Ok(()))
+    }
+
+    /// Reads until there is a whole frame, or a four-letter word, which it returns.
+    async fn read_first_frame(&mut self) -> Result<Option<[u8; 4]>, Disconnect> {
+        loop {
+            let first = self.received.first_chunk::<4>().copied();
+            if first.is_some_and(|word| word.iter().all(u8::is_ascii_lowercase)) {
+                return Ok(first);
+            }
+            let length = frame_length(&self.received, MAX_FIRST_FRAME_BYTES).map_err(|_| {
+                Disconnect::Rejected(
+                    "the client does not use ZooKeeper's protocol, or uses TLS on a plaintext \
+                     listener"
+                        .to_owned(),
+                )
+            })?;
+            if length.is_some_and(|length| self.received.len() >= 4 + length) {
+                return Ok(None);
+            }
+            self.stream.readable().await.map_err(|_| Disconnect::Lost)?;
+            self.read().await?;
+        }
+    }
+
+    /// Carries frames in both directions until the leader closes the connection.
+    async fn exchange(&mut self, mut link: ClientLink) -> Result<(), Disconnect> {
+        loop {
+            self.forward_frames(&link)?;
+            while let Ok(output) = link.outputs.try_recv() {
+                if self.queue(output) {
+                    return Ok(());
+                }
+            }
+            let is_blocked = !self.write()?;
+            if self.unreported_bytes >= SENT_REPORT_BYTES {
+                link.send(ClientInput::Sent(std::mem::take(&mut self.unreported_bytes)));
+            }
+            let may_read = self.pending_bytes < WINDOW_BYTES;
+            let stream = &mut self.stream;
+            let socket_ready = async {
+                match is_blocked {
+                    true => {
+                        timeout(BLOCKED_READ_INTERVAL, stream.writable()).await.unwrap_or(Ok(()))
+                    }
+                    false => stream.readable().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                output = link.outputs.recv() => {
+                    if output.is_none_or(|output| self.queue(output)) {
+                        return Ok(());
+                    }
+                }
+                ready = socket_ready, if is_blocked || may_read => {
+                    ready.map_err(|_| Disconnect::Lost)?;
+                }
+            }
+            if may_read {
+                self.read().await?;
+            }
+        }
+    }
+
+    /// Reads the bytes that have arrived, if any. The buffer at most doubles.
+    async fn read(&mut self) -> Result<(), Disconnect> {
+        let free_bytes = self.read_bytes.max(self.received.len());
+        if !self.memory.resize(self.pending_bytes + self.received.len() + free_bytes).await {
+            return Err(Disconnect::Rejected("the memory for requests is used up".to_owned()));
+        }
+        self.received.reserve(free_bytes);
+        match self.stream.try_read_buf(&mut self.received) {
+            Ok(0) => return Err(Disconnect::Lost),
+            Ok(count) if count >= self.read_bytes => {
+                self.read_bytes = (2 * self.read_bytes).min(MAX_READ_BYTES);
+            }
+            Err(error) if !is_temporary(&error) => return Err(Disconnect::Lost),
+            Ok(_) | Err(_) => {}
+        }
+        Ok(())
+    }
+
+    fn forward_frames(&mut self, link: &ClientLink) -> Result<(), Disconnect> {
+        let (count, bytes) = whole_frames(&self.received, MAX_FRAME_BYTES)
+            .map_err(|error| Disconnect::Rejected(error.to_string()))?;
+        if count == 0 {
+            return Ok(());
+        }
+        let frames = self.received.split_to(bytes).freeze();
+        if bytes > MAX_READ_BYTES {
+            // Otherwise the connection would keep the large buffer.
+            self.received = BytesMut::from(&self.received[..]);
+        }
+        let traffic = &self.broker.zookeeper.traffic;
+        traffic.received.fetch_add(count, Relaxed);
+        traffic.outstanding.fetch_add(count, Relaxed);
+        self.pending.push_back(PendingRequests { count, bytes, received_at: Instant::now() });
+        self.pending_bytes += bytes;
+        link.send(ClientInput::Frames(frames));
+        Ok(())
+    }
+
+    /// Queues an output for writing, and returns whether it is the last.
+    fn queue(&mut self, output: Output) -> bool {
+        let traffic = &self.broker.zookeeper.traffic;
+        let mut completed_bytes = output.completed_bytes.min(self.pending_bytes);
+        self.pending_bytes -= completed_bytes;
+        while let Some(requests) = self.pending.pop_front_if(|it| it.bytes <= completed_bytes) {
+            completed_bytes -= requests.bytes;
+            traffic.complete(requests.count, requests.received_at.elapsed());
+        }
+        if let Some(requests) = self.pending.front_mut() {
+            requests.bytes -= completed_bytes;
+        }
+        if let Ok((count @ 1.., _)) = whole_frames(&output.frames, usize::MAX) {
+            traffic.sent.fetch_add(count, Relaxed);
+            self.unsent.push_back(output.frames);
+        }
+        output.is_last
+    }
+
+    /// Writes what the socket accepts, and returns whether that was everything.
+    fn write(&mut self) -> Result<bool, Disconnect> {
+        while !self.unsent.is_empty() {
+            let mut slices = [IoSlice::new(&[]); MAX_SLICES];
+            slices.iter_mut().zip(&self.unsent).for_each(|(slice, it)| *slice = IoSlice::new(it));
+            let count = self.unsent.len().min(MAX_SLICES);
+            let mut written = match self.stream.try_write_vectored(&slices[..count]) {
+                Err(error) if is_temporary(&error) => return Ok(false),
+                Ok(0) | Err(_) => return Err(Disconnect::Lost),
+                Ok(written) => written,
+            };
+            self.unreported_bytes += written;
+            while let Some(chunk) = self.unsent.pop_front_if(|chunk| chunk.len() <= written) {
+                written -= chunk.len();
+            }
+            if let Some(chunk) = self.unsent.front_mut() {
+                chunk.advance(written);
+            }
+        }
+        match self.stream.try_flush() {
+            Ok(()) => Ok(true),
+            Err(error) if is_temporary(&error) => Ok(false),
+            Err(_) => Err(Disconnect::Lost),
+        }
+    }
+
+    async fn flush(&mut self) -> Result<(), Disconnect> {
+        while !self.write()? {
+            self.stream.writable().await.map_err(|_| Disconnect::Lost)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number and the size of the whole frames at the start of `bytes`.
+fn whole_frames(bytes: &[u8], limit: usize) -> Result<(u64, usize), DecodeError> {
+    let (mut count, mut rest) = (0, bytes);
+    while let Some(after) = frame_length(rest, limit)?.and_then(|length| rest.get(4 + length..)) {
+        (count, rest) = (count + 1, after);
+    }
+    Ok((count, bytes.len() - rest.len()))
+}

@@ -1,0 +1,107 @@
+//! Accepts ZooKeeper clients. They count towards the node's connection limits.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use milena_client::tcp::TcpStream;
+use milena_zookeeper::Client;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::super::admission::AdmissionError;
+use super::super::client_stream::{ClientStream, TlsServerStream};
+use super::super::listener::BoundListener;
+use super::super::rejected_clients::RejectedClients;
+use super::connection::{self, NewConnection};
+use crate::broker::Broker;
+use crate::system::log_suppressor::LogSuppressor;
+use crate::system::{descriptors, tasks};
+
+/// The name of these listeners in logs and audit events.
+pub const LISTENER_NAME: &str = "ZOOKEEPER";
+/// The time for the TLS handshake and the first frame together.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after an error; new clients wait in the backlog.
+const FAILED_PAUSE: Duration = Duration::from_millis(100);
+
+/// Accepts connections until the runtime shuts down.
+///
+/// # Errors
+/// When the socket cannot be registered with the runtime.
+pub async fn accept(
+    broker: Arc<Broker>,
+    mut bound: BoundListener,
+    is_encrypted: bool,
+) -> io::Result<()> {
+    let listener = bound.listener()?;
+    let (rejected, mut failures) = (Arc::new(RejectedClients::default()), LogSuppressor::default());
+    loop {
+        let (stream, remote) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                if failures.is_news() {
+                    tracing::warn!(%error, listener = LISTENER_NAME, "cannot accept connections");
+                }
+                if descriptors::are_exhausted(&error) {
+                    broker.limits.connections().close_one();
+                }
+                sleep(FAILED_PAUSE).await;
+                continue;
+            }
+        };
+        let Ok(permit) = broker.limits.connections().enter(&bound.name, remote.ip(), false).await
+        else {
+            broker.metrics.connection_refused();
+            rejected.log(remote, LISTENER_NAME, &"max.connections.per.ip is reached");
+            continue;
+        };
+        let (broker, rejected) = (broker.clone(), rejected.clone());
+        tasks::spawn(async move {
+            let connections = &broker.zookeeper.traffic.connections;
+            connections.fetch_add(1, Relaxed);
+            if let Err(cause) = serve(&broker, stream, remote, is_encrypted).await {
+                rejected.log(remote, LISTENER_NAME, &cause);
+            }
+            connections.fetch_sub(1, Relaxed);
+            drop(permit);
+        });
+    }
+}
+
+/// Serves a client. An error is a cause that the operator should see.
+async fn serve(
+    broker: &Broker,
+    stream: TcpStream,
+    address: SocketAddr,
+    is_encrypted: bool,
+) -> Result<(), String> {
+    let _ = stream.set_nodelay(true);
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+    let security = &broker.config.zookeeper_security;
+    let (mut subject, mut credential) = (None, None);
+    let stream = match security.tls.as_ref().filter(|_| is_encrypted) {
+        None => ClientStream::Plain(stream),
+        Some(tls) => {
+            // Boxed, so that the task of every connection need not have room for the handshake.
+            let handshake = Box::pin(TlsServerStream::accept(stream, |_| tls.clone()));
+            let stream = match timeout_at(deadline, handshake).await {
+                Ok(Ok(stream)) => Box::new(stream),
+                Ok(Err(error)) => {
+                    let cause = format!("the TLS handshake failed: {error}");
+                    AdmissionError::Tls(error).audit(broker.guard(LISTENER_NAME, address.ip()));
+                    return Err(cause);
+                }
+                Err(_) => return Err(AdmissionError::TimedOut.to_string()),
+            };
+            subject = stream.client_subject();
+            credential = stream.client_chain().map(|it| security.certificate_credential(it));
+            ClientStream::Tls(stream)
+        }
+    };
+    let session = broker.security.sessions.open(credential);
+    let revocation = session.as_ref().map(|session| session.watch()).unwrap_or_default();
+    let client = Client { address, subject };
+    connection::serve(broker, NewConnection { stream, client, revocation, deadline }).await
+}

@@ -1,0 +1,114 @@
+//! Replays the service's partition, and commits the server's rounds to it.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::record::Records;
+use milena_protocol::record::{BatchBuilder, BatchOptions};
+use milena_storage::LogReader;
+use milena_zookeeper::{Recovered, Replay};
+use tokio::time::sleep;
+
+use super::leader::Leader;
+use crate::replicas::partition::{AppendReceipt, NotAcknowledged, Partition, ProduceError};
+use crate::replicas::replay::each_batch;
+use crate::system::blocking;
+use crate::system::clock::WallClock;
+
+/// The pause between attempts to append while too few replicas are in sync.
+const ISR_RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Why this broker stopped committing.
+pub(super) enum CommitError {
+    /// Another broker leads, or has led in between.
+    Deposed,
+    Failed(String),
+}
+
+/// Replays the whole log, including its uncommitted end: the first round commits that. Blocks.
+pub(super) fn replay(reader: &LogReader) -> Result<Recovered, String> {
+    let offsets = reader.offsets();
+    let mut replay = Replay::default();
+    each_batch(reader, offsets.log_start_offset, |batch| {
+        for record in Records::new(batch.records_bytes(), batch.record_count()) {
+            let record = record.map_err(|error| error.to_string())?;
+            let offset = batch.base_offset().0 + i64::from(record.offset_delta);
+            replay.apply(offset, record.value.unwrap_or_default()).map_err(|it| it.to_string())?;
+        }
+        Ok(())
+    })?;
+    replay.finish(offsets.log_end_offset.0).map_err(|error| error.to_string())
+}
+
+/// Commits rounds, one at a time, during the leadership that began in the epoch `since`.
+pub(super) async fn commit_rounds(
+    leader: &Leader,
+    partition: &Arc<Partition>,
+    since: LeaderEpoch,
+) -> Result<Infallible, CommitError> {
+    let mut snapshot_start = Offset::ZERO;
+    loop {
+        let round = leader.next_round().await;
+        if round.starts_snapshot {
+            snapshot_start = partition.reader().offsets().log_end_offset;
+        }
+        let mut requirement = None;
+        for record in &round.records {
+            requirement = Some(append(partition, since, record).await?.acknowledgement);
+        }
+        if let Some(requirement) = requirement {
+            match partition.acknowledged(requirement).await {
+                Ok(()) => {}
+                // The ISR has shrunk only after the high watermark passed the records.
+                Err(_) if partition.counts(&requirement) => {}
+                Err(NotAcknowledged::Refused(_)) => return Err(CommitError::Deposed),
+                Err(error) => return Err(CommitError::Failed(error.to_string())),
+            }
+        }
+        leader.commit_round();
+        if round.ends_snapshot {
+            delete_records_before(partition.clone(), snapshot_start);
+        }
+    }
+}
+
+async fn append(
+    partition: &Partition,
+    since: LeaderEpoch,
+    record: &[u8],
+) -> Result<AppendReceipt, CommitError> {
+    let now = WallClock.now();
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(now, None, Some(record), &[]);
+    let batch = batch.build().map_err(|error| CommitError::Failed(error.to_string()))?;
+    loop {
+        // A reassignment may raise the epoch without changing the leader. It is read first, so that
+        // it belongs to the leadership that is checked next.
+        let epoch = partition.leader_epoch();
+        if partition.leading_since() != since {
+            return Err(CommitError::Deposed);
+        }
+        match partition.append_as_coordinator(&batch, epoch, now) {
+            Ok(receipt) => return Ok(receipt),
+            Err(ProduceError::Refused(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
+                sleep(ISR_RETRY_PAUSE).await;
+            }
+            Err(ProduceError::Refused(_)) => return Err(CommitError::Deposed),
+            Err(ProduceError::Append(error)) => return Err(CommitError::Failed(error.to_string())),
+        }
+    }
+}
+
+fn delete_records_before(partition: Arc<Partition>, offset: Offset) {
+    drop(blocking::spawn(move || {
+        if let Err(error) = partition.delete_records_before(offset) {
+            tracing::warn!(
+                %partition, ?error,
+                "cannot delete the records before a ZooKeeper snapshot; the next snapshot retries"
+            );
+        }
+    }));
+}

@@ -1,0 +1,24 @@
+//! The ZooKeeper service. It runs `milena_zookeeper::Server` on the leader of an internal topic's
+//! only partition, and other brokers relay their clients there. `network::zookeeper` has the
+//! sockets.
+//!
+//! | file | responsibility |
+//! | --- | --- |
+//! | `service` | the state that connections share, and their links to the leader |
+//! | `roles` | creates the topic, and leads or relays as the metadata says |
+//! | `leader` | the server behind its lock, and the routes to its clients |
+//! | `log` | replays the partition, and commits rounds to it |
+//! | `relay` | a broker's connections to the leader |
+//! | `messages` | what those connections carry |
+//! | `traffic` | counters of this node's client connections |
+
+mod leader;
+mod log;
+mod messages;
+mod relay;
+mod roles;
+mod service;
+mod traffic;
+
+pub use messages::{ClientInput, RelayZooKeeperRequest, RelayZooKeeperResponse};
+pub use service::{ClientLink, ZooKeeperService};

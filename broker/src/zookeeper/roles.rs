@@ -1,0 +1,206 @@
+//! Creates the service's topic, and leads or relays as the metadata says.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use milena_cluster::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
+use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::record::Compression;
+use milena_zookeeper::TICK_MS;
+use tokio::time::{Instant, sleep};
+
+use super::leader::Leader;
+use super::log::{self, CommitError};
+use super::relay::Relay;
+use super::service::{Backend, ZooKeeperService};
+use crate::coordinators::InternalTopic;
+use crate::replicas::partition::Partition;
+use crate::system::blocking;
+use crate::system::named_task::TaskBoard;
+
+const PARTITION: PartitionIndex = PartitionIndex(0);
+/// The bounds of the backoff after a role has failed.
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// An outage is logged once it has lasted longer than a failover does.
+const LOG_OUTAGE_AFTER: Duration = Duration::from_secs(3);
+
+/// What the metadata says about the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Placement {
+    FeatureLevelTooLow,
+    NoTopic,
+    Topic { id: Uuid, leader: NodeId },
+}
+
+impl Placement {
+    fn of(image: &MetadataImage) -> Self {
+        if image.milena_version() < OWN_FORMATS_LEVEL {
+            return Self::FeatureLevelTooLow;
+        }
+        image.topic(ZOOKEEPER_TOPIC).map_or(Self::NoTopic, |topic| Self::Topic {
+            id: topic.id(),
+            leader: topic.partition(PARTITION).map_or(NodeId::NONE, |it| it.leader),
+        })
+    }
+}
+
+/// Offers a backend to clients, and closes their connections when it is dropped.
+struct ActiveBackend<'a>(&'a ZooKeeperService);
+
+impl<'a> ActiveBackend<'a> {
+    fn offer(service: &'a ZooKeeperService, backend: Backend) -> Self {
+        *service.outage.lock() = None;
+        service.backend.send_replace(Some(backend));
+        Self(service)
+    }
+}
+
+impl Drop for ActiveBackend<'_> {
+    fn drop(&mut self) {
+        match self.0.backend.send_replace(None) {
+            Some(Backend::Local(leader)) => leader.resign(),
+            Some(Backend::Remote(relay)) => relay.close(),
+            None => {}
+        }
+    }
+}
+
+impl ZooKeeperService {
+    /// Starts the service's task, unless it runs. A broker without ZooKeeper listeners does so only
+    /// when another one relays clients to it.
+    pub fn start(self: &Arc<Self>, tasks: &TaskBoard) {
+        if !self.is_started.swap(true, Ordering::AcqRel) {
+            tasks.spawn("ZooKeeper service", self.clone().follow_metadata());
+        }
+    }
+
+    async fn follow_metadata(self: Arc<Self>) {
+        let metadata = &self.resources.metadata;
+        loop {
+            let placement = Placement::of(&metadata.image());
+            tokio::select! {
+                biased;
+                () = metadata.until(|image| Placement::of(image) != placement) => {}
+                never = self.keep_role(placement) => match never {},
+            }
+        }
+    }
+
+    /// Takes this node's role, and takes it again whenever it fails.
+    async fn keep_role(&self, placement: Placement) -> Infallible {
+        let (mut pause, mut logged) = (MIN_RETRY_PAUSE, None);
+        loop {
+            let began_at = Instant::now();
+            if let Err(cause) = self.take_role(placement).await {
+                tracing::debug!(cause, "the ZooKeeper service is unavailable");
+                let mut outage = self.outage.lock();
+                let since = outage.take().map_or_else(Instant::now, |(_, since)| since);
+                *outage = Some((cause, since));
+            }
+            let outage = self.outage_longer_than(LOG_OUTAGE_AFTER);
+            if let Some(cause) = outage.as_ref().filter(|_| outage != logged) {
+                tracing::warn!(cause, "ZooKeeper clients are not served");
+            }
+            logged = outage;
+            if began_at.elapsed() > MAX_RETRY_PAUSE {
+                pause = MIN_RETRY_PAUSE;
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(MAX_RETRY_PAUSE);
+        }
+    }
+
+    async fn take_role(&self, placement: Placement) -> Result<(), String> {
+        let this_node = self.resources.replicas.shared().node();
+        match placement {
+            Placement::Topic { id, leader } if leader == this_node => self.lead(id).await,
+            _ if !self.has_listeners => {
+                *self.outage.lock() = None;
+                std::future::pending().await
+            }
+            Placement::FeatureLevelTooLow => Err(format!(
+                "the feature level is too low: run `milena cluster features upgrade \
+                 milena.version={OWN_FORMATS_LEVEL}`"
+            )),
+            Placement::NoTopic => self.create_topic().await,
+            Placement::Topic { leader: NodeId::NONE, .. } => {
+                Err(format!("the topic {ZOOKEEPER_TOPIC} has no leader"))
+            }
+            Placement::Topic { leader, .. } => {
+                let unreachable = |cause| format!("cannot relay to broker {leader}: {cause}");
+                let relay = Relay::open(&self.connector, leader).await.map_err(unreachable)?;
+                let relay = Arc::new(relay);
+                let _active = ActiveBackend::offer(self, Backend::Remote(relay.clone()));
+                Err(unreachable(relay.run().await))
+            }
+        }
+    }
+
+    /// Creates the topic for the first client. By then, a new cluster has its other brokers.
+    async fn create_topic(&self) -> Result<(), String> {
+        *self.outage.lock() = None;
+        self.has_client.notified().await;
+        let configs = [
+            ("cleanup.policy", "delete"),
+            ("flush.messages", "1"),
+            ("min.insync.replicas", "2"),
+            ("retention.bytes", "-1"),
+            ("retention.ms", "-1"),
+            ("unclean.leader.election.enable", "false"),
+        ];
+        let topic = InternalTopic {
+            name: ZOOKEEPER_TOPIC,
+            partitions: 1,
+            replication_factor: self.replication_factor,
+            configs: configs.map(|(key, value)| (key, value.to_owned())).to_vec(),
+            compression: Compression::None,
+            commit_timeout: MAX_RETRY_PAUSE,
+        };
+        let created = topic.ensure(&self.resources).await;
+        created.map(drop).map_err(|_| format!("cannot create the topic {ZOOKEEPER_TOPIC}"))
+    }
+
+    /// Loads the tree and serves it until this broker is deposed.
+    async fn lead(&self, topic_id: Uuid) -> Result<(), String> {
+        let partition = self.resources.replicas.leading(&topic_id, PARTITION);
+        let partition =
+            partition.map_err(|code| format!("cannot open {ZOOKEEPER_TOPIC}: {code}"))?;
+        let (began_at, since) = (Instant::now(), partition.leading_since());
+        if since == LeaderEpoch::NONE {
+            return Ok(());
+        }
+        let leader = Arc::new(self.load(&partition).await?);
+        let counters = leader.counters().unwrap_or_default();
+        tracing::info!(
+            nodes = counters.nodes,
+            sessions = counters.sessions,
+            load_ms = began_at.elapsed().as_millis() as u64,
+            "this broker leads the ZooKeeper service"
+        );
+        let _active = ActiveBackend::offer(self, Backend::Local(leader.clone()));
+        let ticks = async {
+            while partition.leading_since() == since {
+                sleep(Duration::from_millis(TICK_MS)).await;
+                leader.tick();
+            }
+        };
+        tokio::select! {
+            () = ticks => Ok(()),
+            Err(error) = log::commit_rounds(&leader, &partition, since) => match error {
+                CommitError::Deposed => Ok(()),
+                CommitError::Failed(cause) => Err(format!("cannot write to {partition}: {cause}")),
+            },
+        }
+    }
+
+    async fn load(&self, partition: &Partition) -> Result<Leader, String> {
+        let (reader, epoch) = (partition.reader().clone(), partition.leader_epoch());
+        let replayed = blocking::spawn(move || log::replay(&reader)).await;
+        let replayed = replayed.unwrap_or_else(|error| Err(error.to_string()));
+        let recovered = replayed.map_err(|cause| format!("cannot load {partition}: {cause}"))?;
+        Ok(Leader::new(recovered, epoch.0, self.settings.clone()))
+    }
+}

@@ -1,0 +1,151 @@
+//! The state that ZooKeeper connections share, and their links to the leader.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use milena_zookeeper::{Client, Output, ServerCounters, ServerSettings};
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+use super::leader::{Leader, Route};
+use super::messages::ClientInput;
+use super::relay::Relay;
+use super::traffic::Traffic;
+use crate::config::Config;
+use crate::coordinators::CoordinatorResources;
+use crate::peers::{BrokerConnector, PeerPurpose};
+use crate::system::entropy::random_u64;
+
+/// How long a new connection waits for a leader. Waiting is faster than a client's backoff, but a
+/// node that is cut off must let the client try another one.
+const LEADER_WAIT: Duration = Duration::from_millis(1500);
+
+/// Where this node's clients are served.
+#[derive(Clone)]
+pub(super) enum Backend {
+    Local(Arc<Leader>),
+    Remote(Arc<Relay>),
+}
+
+impl Backend {
+    fn handle(&self, connection: u64, input: ClientInput, route: Option<&Route>) {
+        match self {
+            Self::Local(leader) => leader.handle(connection, input, route),
+            Self::Remote(relay) => relay.handle(connection, &input, route),
+        }
+    }
+}
+
+/// The ZooKeeper service of one broker. It runs no task until it is started.
+pub struct ZooKeeperService {
+    pub traffic: Traffic,
+    pub(super) resources: CoordinatorResources,
+    pub(super) connector: BrokerConnector,
+    pub(super) settings: ServerSettings,
+    pub(super) replication_factor: i16,
+    pub(super) has_listeners: bool,
+    pub(super) is_started: AtomicBool,
+    pub(super) backend: watch::Sender<Option<Backend>>,
+    /// Notified when a client waits for a leader. The first one causes the topic to be created.
+    pub(super) has_client: Notify,
+    /// Why clients are not served, and since when.
+    pub(super) outage: Mutex<Option<(String, Instant)>>,
+    /// Starts at a random number, so that ids differ between brokers.
+    next_connection: LazyLock<AtomicU64>,
+}
+
+impl ZooKeeperService {
+    #[must_use]
+    pub fn new(config: &Config, resources: CoordinatorResources) -> Arc<Self> {
+        let metadata = resources.metadata.clone();
+        Arc::new(Self {
+            traffic: Traffic::default(),
+            resources,
+            connector: BrokerConnector::new(PeerPurpose::ZooKeeperRelay, config, metadata),
+            settings: config.zookeeper_settings(),
+            replication_factor: config.zookeeper_replication_factor(),
+            has_listeners: !config.zookeeper_listeners.is_empty(),
+            is_started: AtomicBool::new(false),
+            backend: watch::Sender::new(None),
+            has_client: Notify::new(),
+            outage: Mutex::new(None),
+            next_connection: LazyLock::new(|| AtomicU64::new(random_u64())),
+        })
+    }
+
+    /// Links a client to the leader; `None` if there is no leader in time.
+    pub async fn connect(&self, client: Client) -> Option<ClientLink> {
+        let backend = self.wait_for_backend().await?;
+        let connection = self.next_connection.fetch_add(1, Ordering::Relaxed);
+        let (route, outputs) = unbounded_channel();
+        backend.handle(connection, ClientInput::Open(client), Some(&route));
+        Some(ClientLink { backend, connection, outputs })
+    }
+
+    /// Returns the leader's counters, and whether this node is the leader; `None` if there is no
+    /// leader in time.
+    pub async fn leader_counters(&self) -> Option<(ServerCounters, bool)> {
+        match self.wait_for_backend().await? {
+            Backend::Local(leader) => Some((leader.counters()?, true)),
+            Backend::Remote(relay) => Some((relay.counters()?, false)),
+        }
+    }
+
+    /// Returns the server, if it runs on this node.
+    #[must_use]
+    pub fn leader(&self) -> Option<Arc<Leader>> {
+        match &*self.backend.borrow() {
+            Some(Backend::Local(leader)) => Some(leader.clone()),
+            _ => None,
+        }
+    }
+
+    /// As [`Self::leader`], but waits briefly, because another broker may learn of an election
+    /// before this one has loaded the tree.
+    pub async fn wait_for_leader(&self) -> Option<Arc<Leader>> {
+        let mut backend = self.backend.subscribe();
+        let is_local = backend.wait_for(|backend| matches!(backend, Some(Backend::Local(_))));
+        drop(timeout(LEADER_WAIT, is_local).await);
+        self.leader()
+    }
+
+    /// Returns why clients are not served, if that has lasted for at least `duration`.
+    #[must_use]
+    pub fn outage_longer_than(&self, duration: Duration) -> Option<String> {
+        let outage = self.outage.lock();
+        let outage = outage.as_ref().filter(|(_, since)| since.elapsed() >= duration);
+        outage.map(|(cause, _)| cause.clone())
+    }
+
+    async fn wait_for_backend(&self) -> Option<Backend> {
+        let mut backend = self.backend.subscribe();
+        if backend.borrow().is_none() {
+            self.has_client.notify_one();
+        }
+        let found = timeout(LEADER_WAIT, backend.wait_for(Option::is_some)).await;
+        found.ok()?.ok()?.clone()
+    }
+}
+
+/// One client's connection to the leader, which closes when this is dropped.
+pub struct ClientLink {
+    backend: Backend,
+    connection: u64,
+    /// What to send to the client. It ends when the leader changes or cannot be reached.
+    pub outputs: UnboundedReceiver<Output>,
+}
+
+impl ClientLink {
+    pub fn send(&self, input: ClientInput) {
+        self.backend.handle(self.connection, input, None);
+    }
+}
+
+impl Drop for ClientLink {
+    fn drop(&mut self) {
+        self.send(ClientInput::Close);
+    }
+}
