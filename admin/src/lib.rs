@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acls;
+pub mod balance;
 pub mod brokers;
 mod error;
 pub mod format;

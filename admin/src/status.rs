@@ -40,11 +40,15 @@ pub enum StatusKind {
     GroupHistory = 9,
     /// The size of the partitions that the broker leads, by topic.
     TopicSizes = 10,
+    /// The broker's disk space, and the size and write rate of each replica.
+    Load = 11,
+    /// The balancer's state and plan for the whole cluster.
+    Balance = 12,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -56,6 +60,8 @@ impl StatusKind {
         Self::TopicHistory,
         Self::GroupHistory,
         Self::TopicSizes,
+        Self::Load,
+        Self::Balance,
     ];
 
     /// Returns the kind with this number.
@@ -88,7 +94,9 @@ impl StatusKind {
             | Self::NodeHistory
             | Self::TopicHistory
             | Self::GroupHistory
-            | Self::TopicSizes => None,
+            | Self::TopicSizes
+            | Self::Load
+            | Self::Balance => None,
         }
     }
 }

@@ -49,6 +49,13 @@ const SUITES: &[SimulationSuite] = &[
         seeds: 1500,
     },
     SimulationSuite {
+        name: "balance",
+        target: "machines",
+        test: "balance_sim::a_cluster_balances_and_heals_itself_and_then_stays_still",
+        prefix: "BALANCE",
+        seeds: 40,
+    },
+    SimulationSuite {
         name: "controller",
         target: "machines",
         test: "controller_sim::partitions_are_led_by_who_has_everything_whatever_happens",

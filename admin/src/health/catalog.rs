@@ -255,6 +255,22 @@ pub(super) const REBALANCING_GROUPS: FindingKind = FindingKind {
     command: None,
 };
 
+pub(super) const BLOCKED_BALANCER: FindingKind = FindingKind {
+    id: "blocked balancer goals",
+    one: "1 goal of the balancer is blocked",
+    many: "goals of the balancer are blocked",
+    advice: "Replicas stay where they are less safe than they could be. Inspect the plan.",
+    command: Some("milena cluster balance --dry-run"),
+};
+
+pub(super) const UNBALANCED_CLUSTER: FindingKind = FindingKind {
+    id: "unbalanced cluster",
+    one: "The cluster is not balanced",
+    many: "brokers report that the cluster is not balanced",
+    advice: "Set milena.balance.mode=on to keep it balanced, or inspect the plan and run it once.",
+    command: Some("milena cluster balance --dry-run"),
+};
+
 pub(super) const LOW_REPLICATION_FACTOR: FindingKind = FindingKind {
     id: "topics with fewer copies than the cluster can keep",
     one: "1 topic has a lower replication factor than the cluster allows",

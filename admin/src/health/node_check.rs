@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS, HELD_DEAD_LETTERS,
-    HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS, REBALANCING_GROUPS,
-    SLOW_FOLLOWERS, STALLED_NODES,
+    BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS,
+    HELD_DEAD_LETTERS, HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS,
+    REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -17,6 +17,7 @@ use super::offline_storage::OfflineStorageCheck;
 use super::replica_losses::ClusterLosses;
 use super::report::{BrokerReport, DirectoryReport};
 use super::unavailable::UnavailableBrokers;
+use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 use crate::format::names::{NameKind, rewrite_names};
@@ -55,6 +56,7 @@ pub(super) struct NodeCheck {
     certificates: Vec<String>,
     /// All nodes report the same ones.
     ca_warnings: BTreeSet<String>,
+    balance: BalanceAdvice,
     /// By follower and leader.
     slow_followers: BTreeMap<(NodeId, NodeId), SlowFollower>,
     /// How far each node's clock is ahead of the local one, in milliseconds.
@@ -68,6 +70,7 @@ pub(super) struct NodeFindings {
     pub full_disks: Finding,
     pub losses: [Finding; 2],
     pub warnings: Vec<Finding>,
+    pub balance_hint: Finding,
     /// For each node that cannot keep its replicas in sync, the kind of finding that says why.
     pub faults: BTreeMap<NodeId, &'static str>,
 }
@@ -86,6 +89,9 @@ impl NodeCheck {
             self.slow_followers.insert((NodeId(*follower), node), *lag);
         }
         self.clocks.extend(observed.clock_ahead_ms.map(|ahead| (node, ahead)));
+        if observed.balance != BalanceAdvice::default() {
+            self.balance = observed.balance.clone();
+        }
         self.ca_warnings.extend(observed.ca_warnings.iter().cloned());
         for (file, validity) in &observed.certificates {
             self.certificates.push(format!("{file} of node {node}, valid {validity}"));
@@ -174,7 +180,9 @@ impl NodeCheck {
                 self.blocked_consumers.into_finding(&BLOCKED_CONSUMERS),
                 self.held_dead_letters.into_finding(&HELD_DEAD_LETTERS),
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
+                Finding::new(&BLOCKED_BALANCER, self.balance.blocked),
             ],
+            balance_hint: Finding::new(&UNBALANCED_CLUSTER, Vec::from_iter(self.balance.plan)),
             faults: self.faults,
         }
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::damage::DamageReport;
 use super::offline_storage::OfflineStorage;
 use super::replica_losses::ReplicaLosses;
+use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
 
@@ -38,6 +39,8 @@ pub struct NodeObservations {
     pub offline_storage: OfflineStorage,
     /// Records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
+    /// The balancer's advice for the cluster, from one of its brokers.
+    pub balance: BalanceAdvice,
     /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
     /// How far that time was ahead of the requester's clock, in milliseconds.

@@ -11,6 +11,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
+use super::balancer_state::BalancerState;
 use super::readiness::Readiness;
 use crate::config::Config;
 use crate::controller::Controllers;
@@ -75,6 +76,7 @@ pub struct Subsystems {
     pub tracer: Option<Arc<Tracer>>,
     /// The connected clients, recent requests and running tasks.
     pub diagnostics: Diagnostics,
+    pub balancer: BalancerState,
     /// Whether clients are served.
     pub readiness: Readiness,
     pub clock: WallClock,

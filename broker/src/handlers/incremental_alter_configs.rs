@@ -4,6 +4,7 @@
 //! The receiving broker changes the levels of its own loggers; the active controller changes
 //! everything else.
 
+mod balance_command;
 mod ca_command;
 pub mod skip_damaged;
 
@@ -35,6 +36,10 @@ pub async fn handle(
 ) -> IncrementalAlterConfigsResponse {
     if ca_command::command_in(&request).is_some() {
         return forward::forward_to_controller(broker, context, request, ca_command::decide).await;
+    }
+    if balance_command::command_in(&request).is_some() {
+        let decide = balance_command::decide;
+        return forward::forward_to_controller(broker, context, request, decide).await;
     }
     let (loggers, mut resources): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);

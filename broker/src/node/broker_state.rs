@@ -9,6 +9,7 @@ use milena_cluster::wire::WireContext;
 
 use super::resources::NodeResources;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
+use crate::broker::balancer_state::BalancerState;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
@@ -116,6 +117,7 @@ pub(super) fn new_broker(
         tracer,
         diagnostics: Diagnostics::default(),
         metrics,
+        balancer: BalancerState::default(),
         readiness: Readiness::default(),
         clock: WallClock,
         config: config.clone(),

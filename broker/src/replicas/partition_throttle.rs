@@ -2,12 +2,16 @@
 //!
 //! In-sync replicas are never throttled, because acknowledgements wait for them, but their bytes
 //! count against the quota.
+//!
+//! A replica that the balancer adds is paced by a quota of its own. Only the backlog counts against
+//! it, not what producers write meanwhile, so the copy ends however low the quota is.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::time::MonotonicTime;
+use milena_protocol::ids::Offset;
 
 use super::context::ReplicaContext;
 
@@ -27,6 +31,11 @@ pub struct PartitionThrottle {
     as_leader: AtomicBool,
     as_follower: AtomicBool,
     is_in_sync: AtomicBool,
+    is_paced: AtomicBool,
+    /// The leader's last known high watermark while the replica is paced; −1 before the first.
+    high_watermark: AtomicI64,
+    /// The records by which that has advanced, less those that were copied for free.
+    free_records: AtomicI64,
 }
 
 impl PartitionThrottle {
@@ -38,6 +47,9 @@ impl PartitionThrottle {
             as_leader: AtomicBool::default(),
             as_follower: AtomicBool::default(),
             is_in_sync: AtomicBool::default(),
+            is_paced: AtomicBool::default(),
+            high_watermark: AtomicI64::new(-1),
+            free_records: AtomicI64::default(),
         }
     }
 
@@ -47,6 +59,11 @@ impl PartitionThrottle {
             as_leader: self.as_leader.swap(roles.as_leader, Ordering::AcqRel),
             as_follower: self.as_follower.swap(roles.as_follower, Ordering::AcqRel),
         }
+    }
+
+    /// Sets whether the balancer is adding this replica, and returns whether it was before.
+    pub fn set_paced(&self, is_paced: bool) -> bool {
+        self.is_paced.swap(is_paced, Ordering::AcqRel)
     }
 
     /// Records whether this follower is in the ISR according to the controller.
@@ -60,10 +77,10 @@ impl PartitionThrottle {
         self.as_leader.load(Ordering::Acquire)
     }
 
-    /// Whether this replica is limited by the follower quota while it is out of sync.
+    /// Whether this replica is limited by a quota while it is out of sync.
     #[must_use]
     pub fn is_follower_throttled(&self) -> bool {
-        self.as_follower.load(Ordering::Acquire)
+        self.as_follower.load(Ordering::Acquire) || self.is_paced.load(Ordering::Acquire)
     }
 
     /// Counts bytes sent to a follower.
@@ -80,17 +97,39 @@ impl PartitionThrottle {
         }
     }
 
+    /// Counts a response with this many bytes and records against the balancer's quota. Only the
+    /// partition's fetcher calls it.
+    pub fn record_copied(&self, bytes: usize, records: i64, high_watermark: Offset) {
+        if records <= 0 || !self.is_paced.load(Ordering::Acquire) {
+            return;
+        }
+        let before = self.high_watermark.fetch_max(high_watermark.0, Ordering::AcqRel);
+        let produced = if before < 0 { 0 } else { high_watermark.0.saturating_sub(before).max(0) };
+        let free = self.free_records.load(Ordering::Acquire).saturating_add(produced);
+        self.free_records.store((free - records).max(0), Ordering::Release);
+        let backlog = bytes as f64 * (records - free).max(0) as f64 / records as f64;
+        self.context.throttles().balancer.record(self.context.clock().now(), backlog as usize);
+    }
+
     /// Returns until when this follower must not fetch. `lag` is its lag behind the leader's
     /// acknowledged offsets, if known.
     #[must_use]
     pub fn withheld_until(&self, now: MonotonicTime, lag: Option<i64>) -> Option<MonotonicTime> {
-        if !self.as_follower.load(Ordering::Acquire)
+        if !self.is_follower_throttled()
             || self.is_in_sync.load(Ordering::Acquire)
             || lag.is_some_and(|lag| lag <= 0)
         {
             return None;
         }
-        match self.context.throttles().follower.allowance(now) {
+        let quotas = self.context.throttles();
+        let quota = if self.as_follower.load(Ordering::Acquire) {
+            &quotas.follower
+        } else if self.free_records.load(Ordering::Acquire) > 0 {
+            return None;
+        } else {
+            &quotas.balancer
+        };
+        match quota.allowance(now) {
             QuotaAllowance::NothingUntil(at) => Some(at),
             QuotaAllowance::Bytes(_) | QuotaAllowance::Unlimited => None,
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use milena_admin::health::SlowFollower;
+use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage, TopicImage};
@@ -78,6 +79,7 @@ fn throttled_rates(resolver: &ConfigResolver<'_>) -> ThrottleRates {
     ThrottleRates {
         leader: resolver.broker(broker_keys::LEADER_REPLICATION_THROTTLED_RATE),
         follower: resolver.broker(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
+        balancer: ledger::copy_rate(resolver),
     }
 }
 
@@ -332,7 +334,7 @@ impl ReplicaManager {
                 self.lanes.assign(partition, partition.leader());
             }
         }
-        if brokers_changed && self.shared.throttles().set_limits(throttled_rates(&resolver)) {
+        if self.shared.throttles().set_limits(throttled_rates(&resolver)) {
             self.lanes.wake_all_throttled();
         }
         for topic in image.topics().filter(|topic| changed(topic)) {

@@ -41,13 +41,15 @@ impl ReplicationQuota {
     }
 }
 
-/// Both quotas of a broker.
+/// The quotas of a broker.
 #[derive(Debug)]
 pub struct ReplicationQuotas {
     /// The quota for followers' fetches from this broker.
     pub leader: ReplicationQuota,
     /// The quota for this broker's fetches from leaders.
     pub follower: ReplicationQuota,
+    /// The quota for the replicas that this broker copies for the balancer.
+    pub balancer: ReplicationQuota,
 }
 
 /// `leader.replication.throttled.rate` and `follower.replication.throttled.rate`, in bytes per
@@ -58,19 +60,22 @@ pub struct ThrottleRates {
     pub leader: i64,
     /// The rate for this broker's fetches from leaders.
     pub follower: i64,
+    /// The rate for the balancer's copies.
+    pub balancer: i64,
 }
 
 impl ReplicationQuotas {
     /// Creates quotas without limits.
     #[must_use]
     pub fn new(windows: QuotaWindows) -> Self {
-        Self { leader: ReplicationQuota::new(windows), follower: ReplicationQuota::new(windows) }
+        let quota = || ReplicationQuota::new(windows);
+        Self { leader: quota(), follower: quota(), balancer: quota() }
     }
 
-    /// Sets the limits. Returns whether the follower limit has changed.
+    /// Sets the limits. Returns whether a limit of this broker's fetches has changed.
     pub fn set_limits(&self, rates: ThrottleRates) -> bool {
         self.leader.set_limit(rates.leader);
-        self.follower.set_limit(rates.follower)
+        self.follower.set_limit(rates.follower) | self.balancer.set_limit(rates.balancer)
     }
 }
 

@@ -52,6 +52,7 @@ pub(super) fn observations(broker: &Broker) -> NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
+        balance: broker.balancer.advice.lock().clone(),
         ..broker.metrics.observed.current()
     }
 }

@@ -6,6 +6,7 @@ use milena_client::ClientError;
 use milena_protocol::ids::NodeId;
 use serde_json::to_string;
 
+use super::balance::{balance_report, own_load};
 use super::health_report::{health_report, observations};
 use crate::broker::Broker;
 use crate::ca::CaStatus;
@@ -16,16 +17,18 @@ pub async fn report(broker: &Broker, kind: StatusKind, name: &str) -> Option<Str
         StatusKind::Health => {
             to_string(&health_report(broker, BrokerReport::TRANSACTIONS_TIMEOUT).await).ok()
         }
+        StatusKind::Balance => to_string(&balance_report(broker).await?).ok(),
         _ => immediate_report(broker, kind, name),
     }
 }
 
-/// As [`report`], for the reports that need no waiting, which are all but the health report.
+/// As [`report`], for the reports that need no waiting.
 #[must_use]
 pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option<String> {
     let observed = &broker.metrics.observed;
     let json = match kind {
-        StatusKind::Health => return None,
+        StatusKind::Health | StatusKind::Balance => return None,
+        StatusKind::Load => to_string(&own_load(broker)),
         StatusKind::Observations => to_string(&observations(broker)),
         StatusKind::TopicRates => to_string(&observed.rates.busiest()),
         StatusKind::RecentTopicRates => to_string(&observed.rates.recent(name)),

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
+use milena_admin::balance::BalanceReport;
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
 use milena_admin::status::StatusKind;
+use milena_cluster::balance::BrokerLoad;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -42,6 +44,10 @@ pub fn filter(
         StatusKind::TopicSizes => edit(&json, |sizes: &mut BTreeMap<String, u64>| {
             sizes.retain(|topic, _| view.sees(AclResource::Topic(topic)));
         }),
+        StatusKind::Load => edit(&json, |load: &mut BrokerLoad| {
+            load.replicas.retain(|topic, _| view.sees(AclResource::Topic(topic)));
+        }),
+        StatusKind::Balance => edit(&json, |report| hide_in_balance(view, report)),
         StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
         }),
@@ -72,6 +78,12 @@ fn edit<T: Serialize + DeserializeOwned>(
     let mut value = serde_json::from_str(json).ok()?;
     change(&mut value);
     serde_json::to_string(&value).ok()
+}
+
+/// Removes the moves and the pins of hidden topics. They still count in the totals.
+pub fn hide_in_balance(view: &Visibility<'_>, report: &mut BalanceReport) {
+    report.moves.retain(|step| view.sees(AclResource::Topic(&step.topic_name)));
+    report.pinned_topics.retain(|topic| view.sees(AclResource::Topic(topic)));
 }
 
 /// Removes a client's group and transactional id, unless they are visible.

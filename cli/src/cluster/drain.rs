@@ -1,5 +1,6 @@
 //! `milena cluster drain NODE`: reassigns all replicas of a broker, and with them its leaderships,
-//! to other brokers.
+//! to other brokers. The active controller does that if the feature level allows it; otherwise this
+//! process does.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -9,12 +10,15 @@ use milena_client::admin::{Admin, Reassignment};
 use milena_protocol::ids::NodeId;
 use serde_json::json;
 
+use super::balancer_client::{self, ReportPoller, remaining};
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
+use crate::outage::await_controller;
 use crate::output::{CliError, counted, format_bytes, print_failure, write_json};
+use milena_admin::balance::{self, BalanceCommand, Drain};
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{
-    MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle,
+    MigrationObserver, PlacementGoal, ReplicaMigration, ReplicationThrottle, build_snapshot,
 };
 
 /// The delay between reports of the bytes left to copy.
@@ -31,11 +35,13 @@ pub struct Leaving {
     #[arg(long)]
     pub fewer_replicas: bool,
     /// Limits the bytes per second that each broker sends and receives for these reassignments. The
-    /// previous limits are restored when all replicas have moved, or when the command fails before
-    /// starting a reassignment.
+    /// limit ends when all replicas have moved.
     #[arg(long, value_name = "BYTES_PER_SECOND")]
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     pub throttle: Option<i64>,
+    /// Cancels an earlier drain or removal, and lets the broker receive replicas again.
+    #[arg(long, conflicts_with_all = ["fewer_replicas", "throttle"])]
+    pub cancel: bool,
     #[command(flatten)]
     pub connect: Connect,
     /// Prints JSON.
@@ -46,13 +52,16 @@ pub struct Leaving {
 }
 
 pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+    if arguments.cancel {
+        return cancel(arguments, out);
+    }
     let question = format!("Reassign all replicas of broker {}", arguments.node);
     arguments.confirmation.ask(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let moved = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         let mut progress = ProgressReporter::new(arguments.json, out);
-        drain(&admin, arguments, &mut progress).await
+        drain(&admin, arguments, false, &mut progress).await.map(|drained| drained.moved)
     })?;
     if arguments.json {
         return Ok(write_json(&json!({ "node_id": node.0, "moved": moved }), out)?);
@@ -61,14 +70,38 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
     Ok(writeln!(out, "broker {node} has no replicas left; {moved} moved")?)
 }
 
-/// Reassigns all replicas of a broker and waits for completion. Returns the number of partitions.
+/// Cancels a drain or a removal that the active controller carries out.
+pub fn cancel(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+    let broker = arguments.node;
+    block_on(async {
+        let admin = Admin::new(arguments.connect.client().await?);
+        balancer_client::execute(&admin, &BalanceCommand::CancelDrain { broker }).await
+    })?;
+    if arguments.json {
+        return Ok(write_json(&json!({ "node_id": broker, "cancelled": true }), out)?);
+    }
+    Ok(writeln!(out, "broker {broker} is not being drained, and can receive replicas")?)
+}
+
+/// The result of a drain.
+pub struct Drained {
+    /// The number of partitions.
+    pub moved: usize,
+    /// Whether the active controller has also removed the node.
+    pub is_removed: bool,
+}
+
+/// Reassigns all replicas of a broker and waits for completion. With `removes`, the active
+/// controller removes the node afterwards if it can.
 pub async fn drain(
     admin: &Admin,
     leaving: &Leaving,
+    removes: bool,
     progress: &mut ProgressReporter<'_>,
-) -> Result<usize, CliError> {
+) -> Result<Drained, CliError> {
     let node = NodeId(leaving.node);
-    let brokers = admin.describe_cluster().await?.brokers;
+    let cluster = admin.describe_cluster().await?;
+    let brokers = &cluster.brokers;
     let topics = admin.list_topics().await?;
     let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
     // A broker that was removed from the cluster may still have replicas assigned.
@@ -80,10 +113,68 @@ pub async fn drain(
             "there is no broker {node}; the brokers are {known}"
         )));
     }
-    let throttle = leaving.throttle.map(ReplicationThrottle::new);
     let goal = PlacementGoal::DrainBroker(node);
     let migration = ReplicaMigration { goal, may_shrink: leaving.fewer_replicas };
-    Ok(migration.run(admin, throttle, progress).await?)
+    if !balance::is_available(&cluster) {
+        let throttle = leaving.throttle.map(ReplicationThrottle::new);
+        let moved = migration.run(admin, throttle, progress).await?;
+        return Ok(Drained { moved, is_removed: false });
+    }
+    let moving = await_controller(admin, admin.reassignments()).await?;
+    let snapshot = build_snapshot(brokers, &topics, &moving);
+    let plan = snapshot.plan(&migration.goal, |_| false);
+    migration.check(&snapshot, &plan).map_err(CliError::Cannot)?;
+    let (may_shrink, throttle) = (leaving.fewer_replicas, leaving.throttle);
+    let drain = Drain { may_shrink, throttle, removes, is_complete: false };
+    balancer_client::execute(admin, &BalanceCommand::Drain { broker: node.0, drain }).await?;
+    follow_drain(admin, node, removes, progress).await?;
+    Ok(Drained { moved: plan.moves.len() + plan.shrinking.len(), is_removed: removes })
+}
+
+/// Waits until the active controller has emptied or removed a broker.
+async fn follow_drain(
+    admin: &Admin,
+    node: NodeId,
+    removes: bool,
+    progress: &mut ProgressReporter<'_>,
+) -> Result<(), CliError> {
+    let mut poller = ReportPoller::new(admin);
+    loop {
+        let report = poller.next().await?;
+        let Some(broker) = report.broker(node) else { return Ok(()) };
+        if broker.state == "drained" && broker.now.replicas == 0 && !removes {
+            return Ok(());
+        }
+        let blocked = report.blocked.iter().find(|it| it.broker_id == node.0 && it.goal == "drain");
+        let is_stuck = broker.now.replicas == broker.after.replicas;
+        let failure = match blocked {
+            _ if broker.state != "draining" => Some("the drain was cancelled".to_owned()),
+            Some(blocked) if is_stuck => Some(format!(
+                "broker {node} cannot be drained: {}. The drain continues once that is fixed, \
+                 unless you run `milena cluster drain {node} --cancel`",
+                blocked.rule
+            )),
+            _ => None,
+        };
+        if poller.has_lasted(failure.is_some()) {
+            return Err(CliError::Cannot(failure.unwrap_or_default()));
+        }
+        let line = match broker.now.replicas {
+            0 if removes => {
+                format!("node {node} leaves once a majority of the other voters is live")
+            }
+            left => {
+                format!(
+                    "broker {node}: {} to move{}",
+                    counted(left, "partition"),
+                    remaining(&report)
+                )
+            }
+        };
+        if poller.is_news(&line) {
+            progress.notify(&line);
+        }
+    }
 }
 
 /// Reports progress in text mode. JSON output contains only the result.

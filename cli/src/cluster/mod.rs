@@ -1,6 +1,8 @@
 //! `milena cluster`: state, configuration and members of the cluster.
 
 mod arguments;
+mod balance;
+mod balancer_client;
 mod ca;
 mod ca_client;
 mod configs;
@@ -53,6 +55,12 @@ Examples:
     /// Show or change feature levels.
     #[command(after_help = "Example:\n  milena cluster features")]
     Features(features::Features),
+    /// Spread replicas, leaders and data evenly over the brokers.
+    #[command(after_help = "\
+Examples:
+  milena cluster balance --dry-run
+  milena cluster balance")]
+    Balance(balance::Balance),
     /// Reassign all replicas of a broker to other brokers.
     #[command(after_help = "Example:\n  milena cluster drain 3 --throttle 50000000")]
     Drain(drain::Leaving),
@@ -89,6 +97,7 @@ pub fn run(command: ClusterCommand, out: &mut impl Write) -> Result<(), CliError
         ClusterCommand::Config(arguments) => configs::run(&arguments, out),
         ClusterCommand::Loggers(arguments) => loggers::run(&arguments, out),
         ClusterCommand::Features(arguments) => features::run(&arguments, out),
+        ClusterCommand::Balance(arguments) => balance::run(&arguments, out),
         ClusterCommand::Drain(arguments) => drain::run(&arguments, out),
         ClusterCommand::Remove(arguments) => remove::run(&arguments, out),
         ClusterCommand::Token(arguments) => token::run(&arguments, out),

@@ -11,7 +11,7 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::ca_client;
-use super::drain::{Leaving, ProgressReporter, drain};
+use super::drain::{self, Leaving, ProgressReporter};
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
@@ -32,6 +32,9 @@ struct RemovalOutcome {
 }
 
 pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
+    if arguments.cancel {
+        return drain::cancel(arguments, out);
+    }
     let question = format!("Permanently remove node {} from the cluster", arguments.node);
     arguments.confirmation.ask(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
@@ -84,9 +87,13 @@ async fn remove(
         check_remaining_voters(&quorum, node)?;
     }
     if done.was_broker {
-        done.moved = drain(admin, leaving, progress).await?;
+        let drained = drain::drain(admin, leaving, true, progress).await?;
+        done.moved = drained.moved;
         let moved = counted(done.moved, "partition");
         progress.notify(&format!("broker {node}: {moved} moved"));
+        if drained.is_removed {
+            return Ok(RemovalOutcome { had_vote: vote.is_some(), ..done });
+        }
     }
     if let Some(vote) = vote {
         await_controller(admin, admin.remove_voter(node, vote.directory_id)).await?;

@@ -1,6 +1,7 @@
 //! Clusters of real nodes: forming, changing and failing over.
 
 mod addresses;
+mod balance;
 mod disks;
 mod drain;
 mod frozen;

@@ -264,6 +264,36 @@ fn replicas_are_moved_over_http() {
     until("the replicas are back", || cluster.up().all(|node| assigned(node) == target));
 }
 
+#[test]
+fn the_balancer_is_inspected_and_commanded_over_http() {
+    let settings = [HTTP, "milena.balance.disk.limit.percent=100"];
+    let mut cluster = Cluster::alone(&settings);
+    make(&cluster, "orders", (4, 1), &[]);
+    cluster.grow(1, &settings);
+    let node = &cluster.nodes[1];
+    let plan = get(node, "/balance");
+    assert_eq!(each(&plan["moves"], "reason"), ["replica count"; 2], "{plan}");
+    let page = call(node, "GET", "/console/cluster/balance", "").body;
+    assert!(page.contains("Balance now") && page.contains("replica count"), "{page}");
+    let rejected = ask(node, "POST", "/balance", &Value::Null);
+    assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
+
+    let upgrade = ["cluster", "features", "upgrade", "milena.version=3", "-b", &node.address()];
+    assert!(Command::new(milena()).args(upgrade).output().unwrap().status.success());
+    let succeeds =
+        |method, path, body: Value| assert_eq!(ask(node, method, path, &body).status, 204);
+    let replicas =
+        |index: usize| get(node, "/balance")["brokers"][index]["now"]["replicas"].clone();
+    succeeds("PUT", "/topics/orders/pin", Value::Null);
+    until("the topic is pinned", || get(node, "/balance")["planned_moves"] == 0);
+    succeeds("DELETE", "/topics/orders/pin", Value::Null);
+    succeeds("POST", "/balance", Value::Null);
+    until("the cluster is balanced", || replicas(1) == 2);
+    succeeds("PUT", "/brokers/2/drain", json!({}));
+    until("the broker is empty", || replicas(1) == 0);
+    assert_eq!(ask(node, "PUT", "/brokers/9/drain", &json!({})).status, 404);
+}
+
 fn each_number(list: &Value) -> Vec<i32> {
     let numbers = list.as_array().expect("a list").iter();
     numbers.map(|one| one.as_i64().expect("a number") as i32).collect()

@@ -62,6 +62,7 @@ fn every_page_shows_names_and_records_as_text() {
         ("/console/cluster", "Metrics"),
         ("/console/cluster/disks", "Capacity"),
         ("/console/cluster/repairs", "No damage found"),
+        ("/console/cluster/balance", "Nothing to move"),
         ("/console/moves", "No reassignments in progress"),
         ("/console/topics/orders/records", "&lt;b onclick="),
         ("/console/topics/orders/records?partition=0&from=oldest&json=id%3D7", "&lt;b onclick="),

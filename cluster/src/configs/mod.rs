@@ -55,6 +55,6 @@ pub use table::{
     broker, client_metrics, group, of_brokers, of_client_metrics, of_groups, of_topics, topic,
 };
 pub use values::{
-    AssignorKind, CleanupPolicy, CompressionType, ConfigValue, GroupMigrationPolicy, HostLimit,
-    RecordValidation, ReplicaSelector, elements, trimmed,
+    AssignorKind, BalanceMode, CleanupPolicy, CompressionType, ConfigValue, GroupMigrationPolicy,
+    HostLimit, RecordValidation, ReplicaSelector, elements, trimmed,
 };

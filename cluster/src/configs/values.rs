@@ -168,6 +168,34 @@ impl ConfigValue for TimestampType {
     }
 }
 
+/// What the balancer does by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BalanceMode {
+    Off,
+    /// It reports its plan in health checks.
+    Advise,
+    /// It carries out its plan.
+    On,
+}
+
+impl BalanceMode {
+    /// The value of the setting.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Advise => "advise",
+            Self::On => "on",
+        }
+    }
+}
+
+impl ConfigValue for BalanceMode {
+    fn read(text: &str, _: u64) -> Option<Self> {
+        [Self::Off, Self::Advise, Self::On].into_iter().find(|mode| mode.name() == text)
+    }
+}
+
 /// How thoroughly a client's batch is checked before it is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordValidation {

@@ -7,6 +7,7 @@
 pub mod acls;
 pub mod alter_configs;
 mod append_timing;
+pub mod balance;
 pub mod brokers;
 mod coordinator_epochs;
 mod demotion;

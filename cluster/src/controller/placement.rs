@@ -1,15 +1,49 @@
 //! Which brokers the controller offers to the placement of new partitions.
 
+use std::collections::BTreeMap;
+
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
 use super::machine::{Controller, ControllerError};
-use crate::placement::{BrokerState, PlacementError, place_partitions};
+use crate::balance::ledger::BalanceOrders;
+use crate::configs::{BalanceMode, broker_keys};
+use crate::metadata::image::BrokerImage;
+use crate::placement::{BrokerState, PlacementError, emptiest_position, place_partitions};
 
 impl Controller {
     /// Whether a broker can lead partitions and join ISRs.
     pub(super) fn is_active(&self, id: NodeId) -> bool {
         self.image.broker(id).is_some_and(|broker| broker.is_active())
+    }
+
+    fn placement_brokers(&self) -> Vec<BrokerState> {
+        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas());
+        let drains = BalanceOrders::of(&self.image).drains;
+        let is_open = |broker: &BrokerImage| broker.is_active() && !drains.contains_key(&broker.id);
+        // Drained brokers are a last resort, like fenced ones.
+        let has_open = self.image.brokers().any(|it| is_open(it) && it.takes_new_replicas());
+        let brokers = brokers.map(|broker| BrokerState {
+            id: broker.id,
+            rack: broker.rack.clone(),
+            is_live: if has_open { is_open(broker) } else { broker.is_active() },
+        });
+        brokers.collect()
+    }
+
+    /// Where the placement of new topics starts if the balancer is on: at the emptiest broker, so
+    /// that it has less to move later.
+    pub(super) fn balanced_start(&self) -> Option<usize> {
+        if self.resolver().broker(broker_keys::MILENA_BALANCE_MODE) != BalanceMode::On {
+            return None;
+        }
+        let mut counts: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for (_, partition) in self.image.topics().flat_map(|topic| topic.partitions()) {
+            partition.target_replicas().for_each(|id| *counts.entry(id).or_default() += 1);
+        }
+        Some(emptiest_position(&self.placement_brokers(), |id| {
+            counts.get(&id).copied().unwrap_or(0)
+        }))
     }
 
     /// Places new partitions; `start` is the number of partitions that the topic has already.
@@ -19,13 +53,7 @@ impl Controller {
         factor: usize,
         start: usize,
     ) -> Result<Vec<Vec<NodeId>>, ControllerError> {
-        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas());
-        let brokers = brokers.map(|broker| BrokerState {
-            id: broker.id,
-            rack: broker.rack.clone(),
-            is_live: broker.is_active(),
-        });
-        let brokers: Vec<BrokerState> = brokers.collect();
+        let brokers = self.placement_brokers();
         let registered = brokers.len();
         place_partitions(&brokers, start..start + partitions, factor).map_err(|error| {
             let why = match error {

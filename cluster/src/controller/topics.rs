@@ -11,6 +11,7 @@ use milena_protocol::metadata_record::{
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
+use crate::balance::ledger;
 use crate::configs::{ConfigDescription, broker_keys, describe_topic_with};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
@@ -133,7 +134,9 @@ impl Controller {
             quota: if validate_only { &mut unlimited } else { quota },
             records: Vec::new(),
             taken: BTreeMap::new(),
-            next_broker: topics.first().map_or(0, |topic| usize::from(topic.id.0[15])),
+            next_broker: self
+                .balanced_start()
+                .unwrap_or_else(|| topics.first().map_or(0, |topic| usize::from(topic.id.0[15]))),
         };
         let counts = counts(topics.iter().map(|topic| topic.name.as_str()));
         let response = topics
@@ -456,6 +459,9 @@ impl TopicCreation<'_> {
             replication_factor: assignments.first().map_or(0, |replicas| replicas.len() as i16),
         };
         self.write(topic, configs, assignments);
+        if !topic.assignments.is_empty() {
+            self.records.extend(ledger::assignment_record(&self.controller.image, topic.id));
+        }
         Ok(created)
     }
 

@@ -39,6 +39,14 @@ pub fn place_partitions(
     Ok(indexes.map(|index| replicas(&live, &spare, factor, index)).collect())
 }
 
+/// The partition index whose first replica [`place_partitions`] puts on the live broker with the
+/// fewest replicas.
+#[must_use]
+pub fn emptiest_position(brokers: &[BrokerState], replicas: impl Fn(NodeId) -> usize) -> usize {
+    let live = striped(brokers, true).into_iter().enumerate();
+    live.min_by_key(|(_, broker)| replicas(broker.id)).map_or(0, |(position, _)| position)
+}
+
 /// The replicas of one partition: the broker at its position in the stripe, then for each further
 /// replica one in the rack that has the fewest so far, then spare brokers.
 fn replicas(

@@ -49,8 +49,10 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
             })
         });
         let wanted: Vec<PartitionReassignment> = each.collect();
-        let ControllerDecision { records, response } =
+        let ControllerDecision { mut records, response } =
             controller.reassign(&wanted, self.allow_replication_factor_change);
+        let accepted = wanted.iter().zip(&response).filter(|(_, result)| result.is_ok());
+        records.extend(controller.pin_assigned_topics(accepted.map(|(wanted, _)| wanted)));
         ControllerDecision { records, response: Ok(response) }
     }
 

@@ -1,6 +1,7 @@
 //! Scenarios, models and seeded simulations of the state machines.
 
 mod assignors;
+mod balance_sim;
 mod beginning;
 mod consumer_group;
 mod consumer_group_sim;

@@ -78,6 +78,10 @@ pub fn router() -> Router<Arc<Broker>> {
         .route("/console/cluster", get(erased!(cluster::metrics::show)))
         .route("/console/cluster/disks", get(erased!(cluster::disks::show)))
         .route("/console/cluster/repairs", get(erased!(cluster::repairs::show)))
+        .route(
+            "/console/cluster/balance",
+            get(erased!(cluster::balance::show)).post(erased!(cluster::balance::submit)),
+        )
         .route("/console/nodes", get(erased!(cluster::nodes::show)))
         .route("/console/nodes/{id}", get(erased!(cluster::node::show)))
         .route(

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod acls;
+pub mod balance;
 pub mod brokers;
 pub mod clients;
 pub mod clusters;

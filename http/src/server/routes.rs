@@ -22,8 +22,8 @@ use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
 use crate::rest::monitoring;
 use crate::rest::{
-    access, acls, brokers, clients, clusters, partitions, quorum, quotas, reassignments, topics,
-    trim, users,
+    access, acls, balance, brokers, clients, clusters, partitions, quorum, quotas, reassignments,
+    topics, trim, users,
 };
 use crate::server::authentication::{self, Logins};
 use crate::server::host;
@@ -135,6 +135,9 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(monitoring::group_history))
         .routes(routes!(monitoring::storage))
         .routes(routes!(monitoring::reassignment_progress))
+        .routes(routes!(balance::show, balance::start, balance::stop))
+        .routes(routes!(balance::drain, balance::cancel_drain))
+        .routes(routes!(balance::pin, balance::unpin))
         .routes(routes!(quorum::one))
         .routes(routes!(quorum::add))
         .routes(routes!(quorum::remove))

@@ -91,7 +91,9 @@ impl Partition {
         if let Some(event) = event {
             self.notify(event);
         }
-        self.throttle.record_received(records_of(responded).len());
+        let bytes = records_of(responded).len();
+        self.throttle.record_received(bytes);
+        self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
         if self.is_durable() && self.commit.flushed_offset() < end {
             follow_up.sync_to = Some(end);
         }

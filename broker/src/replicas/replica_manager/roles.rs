@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use milena_cluster::balance::ledger;
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use milena_cluster::replica::PartitionEpochState;
@@ -141,6 +142,11 @@ impl ReplicaManager {
         let ReplicaAssignment { image, topic, index, partition, config, .. } = assignment;
         let (leader, epoch) = (partition.leader, partition.leader_epoch);
         self.throttle(hosted, config);
+        let is_paced = partition.adding_replicas.contains(&self.node)
+            && ledger::is_own_move(image, topic.id(), *index);
+        if hosted.throttle().set_paced(is_paced) && !is_paced {
+            self.lanes.wake_throttled(topic.id(), *index);
+        }
         let incomplete = self.step_incomplete(hosted, image, partition);
         let is_lost =
             incomplete == Some(IncompleteAction::Withdraw) || hosted.reader().has_failed();

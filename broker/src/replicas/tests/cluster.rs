@@ -273,6 +273,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
             link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
         },
         peers: InterBrokerClients::new(&config, &metadata),
+        balancer: Default::default(),
         readiness: Readiness::default(),
         metadata,
         coordinators,

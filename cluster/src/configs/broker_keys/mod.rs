@@ -1,5 +1,6 @@
 //! Broker and controller settings, by subject.
 
+mod balance;
 mod compaction;
 mod connections;
 mod groups;
@@ -16,6 +17,7 @@ mod share_groups;
 mod transactions;
 mod zookeeper;
 
+pub use balance::*;
 pub use compaction::*;
 pub use connections::*;
 pub use groups::*;
@@ -36,6 +38,7 @@ use super::declaration::ConfigDeclaration;
 
 /// Every key, by subject.
 pub(super) const ALL: &[&[&ConfigDeclaration]] = &[
+    BALANCE_KEYS,
     COMPACTION_KEYS,
     CONNECTIONS_KEYS,
     GROUPS_KEYS,

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::Path;
 use maud::{Markup, html};
+use milena_admin::balance::{BalanceCommand, Drain};
 use milena_admin::format::node_ids::join_ids;
 use milena_admin::reassignment::{ClusterSnapshot, PlacementGoal, PlannedMove, ReplicaMigration};
 use milena_broker::access::{AclResource, RequestedApi};
+use milena_cluster::balance::ledger;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
-use super::header::node_path;
+use super::header::{BALANCE, node_path};
 use super::reassignment_forms::{read_throttle, throttle_field};
 use crate::console::topics::header::partition_link;
 use crate::console::ui::format::{count, number};
@@ -47,7 +49,7 @@ fn form<'a>(
     let form = Form::new("drain", &format!("Drain node {node}"), &path, input)
         .text(
             "Each replica stays until its replacement is in sync, so clients can keep producing \
-             and consuming. You can stop the reassignment and revert it.",
+             and consuming. You can stop the drain at any time.",
         )
         .field(throttle_field())
         .danger()
@@ -138,26 +140,32 @@ pub async fn submit(
 ) -> PageResult {
     context.check(ApiKey::AlterPartitionReassignments, ALTER_CLUSTER)?;
     let node = NodeId(id);
-    Ok(match start(&context, &jobs, node, &input) {
-        Ok(()) => redirect(&node_path(node)),
+    Ok(match start(&context, &jobs, node, &input).await {
+        Ok(progress_page) => redirect(&progress_page),
         Err(error) => form(&context, node, input.has("fewer"), &input.rejected(error))
             .respond(&context, drain_page(node)),
     })
 }
 
-fn start(
+/// Returns the path of the page that shows the progress.
+async fn start(
     context: &HttpRequestContext,
     jobs: &Arc<Migrations>,
     node: NodeId,
     input: &FormInput,
-) -> Result<(), FormError> {
+) -> Result<String, FormError> {
     let limit = read_throttle(context, input)?;
     let wanted = migration(node, input.has("fewer"));
     let cluster = ClusterSnapshot::of(&context.broker.metadata.image_owned());
     let checked = wanted.check(&cluster, &cluster.plan(&wanted.goal, |_| false));
     checked.map_err(|why| Failure::unprocessable(context.visibility().redact(&why)))?;
+    if ledger::is_available(&context.broker.metadata.image_owned()) {
+        let drain = Drain { may_shrink: wanted.may_shrink, throttle: limit, ..Drain::default() };
+        context.command_balancer(BalanceCommand::Drain { broker: node.0, drain }).await?;
+        return Ok(BALANCE.to_owned());
+    }
     let title = format!("Drain node {node}");
     let job = NewMigration { title, drained: Some(node), wanted, is_way_back: false, limit };
     jobs.start(context, job).map_err(Failure::unprocessable)?;
-    Ok(())
+    Ok(node_path(node))
 }

@@ -15,15 +15,22 @@ pub const ALTER_CONFIGS: (AclOperation, AclResource<'static>) =
 pub const METRICS: &str = "/console/cluster";
 pub const DISKS: &str = "/console/cluster/disks";
 pub const REPAIRS: &str = "/console/cluster/repairs";
+pub const BALANCE: &str = "/console/cluster/balance";
 pub const REASSIGNMENTS: &str = "/console/moves";
 
 /// Returns the cluster page with the tab whose path is `current`.
 pub fn cluster_page(current: &str) -> Page {
-    [("Metrics", METRICS), ("Disks", DISKS), ("Repairs", REPAIRS), ("Reassignments", REASSIGNMENTS)]
-        .into_iter()
-        .fold(Page::new(Section::Cluster, "Cluster"), |page, (name, path)| {
-            page.tab(name, path, path == current)
-        })
+    [
+        ("Metrics", METRICS),
+        ("Disks", DISKS),
+        ("Repairs", REPAIRS),
+        ("Balance", BALANCE),
+        ("Reassignments", REASSIGNMENTS),
+    ]
+    .into_iter()
+    .fold(Page::new(Section::Cluster, "Cluster"), |page, (name, path)| {
+        page.tab(name, path, path == current)
+    })
 }
 
 /// Returns the path of a node's page.

@@ -1,5 +1,6 @@
 //! The pages about the cluster as a whole, and about its nodes.
 
+pub mod balance;
 pub mod disks;
 pub mod drain;
 pub mod header;

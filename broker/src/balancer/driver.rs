@@ -1,0 +1,123 @@
+//! Carries out the balancer's steps while this node is the active controller.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::balance::ledger::{self, BalanceOrders};
+use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason};
+use milena_cluster::configs::{BalanceMode, broker_keys};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::error_code::ErrorCode;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::observer::broker_states;
+use super::removal;
+use crate::broker::Broker;
+use crate::status::balance::plan_round;
+
+/// The pause after a round that changed something, one that waits for moves or brokers, and one
+/// that found nothing to do.
+const SHORT_PAUSE: Duration = Duration::from_millis(200);
+const WAITING_PAUSE: Duration = Duration::from_secs(1);
+const IDLE_PAUSE: Duration = Duration::from_secs(30);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(600);
+/// Each round is followed by a pause of at least this many times its duration.
+const REST_FACTOR: u32 = 3;
+
+/// Runs until the controller stops.
+pub async fn drive(broker: Arc<Broker>) {
+    let controller = &broker.controllers.local;
+    let mode =
+        |image: &MetadataImage| broker.resolver(image).broker(broker_keys::MILENA_BALANCE_MODE);
+    let triggers =
+        |image: &MetadataImage| (BalanceOrders::of(image), mode(image), broker_states(image));
+    let (mut quorum, mut watch) = (controller.watch(), BalanceWatch::default());
+    let mut pruned_at = Instant::now();
+    broker.metadata.until(ledger::is_available).await;
+    loop {
+        if !controller.is_active() {
+            watch = BalanceWatch::default();
+        }
+        if quorum.wait_for(|view| view.is_leading).await.is_err() {
+            return;
+        }
+        let seen = triggers(&broker.metadata.image());
+        let (orders, mode, brokers) = &seen;
+        let mut pause = PRUNE_INTERVAL;
+        if orders.has_work() || (*mode == BalanceMode::On && brokers.len() > 1) {
+            let began_at = Instant::now();
+            pause = run_round(&broker, &mut watch).await;
+            sleep((began_at.elapsed() * REST_FACTOR).min(IDLE_PAUSE)).await;
+        }
+        if pruned_at.elapsed() >= PRUNE_INTERVAL {
+            pruned_at = Instant::now();
+            // If this fails, the next active controller prunes.
+            let _ = controller.call(|controller, now| controller.prune_balance_ledger(now)).await;
+        }
+        let _ = timeout(pause, broker.metadata.until(|image| triggers(image) != seen)).await;
+    }
+}
+
+/// Plans and applies one step, and returns the pause before the next.
+async fn run_round(broker: &Broker, watch: &mut BalanceWatch) -> Duration {
+    let Some(planned) = plan_round(broker, std::mem::take(watch), false).await else {
+        return IDLE_PAUSE;
+    };
+    *watch = planned.watch;
+    let (hold, step) = (planned.round.hold, planned.round.step);
+    if step.is_empty() {
+        return match hold {
+            _ if step.orders.has_work() => WAITING_PAUSE,
+            Some(BalanceHold::Settling(wait)) => wait.min(IDLE_PAUSE),
+            Some(BalanceHold::BrokersAway(_) | BalanceHold::OtherReassignments(_)) => {
+                2 * WAITING_PAUSE
+            }
+            _ => IDLE_PAUSE,
+        };
+    }
+    match apply(broker, step).await {
+        Ok(true) => SHORT_PAUSE,
+        Ok(false) => WAITING_PAUSE,
+        Err(error) => {
+            tracing::debug!(%error, "a step of the balancer failed; it plans again");
+            WAITING_PAUSE
+        }
+    }
+}
+
+/// Returns whether any move has started.
+async fn apply(broker: &Broker, step: BalanceStep) -> Result<bool, ErrorCode> {
+    let controller = &broker.controllers.local;
+    let is_removed = |id: &_| step.orders.drains.get(id).is_some_and(|drain| drain.removes);
+    let removed: Vec<_> = step.drained.iter().copied().filter(is_removed).collect();
+    let (cancel, has_ended) =
+        (step.cancel.clone(), step.orders.run.is_some() && step.run.is_none());
+    let started =
+        controller.call(|controller, now| controller.apply_balance_step(step, now)).await?;
+    for partition in cancel {
+        let image = broker.metadata.image();
+        let now = image.topic(&partition.topic).and_then(|it| it.partition(partition.partition));
+        if now.is_some_and(|it| !it.is_reassigning()) {
+            tracing::warn!(%partition, "cancelled a move that made no progress");
+        }
+    }
+    let mut by_reason: BTreeMap<MoveReason, (usize, u64)> = BTreeMap::new();
+    for step in &started {
+        let (partition, reason) = (&step.id, step.reason.name());
+        tracing::debug!(%partition, from = ?step.before, to = ?step.after, reason, "moving");
+        let (partitions, bytes) = by_reason.entry(step.reason).or_default();
+        (*partitions, *bytes) = (*partitions + 1, *bytes + step.copied_bytes());
+    }
+    for (reason, (partitions, bytes)) in &by_reason {
+        tracing::info!(partitions, bytes, reason = reason.name(), "the balancer starts moves");
+    }
+    if has_ended || by_reason.contains_key(&MoveReason::Leaders) {
+        // Elects the new preferred leaders now, rather than at the next check.
+        controller.call(|controller, _| controller.run_maintenance()).await?;
+    }
+    for node in removed {
+        removal::remove(broker, node).await?;
+    }
+    Ok(!started.is_empty())
+}

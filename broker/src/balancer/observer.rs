@@ -1,0 +1,100 @@
+//! The balancer's tasks that change nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_admin::balance::BalanceAdvice;
+use milena_cluster::balance::BalanceWatch;
+use milena_cluster::configs::{BalanceMode, broker_keys};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
+use milena_protocol::partition::TopicIdPartition;
+use tokio::time::{Instant, sleep};
+
+use crate::broker::Broker;
+use crate::status::balance::plan_round;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+/// The number of samples that a rate averages.
+const SAMPLES: u32 = 15;
+
+/// The part of the metadata that the watch depends on.
+pub(super) fn broker_states(image: &MetadataImage) -> Vec<(NodeId, BrokerEpoch, bool)> {
+    image.brokers().map(|broker| (broker.id, broker.epoch, broker.is_active())).collect()
+}
+
+/// Keeps this node's watch up to date. `is_new` says that the node has never run before.
+pub async fn watch_brokers(broker: Arc<Broker>, is_new: bool) {
+    let state = &broker.balancer;
+    if !is_new {
+        *state.watch.lock() = BalanceWatch::after_restart(state.clock.now());
+    }
+    loop {
+        let seen = {
+            let mut watch = state.watch.lock();
+            let image = broker.metadata.image();
+            watch.observe(&image, state.clock.now());
+            broker_states(&image)
+        };
+        broker.metadata.until(|image| broker_states(image) != seen).await;
+    }
+}
+
+/// The moving average of what one replica writes.
+#[derive(Clone, Copy)]
+struct WriteRate {
+    end_offset: Offset,
+    bytes_per_second: f64,
+    samples: u32,
+}
+
+/// Measures this broker's replicas once a minute. The broker with the lowest id also plans.
+pub async fn measure_and_advise(broker: Arc<Broker>) {
+    let (mut rates, mut sampled_at) = (BTreeMap::new(), Instant::now());
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let image = broker.metadata.image_owned();
+        let mode = broker.resolver(&image).broker(broker_keys::MILENA_BALANCE_MODE);
+        let is_needed = mode != BalanceMode::Off && image.brokers().len() > 1;
+        let seconds = std::mem::replace(&mut sampled_at, Instant::now()).elapsed().as_secs_f64();
+        rates = if is_needed { sample(&broker, &image, &rates, seconds) } else { BTreeMap::new() };
+        let measured = rates.iter().filter(|(_, rate)| rate.samples == SAMPLES);
+        let measured = measured.map(|(key, rate)| (*key, rate.bytes_per_second as u64)).collect();
+        *broker.balancer.rates.lock() = measured;
+        let first = image.brokers().find(|it| it.is_active()).map(|it| it.id);
+        let mut advice = BalanceAdvice::default();
+        if is_needed
+            && first == Some(broker.node_id)
+            && let Some(planned) = plan_round(&broker, BalanceWatch::default(), false).await
+        {
+            advice = BalanceAdvice::of(&planned.round, planned.copy_rate);
+        }
+        *broker.balancer.advice.lock() = advice;
+    }
+}
+
+fn sample(
+    broker: &Broker,
+    image: &MetadataImage,
+    earlier: &BTreeMap<TopicIdPartition, WriteRate>,
+    seconds: f64,
+) -> BTreeMap<TopicIdPartition, WriteRate> {
+    let rates = broker.replicas.all().into_iter().filter_map(|partition| {
+        // A replica that catches up writes faster than the producers do.
+        let known = image.partition(partition.topic_id(), partition.index())?;
+        known.isr.contains(&broker.node_id).then_some(())?;
+        let (key, offsets) = (partition.key(), partition.reader().offsets());
+        let end_offset = offsets.log_end_offset;
+        let mut rate = WriteRate { end_offset, bytes_per_second: 0.0, samples: 0 };
+        if let Some(before) = earlier.get(&key) {
+            let from = before.end_offset.max(offsets.log_start_offset);
+            let latest = partition.reader().bytes_between(from, end_offset) as f64 / seconds;
+            rate.samples = (before.samples + 1).min(SAMPLES);
+            let change = (latest - before.bytes_per_second) / f64::from(rate.samples);
+            rate.bytes_per_second = before.bytes_per_second + change;
+        }
+        Some((key, rate))
+    });
+    rates.collect()
+}

@@ -1,0 +1,243 @@
+//! What the balancer keeps in the metadata: config records of a resource type of its own, which no
+//! API exposes. They exist from `milena.version` 3 on.
+//!
+//! | Resource | Key | Value |
+//! | --- | --- | --- |
+//! | `cluster` | `run` | A [`BalanceRun`] in JSON, while the cluster is being balanced |
+//! | `cluster` | A broker id | A [`Drain`] in JSON |
+//! | A topic id | `pinned` | `true` if an operator has assigned the topic's replicas |
+//! | A topic id | A partition index | The partition's last [`StartedMove`] in JSON, for an hour |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::configs::{ConfigResolver, broker_keys};
+use crate::metadata::image::{ConfigResource, MetadataImage, OWN_FORMATS_LEVEL, PartitionImage};
+
+/// The resource type. Kafka's are powers of two.
+const KIND: i8 = 101;
+const CLUSTER: &str = "cluster";
+const RUN: &str = "run";
+const PINNED: &str = "pinned";
+/// How long after the start of a move the partition rests.
+const REST: Duration = Duration::from_secs(3600);
+
+/// Why the cluster is being balanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BalanceRun {
+    /// It became uneven while `milena.balance.mode` was `on`.
+    Automatic,
+    /// An operator has requested it.
+    Requested,
+}
+
+/// An operator's request to empty a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drain {
+    /// Whether a partition may lose the replica if no other broker can take it.
+    pub may_shrink: bool,
+    /// The most that all moves together copy, in bytes per second.
+    pub throttle: Option<i64>,
+    /// Whether the node is removed from the cluster once it is empty.
+    pub removes: bool,
+    /// Whether the broker has been emptied. It still receives no replicas from the balancer.
+    pub is_complete: bool,
+}
+
+/// A reassignment that the balancer has started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartedMove {
+    /// The broker ids, sorted.
+    target: Vec<i32>,
+    /// Milliseconds since 1970.
+    started_at: i64,
+}
+
+impl StartedMove {
+    #[must_use]
+    pub fn new(target: &[NodeId], now: Timestamp) -> Self {
+        Self { target: sorted_ids(target.iter().copied()), started_at: now.0 }
+    }
+
+    /// Whether the partition has or is getting these replicas: nobody has cancelled or replaced it.
+    #[must_use]
+    pub fn stands(&self, partition: &PartitionImage) -> bool {
+        self.target == sorted_ids(partition.target_replicas())
+    }
+
+    #[must_use]
+    pub fn is_in_progress(&self, partition: &PartitionImage) -> bool {
+        partition.is_reassigning() && self.stands(partition)
+    }
+
+    #[must_use]
+    pub fn is_recent(&self, now: Timestamp) -> bool {
+        u128::from(now.0.abs_diff(self.started_at)) < REST.as_millis()
+    }
+}
+
+fn sorted_ids(nodes: impl Iterator<Item = NodeId>) -> Vec<i32> {
+    let mut ids: Vec<i32> = nodes.map(|node| node.0).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// What operators and the balancer have decided for the cluster as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BalanceOrders {
+    pub run: Option<BalanceRun>,
+    pub drains: BTreeMap<NodeId, Drain>,
+}
+
+impl BalanceOrders {
+    #[must_use]
+    pub fn of(image: &MetadataImage) -> Self {
+        let mut orders = Self::default();
+        for (key, value) in entries(image, CLUSTER) {
+            match key.parse() {
+                Ok(id) => {
+                    orders.drains.extend(serde_json::from_str(value).map(|it| (NodeId(id), it)))
+                }
+                Err(_) if key == RUN => orders.run = serde_json::from_str(value).ok(),
+                Err(_) => {}
+            }
+        }
+        orders
+    }
+
+    /// Whether a run or a drain is unfinished.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        self.run.is_some() || self.drains.values().any(|drain| !drain.is_complete)
+    }
+}
+
+/// The entries of one topic.
+#[derive(Debug, Default)]
+pub struct TopicLedger {
+    pub is_pinned: bool,
+    pub moves: BTreeMap<PartitionIndex, StartedMove>,
+}
+
+impl TopicLedger {
+    #[must_use]
+    pub fn of(image: &MetadataImage, topic_id: Uuid) -> Self {
+        let mut ledger = Self::default();
+        for (key, value) in entries(image, &topic_id.to_string()) {
+            ledger.is_pinned |= key == PINNED;
+            let index = key.parse().ok().map(PartitionIndex);
+            ledger.moves.extend(index.zip(serde_json::from_str(value).ok()));
+        }
+        ledger
+    }
+}
+
+fn entries<'a>(
+    image: &'a MetadataImage,
+    name: &str,
+) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+    let entries = image.config(&ConfigResource { kind: KIND, name: name.into() });
+    entries.into_iter().flat_map(|it| it.iter()).map(|(key, value)| (key.as_str(), value.as_str()))
+}
+
+/// Whether all nodes understand the ledger.
+#[must_use]
+pub fn is_available(image: &MetadataImage) -> bool {
+    image.milena_version() >= OWN_FORMATS_LEVEL
+}
+
+/// Whether an operator has assigned the topic's replicas.
+#[must_use]
+pub fn is_pinned(image: &MetadataImage, topic_id: Uuid) -> bool {
+    image.config_entry(KIND, &topic_id.to_string(), PINNED).is_some()
+}
+
+/// Whether the partition's reassignment in progress is the balancer's.
+#[must_use]
+pub fn is_own_move(image: &MetadataImage, topic_id: Uuid, index: PartitionIndex) -> bool {
+    let partition = image.partition(topic_id, index).filter(|it| it.is_reassigning());
+    partition.is_some_and(|partition| {
+        let entry = image.config_entry(KIND, &topic_id.to_string(), &index.to_string());
+        let started = entry.and_then(|json| serde_json::from_str::<StartedMove>(json).ok());
+        started.is_some_and(|started| started.stands(partition))
+    })
+}
+
+/// The rate at which one broker may copy the balancer's new replicas, in bytes per second.
+#[must_use]
+pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
+    let image = resolver.image;
+    let drains = BalanceOrders::of(image).drains.into_values().filter(|it| !it.is_complete);
+    let Some(throttle) = drains.filter_map(|drain| drain.throttle).min() else {
+        return resolver.broker(broker_keys::MILENA_BALANCE_THROTTLE_BYTES_PER_SECOND);
+    };
+    // The receivers share it, so that it also holds for a broker that sends to all of them.
+    let adding = image.reassignments().flat_map(|(_, _, partition)| &partition.adding_replicas);
+    (throttle / adding.collect::<BTreeSet<_>>().len().max(1) as i64).max(1)
+}
+
+/// The record that starts or ends a run.
+#[must_use]
+pub fn run_record(run: Option<BalanceRun>) -> MetadataRecord {
+    record(CLUSTER, RUN, run)
+}
+
+/// The record that changes or forgets a broker's drain.
+#[must_use]
+pub fn drain_record(broker: NodeId, drain: Option<Drain>) -> MetadataRecord {
+    record(CLUSTER, &broker.to_string(), drain)
+}
+
+/// The record that pins or unpins a topic.
+#[must_use]
+pub fn pin_record(topic_id: Uuid, is_pinned: bool) -> MetadataRecord {
+    record(&topic_id.to_string(), PINNED, is_pinned.then_some(true))
+}
+
+/// The record that pins a topic because an operator assigns its replicas, if one is needed.
+#[must_use]
+pub fn assignment_record(image: &MetadataImage, topic_id: Uuid) -> Option<MetadataRecord> {
+    (is_available(image) && !is_pinned(image, topic_id)).then(|| pin_record(topic_id, true))
+}
+
+/// The record that marks a reassignment as the balancer's.
+#[must_use]
+pub fn move_record(topic_id: Uuid, index: PartitionIndex, started: &StartedMove) -> MetadataRecord {
+    record(&topic_id.to_string(), &index.to_string(), Some(started))
+}
+
+/// The records that forget deleted topics, and the finished moves for which `is_kept` is false.
+pub fn pruning_records(
+    image: &MetadataImage,
+    is_kept: impl Fn(&StartedMove) -> bool,
+) -> impl Iterator<Item = MetadataRecord> {
+    let topics: BTreeMap<String, _> = image.topics().map(|it| (it.id().to_string(), it)).collect();
+    let own = image.configs().filter(|(it, _)| it.kind == KIND && it.name != CLUSTER);
+    let entries = own.flat_map(|(it, entries)| entries.iter().map(move |entry| (&it.name, entry)));
+    let obsolete = entries.filter(move |(name, (key, value))| {
+        let Some(topic) = topics.get(name.as_str()) else { return true };
+        let partition = key.parse().ok().and_then(|index| topic.partition(PartitionIndex(index)));
+        let started = serde_json::from_str::<StartedMove>(value).ok();
+        partition
+            .zip(started)
+            .is_some_and(|(it, started)| !started.is_in_progress(it) && !is_kept(&started))
+    });
+    obsolete.map(|(name, (key, _))| record(name, key, None::<bool>))
+}
+
+fn record(resource: &str, key: &str, value: Option<impl Serialize>) -> MetadataRecord {
+    let json = value.map(|it| serde_json::to_string(&it).expect("the ledger has no map keys"));
+    MetadataRecord::Config(ConfigRecord {
+        resource_type: KIND,
+        resource_name: resource.into(),
+        name: key.into(),
+        value: json.map(Text::from),
+    })
+}

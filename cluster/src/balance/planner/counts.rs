@@ -1,0 +1,77 @@
+//! Evens out the number of replicas, from the broker with the most to the one with the fewest.
+//!
+//! It picks partitions whose sizes even out the disks at the same time, so that few swaps have to
+//! follow, and prefers topics of which the source has more than the target.
+
+use super::layout::{Layout, Metric, Tolerance};
+use crate::balance::model::MoveReason;
+
+const GOAL: MoveReason = MoveReason::ReplicaCount;
+/// The number of partitions from which each move is chosen.
+const SAMPLE: usize = 64;
+/// Below this mean size, in bytes, sizes hardly influence the choice.
+const NEGLIGIBLE_BYTES: f64 = 1e6;
+
+pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) {
+    let means = Means {
+        count: layout.mean(|broker| layout.replica_count(broker) as f64),
+        bytes: layout.mean(|broker| layout.load(broker, Metric::Bytes)),
+    };
+    let gap = tolerance.count_gap(means.count);
+    let mut brokers = layout.open.clone();
+    // A broker that could not give may be able to after others have moved.
+    let mut has_moved = true;
+    while std::mem::take(&mut has_moved) {
+        let mut is_stuck = vec![false; layout.brokers.len()];
+        let mut has_failed = vec![is_stuck.clone(); layout.brokers.len()];
+        loop {
+            brokers.sort_by_key(|broker| layout.replica_count(*broker));
+            let Some(from) = brokers.iter().copied().rfind(|it| !is_stuck[*it]) else { break };
+            let fewer = layout.replica_count(from).saturating_sub(gap);
+            let targets = brokers.partition_point(|it| layout.replica_count(*it) < fewer);
+            is_stuck[from] = brokers[..targets].iter().all(|to| {
+                let has_failed = &mut has_failed[from][*to];
+                *has_failed = *has_failed || !means.give(layout, (from, *to));
+                *has_failed
+            });
+            has_moved |= !is_stuck[from];
+        }
+    }
+    if let [fewest, .., most] = brokers[..]
+        && layout.replica_count(most) - layout.replica_count(fewest)
+            > Tolerance::Loose.count_gap(means.count)
+    {
+        layout.block_pair(GOAL, (most, fewest));
+    }
+}
+
+/// What the open brokers hold on average.
+struct Means {
+    count: f64,
+    bytes: f64,
+}
+
+impl Means {
+    /// Moves one replica, if any may move.
+    fn give(&self, layout: &mut Layout<'_>, (from, to): (usize, usize)) -> bool {
+        let sample = layout.sample((from, to), GOAL, SAMPLE);
+        let surplus_per_replica = |broker: usize, sign: f64| {
+            let fair = self.bytes * layout.weight(broker, Metric::Bytes);
+            let count = sign * (layout.replica_count(broker) as f64 - self.count);
+            sign * (layout.load(broker, Metric::Bytes) - fair) / count.max(1.0)
+        };
+        let ideal = f64::midpoint(surplus_per_replica(from, 1.0), surplus_per_replica(to, -1.0));
+        let typical = (self.bytes / self.count).max(NEGLIGIBLE_BYTES);
+        let cost = |partition: usize| {
+            let misfit = (layout.value(partition, Metric::Bytes) - ideal).abs() / typical;
+            let skew = layout.topic_count(partition, from) - layout.topic_count(partition, to);
+            // A replica that is copied anyway can go elsewhere for free.
+            let is_copied = !layout.is_new(partition, from);
+            misfit - f64::from(skew.clamp(-4, 4)) / 2.0 + 4.0 * f64::from(u8::from(is_copied))
+        };
+        let costs = sample.into_iter().map(|partition| (cost(partition), partition));
+        let Some((_, best)) = costs.min_by(|a, b| a.0.total_cmp(&b.0)) else { return false };
+        layout.shift(best, (from, Some(to)), GOAL);
+        true
+    }
+}

@@ -1,0 +1,195 @@
+//! Builds the planner's model from the metadata and from what brokers report.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::ledger::{BalanceOrders, StartedMove, TopicLedger};
+use super::model::{
+    BrokerModel, BrokerRole, BrokerTotals, ClusterModel, DiskSpace, Mobility, PartitionModel,
+};
+use super::watch::BalanceWatch;
+use crate::configs::{ConfigResolver, broker_keys};
+use crate::metadata::image::{PartitionImage, TopicImage};
+use crate::time::ClockReading;
+
+/// Traffic is balanced once the rates of this fraction of the partitions are known.
+const MEASURED_FRACTION: f64 = 0.9;
+
+/// A broker's report of its disks and replicas.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrokerLoad {
+    /// The size of its online volumes in bytes; 0 if unknown.
+    pub total_bytes: u64,
+    pub free_bytes: u64,
+    /// By topic and partition.
+    pub replicas: BTreeMap<String, BTreeMap<i32, ReplicaLoad>>,
+}
+
+/// The size of a replica's local log in bytes, and the bytes per second that it has written in the
+/// last 15 minutes, if it has been in sync for that long.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct ReplicaLoad(pub u64, pub Option<u64>);
+
+/// Everything that a round of the balancer depends on, except its [`BalanceWatch`].
+#[derive(Clone, Copy, Debug)]
+pub struct BalanceInput<'a> {
+    pub resolver: ConfigResolver<'a>,
+    /// The reports of the brokers that responded.
+    pub loads: &'a BTreeMap<NodeId, BrokerLoad>,
+    pub now: ClockReading,
+}
+
+/// A reassignment in progress.
+#[derive(Debug)]
+pub(super) struct MoveInProgress<'a> {
+    pub(super) id: TopicPartition,
+    pub(super) key: TopicIdPartition,
+    pub(super) partition: &'a PartitionImage,
+    /// The size of a complete replica.
+    pub(super) bytes: u64,
+    /// The bytes that the new replicas have so far.
+    pub(super) copied: u64,
+    pub(super) is_own: bool,
+}
+
+/// The state of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct Survey<'a> {
+    pub(super) partitions: Vec<PartitionModel>,
+    pub(super) moving: Vec<MoveInProgress<'a>>,
+    /// What each broker holds, without the replicas that it is still copying.
+    pub(super) totals: BTreeMap<NodeId, BrokerTotals>,
+    /// The bytes that each broker has still to copy.
+    pub(super) arriving: BTreeMap<NodeId, u64>,
+    leaving: BTreeMap<NodeId, u64>,
+    /// The number of partitions whose rate is known.
+    measured: usize,
+    pub(super) pinned_topics: Vec<String>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(input: &BalanceInput<'a>) -> Self {
+        let image = input.resolver.image;
+        let mut survey = Self::default();
+        survey.totals.extend(image.brokers().map(|broker| (broker.id, BrokerTotals::default())));
+        for topic in image.topics() {
+            let ledger = TopicLedger::of(image, topic.id());
+            survey.pinned_topics.extend(ledger.is_pinned.then(|| topic.name().to_string()));
+            for (index, partition) in topic.partitions() {
+                survey.add(input, (topic, index, partition), &ledger);
+            }
+        }
+        survey
+    }
+
+    fn add(
+        &mut self,
+        input: &BalanceInput<'_>,
+        (topic, index, partition): (&TopicImage, PartitionIndex, &'a PartitionImage),
+        ledger: &TopicLedger,
+    ) {
+        let load_on = |broker: &NodeId| {
+            input.loads.get(broker)?.replicas.get(topic.name().as_str())?.get(&index.0).copied()
+        };
+        let in_sync = || partition.isr.iter().filter_map(load_on);
+        let bytes = in_sync().map(|load| load.0).max().unwrap_or(0);
+        let measured = in_sync().filter_map(|load| load.1).max();
+        self.measured += usize::from(measured.is_some());
+        let (rate, mut copied) = (measured.unwrap_or(0), 0);
+        for (slot, broker) in partition.replicas.iter().enumerate() {
+            let totals = self.totals.entry(*broker).or_default();
+            if partition.adding_replicas.contains(broker) {
+                let size = load_on(broker).map_or(0, |load| load.0);
+                *self.arriving.entry(*broker).or_default() += bytes.saturating_sub(size);
+                copied += size;
+                continue;
+            }
+            totals.replicas += 1;
+            totals.leaders += usize::from(match partition.is_reassigning() {
+                true => *broker == partition.leader,
+                false => slot == 0,
+            });
+            totals.bytes += bytes;
+            totals.rate += rate;
+            if partition.removing_replicas.contains(broker) {
+                *self.leaving.entry(*broker).or_default() += bytes;
+            }
+        }
+        let (id, topic_id) = (TopicPartition::new(topic.name().clone(), index), topic.id());
+        let last = ledger.moves.get(&index);
+        if partition.is_reassigning() {
+            let is_own = last.is_some_and(|started| started.stands(partition));
+            let (id, key) = (id.clone(), TopicIdPartition::new(topic_id, index));
+            self.moving.push(MoveInProgress { id, key, partition, bytes, copied, is_own });
+        }
+        let recent = last.filter(|started| started.is_recent(input.now.wall));
+        let mobility = mobility(partition, ledger.is_pinned, recent);
+        let replicas = partition.target_replicas().collect();
+        self.partitions.push(PartitionModel { id, topic_id, replicas, bytes, rate, mobility });
+    }
+
+    /// Whether a broker has a replica, or is getting one.
+    pub(super) fn is_used(&self, broker: NodeId) -> bool {
+        self.arriving.contains_key(&broker)
+            || self.totals.get(&broker).is_some_and(|totals| totals.replicas > 0)
+    }
+
+    /// Moves the partitions into a model.
+    pub(super) fn take_model(
+        &mut self,
+        input: &BalanceInput<'_>,
+        orders: &BalanceOrders,
+        watch: &BalanceWatch,
+    ) -> ClusterModel {
+        let (resolver, image) = (&input.resolver, input.resolver.image);
+        let dead_after = resolver.broker(broker_keys::MILENA_BALANCE_DEAD_BROKER_MS);
+        let brokers = self.totals.keys().map(|id| {
+            let registered = image.broker(*id);
+            let is_active = registered.is_some_and(|broker| broker.is_active());
+            let role = match (orders.drains.get(id), registered) {
+                (Some(drain), _) if !drain.is_complete => {
+                    BrokerRole::Draining { may_shrink: drain.may_shrink, is_active }
+                }
+                (None, Some(broker)) if is_active && broker.takes_new_replicas() => {
+                    BrokerRole::Open
+                }
+                _ if is_active => BrokerRole::Closed,
+                (_, Some(_)) if watch.absent_for(*id, input.now.instant) < dead_after => {
+                    BrokerRole::Absent
+                }
+                _ => BrokerRole::Dead,
+            };
+            let load = input.loads.get(id).filter(|load| load.total_bytes > 0);
+            let disk = load.map(|load| DiskSpace {
+                total: load.total_bytes,
+                used: load.total_bytes.saturating_sub(load.free_bytes)
+                    + self.arriving.get(id).unwrap_or(&0),
+                leaving: self.leaving.get(id).copied().unwrap_or(0),
+            });
+            BrokerModel { id: *id, rack: registered.and_then(|it| it.rack.clone()), role, disk }
+        });
+        let percent = resolver.broker(broker_keys::MILENA_BALANCE_DISK_LIMIT_PERCENT);
+        ClusterModel {
+            brokers: brokers.collect(),
+            disk_limit: f64::from(percent) / 100.0,
+            has_rates: self.measured as f64 >= MEASURED_FRACTION * self.partitions.len() as f64,
+            partitions: std::mem::take(&mut self.partitions),
+        }
+    }
+}
+
+fn mobility(partition: &PartitionImage, is_pinned: bool, recent: Option<&StartedMove>) -> Mobility {
+    match recent {
+        _ if partition.is_reassigning() => Mobility::Moving,
+        _ if partition.leader == NodeId::NONE => Mobility::Leaderless,
+        _ if is_pinned => Mobility::Pinned,
+        _ if partition.isr.len() < partition.replicas.len() => Mobility::Degraded,
+        Some(started) if started.stands(partition) => Mobility::Resting,
+        Some(_) => Mobility::Cancelled,
+        None => Mobility::Free,
+    }
+}

@@ -1,0 +1,57 @@
+//! Simulates the balancer with a real controller, through the life of a cluster: it grows, carries
+//! a day of noisy load, is restarted, loses a broker and drains another.
+//!
+//! A seed determines the whole run: `BALANCE_SEEDS=N` runs that many, `BALANCE_SEED=S` shows one.
+
+mod life;
+mod planner;
+mod world;
+
+use crate::simulation::{self, Outcome, quietly};
+use world::{PlantedBug, World};
+
+/// The number of seeds in a long run.
+const SEEDS: u64 = 40;
+
+fn run(bug: Option<PlantedBug>) -> impl Fn(u64, bool) -> Outcome {
+    move |seed, is_traced| {
+        let mut world = World::new(seed, bug, is_traced);
+        let lived = || {
+            life::live(&mut world);
+            Ok(())
+        };
+        let violation = quietly(lived).err();
+        (world.report, violation)
+    }
+}
+
+#[test]
+fn a_cluster_balances_and_heals_itself_and_then_stays_still() {
+    simulation::holds(
+        "BALANCE",
+        SEEDS,
+        run(None),
+        &["controller replaced", "large outage", "move"],
+    );
+}
+
+#[test]
+fn new_topics_start_on_the_emptiest_broker() {
+    let mut world = World::new(0, None, false);
+    let brokers = [(); 5].map(|()| world.join(1 << 40));
+    (0..20).for_each(|number| world.create_topic(&format!("topic-{number}"), 1, 1));
+    let count = |id| world.each_partition().filter(|(_, it)| it.replicas == [id]).count();
+    assert_eq!(brokers.map(count), [4; 5]);
+}
+
+#[test]
+fn a_seed_gives_the_same_run_again() {
+    simulation::repeats(run(None));
+}
+
+#[test]
+fn planted_bugs_are_found() {
+    let found = PlantedBug::ALL
+        .map(|bug| simulation::finds("BALANCE", &format!("{bug:?}"), run(Some(bug))));
+    assert!(found.iter().all(|found| *found), "a planted bug was not found");
+}

@@ -1,0 +1,180 @@
+//! The balancer: each broker before and after, the planned moves, and what blocks a goal.
+
+use maud::{Markup, html};
+use milena_admin::balance::{BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
+use milena_admin::format::duration::format_seconds;
+use milena_protocol::ids::NodeId;
+
+use super::header::{BALANCE, REASSIGNMENTS, cluster_page, node_link};
+use crate::console::topics::header::partition_link;
+use crate::console::ui::format::{NONE, byte_rate, number, size};
+use crate::console::ui::{
+    ButtonStyle, Form, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, badge,
+    empty_state, redirect, section, stats, user_text,
+};
+use crate::context::error::Failure;
+use crate::context::permissions::ALTER_CLUSTER;
+use crate::context::request_context::HttpRequestContext;
+
+/// Shows the plan.
+pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+    let report = context.balance_report(BALANCE).await?;
+    let mut page = cluster_page(BALANCE).command("milena cluster balance --dry-run").live();
+    if report.is_running {
+        let text = "Moves in progress are cancelled. Completed moves stay.";
+        page = page.action(action(&context, ("stop", ""), "Stop balancing", text, "balance stop"));
+    } else if report.planned_moves > 0 {
+        let text = "Each replica stays until its replacement is in sync, so clients keep running.";
+        page = page.action(action(&context, ("start", ""), "Balance now", text, "balance"));
+    }
+    let content = html! {
+        (alerts(&report))
+        (summary(&report))
+        (section("Brokers", &html! {}, &brokers(&context, &query.prefixed("brokers."), &report)))
+        (section("Planned moves", &html! {}, &moves(&query, &report)))
+        @if !report.pinned_topics.is_empty() {
+            (section("Pinned topics", &html! {}, &pins(&context, &query.prefixed("pins."), &report)))
+        }
+    };
+    Ok(page.render(&context, &content))
+}
+
+/// Renders a button whose dialog sends a command about a subject to the balancer.
+fn action(
+    context: &HttpRequestContext,
+    (name, subject): (&str, &str),
+    label: &str,
+    text: &str,
+    command: &str,
+) -> Markup {
+    let input = FormInput::default();
+    let style = if subject.is_empty() { ButtonStyle::Primary } else { ButtonStyle::Small };
+    Form::new(&format!("{name}-{subject}"), label, BALANCE, &input)
+        .text(text)
+        .hidden("command", name)
+        .hidden("subject", subject)
+        .command(&[&format!("milena cluster {command}")])
+        .done("The balancer has the command.")
+        .requires(context, ALTER_CLUSTER)
+        .dialog(label, style)
+}
+
+/// Sends a command to the balancer.
+pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
+    let subject = input.text("subject");
+    let command = match (input.text("command"), subject.parse()) {
+        ("start", _) => BalanceCommand::Start,
+        ("stop", _) => BalanceCommand::Stop,
+        ("unpin", _) => BalanceCommand::Pin { topic: subject.to_owned(), is_pinned: false },
+        ("cancel-drain", Ok(broker)) => BalanceCommand::CancelDrain { broker },
+        _ => return Err(Failure::unprocessable("the form is incomplete; reload the page").into()),
+    };
+    context.command_balancer(command).await?;
+    Ok(redirect(BALANCE))
+}
+
+fn alerts(report: &BalanceReport) -> Markup {
+    html! {
+        @if let Some(cause) = report.waiting_for.as_ref().filter(|_| report.planned_moves > 0) {
+            (alert(Tone::Info, "The balancer is waiting", &html! {
+                p { "It waits for " (user_text(cause)) "." }
+            }))
+        }
+        @if !report.blocked.is_empty() {
+            (alert(Tone::Warning, "Some goals cannot be reached", &html! {
+                @for blocked in &report.blocked { p { "Goal " (blocked.to_string()) "." } }
+            }))
+        }
+    }
+}
+
+fn summary(report: &BalanceReport) -> Markup {
+    let state = match (report.is_running, report.planned_moves) {
+        (true, _) => "Balancing",
+        (false, 0) if report.blocked.is_empty() => "Balanced",
+        (false, _) => "Uneven",
+    };
+    let has_bytes = report.remaining_bytes > 0;
+    let time = if has_bytes { format_seconds(report.remaining_seconds) } else { NONE.to_owned() };
+    stats(&[
+        Stat::new("State", state).note(format!("Mode: {}", report.mode)),
+        Stat::new("Planned moves", number(report.planned_moves)),
+        Stat::new("In progress", number(report.moves_in_progress)).link(REASSIGNMENTS),
+        Stat::new("To copy", size(report.remaining_bytes)),
+        Stat::new("Time left", time),
+    ])
+}
+
+fn change(broker: &BrokerBalance, cell: fn(&BrokerShare) -> String) -> Markup {
+    let (now, after) = (cell(&broker.now), cell(&broker.after));
+    html! { span.nowrap { (now) @if now != after { " → " strong { (after) } } } }
+}
+
+fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Markup {
+    Table::new("Brokers", query, report.brokers.iter().collect())
+        .wide("Broker")
+        .text("Rack")
+        .text("State")
+        .number("Replicas")
+        .number("Leaders")
+        .number("Size")
+        .number("Written")
+        .actions()
+        .render(|broker| {
+            let (id, state) = (broker.broker_id.to_string(), broker.state.as_str());
+            let tone = match state {
+                "active" => Tone::Good,
+                "down" | "dead" => Tone::Danger,
+                _ => Tone::Warning,
+            };
+            let rate = |share: &BrokerShare| {
+                share.bytes_per_second.map_or_else(|| NONE.to_owned(), |it| byte_rate(it as f64))
+            };
+            vec![
+                node_link(NodeId(broker.broker_id)),
+                html! { (user_text(broker.rack.as_deref().unwrap_or(NONE))) },
+                badge(tone, state),
+                change(broker, |share| number(share.replicas)),
+                change(broker, |share| number(share.leaders)),
+                change(broker, |share| size(share.bytes)),
+                change(broker, rate),
+                html! { @if matches!(state, "draining" | "drained") {
+                    (action(context, ("cancel-drain", &id), "Cancel drain",
+                        "The broker can receive replicas again.", &format!("drain {id} --cancel")))
+                } },
+            ]
+        })
+}
+
+fn moves(query: &TableQuery, report: &BalanceReport) -> Markup {
+    let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    Table::new("Planned moves", query, report.moves.iter().collect())
+        .search("Filter by topic", |step| vec![&step.topic_name])
+        .wide("Partition")
+        .text("Replicas now")
+        .text("Replicas afterwards")
+        .number("Copies")
+        .text("Reason")
+        .empty(empty_state("Nothing to move", "", &html! {}))
+        .render(|step| {
+            vec![
+                partition_link(&step.topic_name, step.partition_id),
+                html! { (ids(&step.from)) },
+                html! { (ids(&step.to)) },
+                html! { (size(step.bytes)) },
+                html! { (step.reason) },
+            ]
+        })
+}
+
+fn pins(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport) -> Markup {
+    let text = "The balancer may then move the topic's replicas and leaders.";
+    Table::new("Pinned topics", query, report.pinned_topics.iter().collect())
+        .wide("Topic")
+        .actions()
+        .render(|topic| {
+            let command = format!("balance unpin {topic}");
+            let unpin = action(context, ("unpin", topic.as_str()), "Unpin", text, &command);
+            vec![html! { (user_text(topic)) }, unpin]
+        })
+}
