@@ -3,6 +3,7 @@
 #   MILENA      the binary (default: target/release/milena)
 #   KAFKA_JARS  the directory of Apache Kafka's jars; Maven fills it if it does not exist
 #   NODES       the number of nodes in each cluster (default: 1)
+#   TLS         if set, clients and replication use TLS
 #   PORT        the first of 40 free ports (default: 29000)
 #   TMPDIR      where the data goes; it is deleted afterwards
 
@@ -10,16 +11,34 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 milena=${MILENA:-$root/target/release/milena}
 jars=${KAFKA_JARS:-$root/target/interop/kafka}
 nodes=${NODES:-1}
+tls=${TLS:-}
 declare -A first_port=([milena]=${PORT:-29000} [kafka]=$((${PORT:-29000} + 20)))
 data=$(mktemp -d)
 pids=()
 trap 'stop; rm -rf "$data"' EXIT
+# Kafka keeps a file open for each replica.
+ulimit -n "$(ulimit -Hn)"
 
 address() { echo "127.0.0.1:$((first_port[$1] + 1))"; }
 
+# Creates one self-signed certificate for all nodes, and the clients' settings.
+create_certificate() {
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=bench \
+        -addext subjectAltName=IP:127.0.0.1 -keyout "$data/key.pem" -out "$data/ca.pem" 2>/dev/null
+    cat "$data/key.pem" "$data/ca.pem" >"$data/node.pem"
+    printf '%s\n' security.protocol=SSL "ssl.truststore.location=$data/ca.pem" >"$data/tls-client"
+}
+
 # configure milena|kafka: writes the settings of each node, which are the same for both brokers
 configure() {
-    local port=${first_port[$1]} node voters=
+    local port=${first_port[$1]} node voters='' listener=PLAINTEXT
+    echo security.protocol=PLAINTEXT >"$data/client"
+    if [[ -n $tls ]]; then
+        listener=SSL
+        [[ -f $data/node.pem ]] || create_certificate
+        cp "$data/tls-client" "$data/client"
+    fi
+    export MILENA_COMMAND_CONFIG=$data/client
     for node in $(seq "$nodes"); do voters+=,$node@127.0.0.1:$((port + 10 + node)); done
     [[ $1 != kafka || -d $jars ]] || mvn --quiet --batch-mode dependency:copy-dependencies \
         --file "$root/testing/interop/kafka/pom.xml" "-DoutputDirectory=$jars"
@@ -29,8 +48,10 @@ configure() {
 process.roles=broker,controller
 node.id=$node
 controller.quorum.voters=${voters#,}
-listeners=PLAINTEXT://127.0.0.1:$((port + node)),CONTROLLER://127.0.0.1:$((port + 10 + node))
+listeners=$listener://127.0.0.1:$((port + node)),CONTROLLER://127.0.0.1:$((port + 10 + node))
 controller.listener.names=CONTROLLER
+inter.broker.listener.name=$listener
+listener.security.protocol.map=$listener:$listener,CONTROLLER:PLAINTEXT
 log.dirs=$data/$1-$node
 min.insync.replicas=$((nodes / 2 + 1))
 offsets.topic.replication.factor=$nodes
@@ -42,6 +63,8 @@ share.coordinator.state.topic.min.isr=1
 log.initial.task.delay.ms=1000
 log.segment.delete.delay.ms=1
 SETTINGS
+        [[ -z $tls ]] || printf 'ssl.%s\n' keystore.type=PEM "keystore.location=$data/node.pem" \
+            truststore.type=PEM "truststore.location=$data/ca.pem" >>"$file"
         [[ $1 != kafka ]] || java -cp "$jars/*" kafka.tools.StorageTool format \
             --cluster-id 4L6g3nShT-eMCtK--X86sw --config "$file" >/dev/null
     done
@@ -70,6 +93,14 @@ start() {
         sleep 0.005
     done
 }
+
+# Enables everything that waits for a feature level. Milena must be running.
+upgrade_features() {
+    "$milena" cluster features upgrade --all --bootstrap "$(address milena)" >/dev/null
+}
+
+# Deletes the data and the settings of all nodes, which must be stopped.
+wipe() { rm -rf "${data:?}"/{milena,kafka}-[0-9]*; }
 
 # Kills all nodes without a shutdown.
 stop() {

@@ -1,36 +1,75 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about ten minutes.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 20 minutes.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
-# It writes comparison.md, comparison.svg and comparison.json, by default to target/bench.
-#   LOADS, ROUNDS, RUN_SECONDS, TIME_LIMIT  as --only, --rounds, --seconds and --time-limit
-# See brokers.sh for more variables. It needs Java, Maven, a C compiler and librdkafka-dev.
+# For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
+#   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
+#   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 9m)
+#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 4m30s)
+#   ROUNDS, RUN_SECONDS, WARM_UP, RATE, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
+#   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
+# See brokers.sh for more variables. It needs Java, Maven, OpenSSL, a C compiler and librdkafka-dev.
 set -euo pipefail
 # shellcheck source=benches/brokers.sh
 . "$(dirname "$0")/brokers.sh"
 out=${1:-$root/target/bench}
 all=large,medium,small,single,single-16,synced-16,synced-100,fetch,librdkafka,java,java-lz4,java-1000
+status=0
 mkdir -p "$out"
 
-# If this fails, only the librdkafka workload is lost.
-cc -O2 -o "$data/librdkafka" "$root/benches/librdkafka.c" -lrdkafka || true
-cat >"$data/kafka-producer-perf-test.sh" <<SCRIPT
+# compare TABLE OPTION...: starts both clusters, compares them and removes them
+compare() {
+    local table=$1 broker
+    shift
+    for broker in milena kafka; do
+        echo "$table: starting $broker" >&2
+        configure "$broker"
+        start "$broker"
+    done
+    upgrade_features
+    "$milena" bench compare "$(address milena)" "$(address kafka)" --names "Milena,Apache Kafka" \
+        --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" --warm-up "${WARM_UP:-15}" \
+        --replicas "$nodes" "$@" --column "Goal=$root/benches/goals.csv" \
+        --progress --markdown "$out/$table.md" --chart "$out/$table.svg" \
+        --json >"$out/$table.json" || status=$?
+    stop
+    wipe
+    cat "$out/$table.md"
+}
+
+compare_nodes() {
+    local loads=${LOADS:-$all} names
+    IFS=, read -ra names <<<"$loads"
+    # If one of these fails, only its workload or its column is lost.
+    cc -O2 -o "$data/librdkafka" "$root/benches/librdkafka.c" -lrdkafka || true
+    cc -O2 -march=native -pthread -o "$data/floor" "$root/benches/floor.c" || true
+    echo "comparison: measuring the kernel alone" >&2
+    "$data/floor" "$data" "${FLOOR_SECONDS:-1.5}" "${names[@]}" >"$out/floor.csv" || status=$?
+    cat >"$data/java-producer" <<SCRIPT
 #!/usr/bin/env bash
 exec java -Xmx512m -XX:+UseG1GC -cp $(printf %q "$jars/*") \
     org.apache.kafka.tools.ProducerPerformance "\$@"
 SCRIPT
-chmod +x "$data/kafka-producer-perf-test.sh"
+    chmod +x "$data/java-producer"
+    compare comparison --only "$loads" --time-limit "${TIME_LIMIT:-9m}" \
+        --java-producer "$data/java-producer" --librdkafka "$data/librdkafka" \
+        --column "Kernel alone=$out/floor.csv"
+}
 
-for broker in milena kafka; do
-    echo "starting $broker" >&2
-    configure "$broker"
-    start "$broker"
+compare_clusters() {
+    compare "$1" --only "${CLUSTER_LOADS:-pipeline-100,pipeline-10000}" --rate "${RATE:-5000}" \
+        --time-limit "${CLUSTER_TIME_LIMIT:-4m30s}" --setup-limit "${SETUP_LIMIT:-90}"
+}
+
+IFS=, read -ra tables <<<"${TABLES:-comparison,cluster,cluster-tls}"
+for table in "${tables[@]}"; do
+    case $table in
+    comparison) compare_nodes ;;
+    cluster) nodes=3 tls='' compare_clusters "$table" ;;
+    cluster-tls) nodes=3 tls=1 compare_clusters "$table" ;;
+    *)
+        echo "there is no table $table; use comparison, cluster or cluster-tls" >&2
+        status=2
+        ;;
+    esac
 done
-status=0
-"$milena" bench compare "$(address milena)" "$(address kafka)" --names "Milena,Apache Kafka" \
-    --only "${LOADS:-$all}" --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" \
-    --time-limit "${TIME_LIMIT:-630}" --replicas "$nodes" \
-    --java-producer "$data/kafka-producer-perf-test.sh" --librdkafka "$data/librdkafka" \
-    --progress --markdown "$out/comparison.md" --chart "$out/comparison.svg" \
-    --json >"$out/comparison.json" || status=$?
-cat "$out/comparison.md"
 exit "$status"

@@ -27,6 +27,7 @@ produce=("$milena" bench produce --bootstrap "$(address "$broker")" --partitions
 
 configure "$broker"
 timed_start "empty directory"
+[[ $broker != milena ]] || upgrade_features
 print_memory "idle"
 "${produce[@]}" --rate "$partitions" --seconds 1 >/dev/null
 print_memory "idle with $partitions partitions"
