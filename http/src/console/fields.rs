@@ -37,14 +37,15 @@ pub fn read_offset(text: &str) -> Result<i64, Failure> {
     parsed.ok_or_else(|| Failure::bad_request(format!("{text:?} is not an offset")))
 }
 
-/// Parses an RFC 3339 time. Seconds and the time zone are optional; the default zone is UTC.
+/// Parses an RFC 3339 time. The zone, the seconds or the whole time of day may be omitted; the
+/// default zone is UTC.
 ///
 /// # Errors
 /// If the text is not a time.
 pub fn read_time(text: &str) -> Result<Timestamp, Failure> {
     let full = text.trim().replace(' ', "T");
-    let candidates = [full.clone(), format!("{full}Z"), format!("{full}:00Z")];
-    let found = candidates.iter().find_map(|text| timestamp::read(text));
+    let omitted = ["", "Z", ":00Z", "T00:00:00Z"];
+    let found = omitted.iter().find_map(|rest| timestamp::read(&format!("{full}{rest}")));
     found.ok_or_else(|| {
         Failure::bad_request(format!("{text:?} is not a time like 2026-05-04T13:30"))
     })
@@ -112,6 +113,7 @@ mod tests {
         for text in ["2026-05-04T13:30", "2026-05-04 13:30:00", "2026-05-04T15:30:00+02:00"] {
             assert_eq!(read_time(text).ok(), Some(Timestamp(1_777_901_400_000)), "{text}");
         }
+        assert_eq!(read_time("2026-05-04").ok(), Some(Timestamp(1_777_852_800_000)));
         assert!(read_time("today").is_err());
         assert_eq!(read_offset("1,234").ok(), Some(1_234));
         assert!(read_offset("-1").is_err());
