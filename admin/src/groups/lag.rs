@@ -21,7 +21,7 @@ use super::description::SHARE;
 use crate::offsets::{OffsetRange, offset_ranges};
 
 /// The maximum number of concurrent fetches for the oldest unread records.
-const MAX_FETCHES: usize = 16;
+pub const MAX_FETCHES: usize = 16;
 
 /// The progress of a group in a partition, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]

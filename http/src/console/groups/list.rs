@@ -9,7 +9,7 @@ use milena_admin::groups::{GroupListing, lag};
 use milena_client::admin::ListedGroup;
 
 use super::header::{group_path, state_badge};
-use super::progress::{GroupProgress, format_age, format_offset};
+use super::progress::{GroupProgress, TimeLag, format_offset};
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     Page, PageResult, Section, Table, TableQuery, Tone, alert, empty_state, user_link,
@@ -29,7 +29,7 @@ const CONCURRENT_GROUPS: usize = 64;
 struct GroupTotals {
     members: usize,
     lag: Option<i64>,
-    age: Option<Duration>,
+    age: TimeLag,
 }
 
 /// Shows a page of groups. Only those on the page are measured, unless the order depends on it.
@@ -82,7 +82,7 @@ async fn measure(
             loads.push(GroupProgress::load(context, id, ROW_TIMEOUT));
         }
         for GroupProgress { group, partitions, .. } in join_all(loads).await.into_iter().flatten() {
-            let (lag, age) = (lag::total(&partitions), lag::oldest(&partitions));
+            let (lag, age) = (lag::total(&partitions), TimeLag::of(&partitions));
             totals.insert(group.group, GroupTotals { members: group.members.len(), lag, age });
         }
     }
@@ -107,9 +107,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Table<GroupRow> {
         .number("Lag")
         .sort("lag", |(totals, _)| totals.and_then(|it| it.lag).unwrap_or(-1).into())
         .number("Time lag")
-        .sort("time", |(totals, _)| {
-            totals.and_then(|it| it.age).map_or(-1.0, |age| age.as_secs_f64()).into()
-        })
+        .sort("time", |(totals, _)| totals.map_or(-1.0, |it| it.age.seconds()).into())
         .empty(empty_state("No groups", hint, &html! {}))
 }
 
@@ -120,6 +118,6 @@ fn cells(listed: &ListedGroup, totals: Option<&GroupTotals>) -> Vec<Markup> {
         state_badge(&listed.state),
         html! { (totals.map_or_else(|| NONE.to_owned(), |it| number(it.members))) },
         html! { (format_offset(totals.and_then(|it| it.lag))) },
-        html! { (format_age(totals.and_then(|it| it.age))) },
+        html! { (totals.map(|it| it.age).unwrap_or_default().format()) },
     ]
 }

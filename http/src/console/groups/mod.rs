@@ -4,6 +4,6 @@ pub mod delete;
 pub mod detail;
 mod header;
 pub mod list;
-mod progress;
+pub mod progress;
 pub mod reset;
 pub mod settings;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_client::admin::DescribedGroup;
-use milena_client::consumer::Isolation;
 use tokio::time::timeout;
 
 use crate::console::ui::format::{NONE, millis, number};
@@ -38,7 +37,7 @@ impl GroupProgress {
         let missing = || Failure::not_found(format!("there is no consumer group {id}"));
         let group = found.ok_or_else(missing)?.group;
         // The members are worth showing while a leader does not respond.
-        let lags = timeout(limit, context.lags(&group, Isolation::ReadUncommitted, None)).await;
+        let lags = timeout(limit, context.lags_for_page(&group)).await;
         let (partitions, lag_error) = match lags {
             Ok(Ok(partitions)) => (partitions, None),
             Ok(Err(failure)) => (Vec::new(), Some(failure.into_body().message)),
@@ -54,7 +53,37 @@ impl GroupProgress {
 
     /// Formats the age of the oldest unconsumed record.
     pub fn time_lag(&self) -> String {
-        format_age(lag::oldest(&self.partitions))
+        TimeLag::of(&self.partitions).format()
+    }
+}
+
+/// The age of a group's oldest unread record.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TimeLag {
+    oldest: Option<Duration>,
+    /// Whether the age is unknown in a partition that has lag.
+    is_partial: bool,
+}
+
+impl TimeLag {
+    /// Combines the ages of partitions.
+    pub fn of(lags: &[PartitionLag]) -> Self {
+        let is_partial = lags.iter().any(|lag| lag.age.is_none() && lag.offsets() > Some(0));
+        Self { oldest: lag::oldest(lags), is_partial }
+    }
+
+    /// Returns the seconds to sort by, which are negative if the age is unknown.
+    pub fn seconds(self) -> f64 {
+        self.oldest.map_or(-1.0, |age| age.as_secs_f64())
+    }
+
+    /// Formats the age, as a lower bound if it is one.
+    pub fn format(self) -> String {
+        match self.oldest {
+            Some(age) if self.is_partial && age.is_zero() => NONE.to_owned(),
+            Some(_) if self.is_partial => format!("≥ {}", format_age(self.oldest)),
+            oldest => format_age(oldest),
+        }
     }
 }
 
@@ -66,4 +95,24 @@ pub fn format_offset(offset: Option<i64>) -> String {
 /// Formats a time lag that may be unknown.
 pub fn format_age(age: Option<Duration>) -> String {
     age.map_or_else(|| NONE.to_owned(), |age| millis(age.as_millis() as f64))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_admin::offsets::OffsetRange;
+    use milena_protocol::ids::{Offset, PartitionIndex};
+
+    use super::*;
+
+    #[test]
+    fn a_time_lag_that_omits_a_partition_is_a_lower_bound() {
+        let lagging = |seconds: Option<u64>| {
+            let mut lag = PartitionLag::new(("t".to_owned(), PartitionIndex(0)), Some(Offset(0)));
+            lag.set_range(OffsetRange { first: Offset(0), end: Offset(5) });
+            lag.age = seconds.map(Duration::from_secs);
+            lag
+        };
+        assert_eq!(TimeLag::of(&[lagging(Some(9)), lagging(Some(3))]).format(), "9 s");
+        assert_eq!(TimeLag::of(&[lagging(Some(9)), lagging(None)]).format(), "≥ 9 s");
+    }
 }

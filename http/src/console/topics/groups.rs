@@ -6,14 +6,14 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::lag;
 use milena_client::admin::DescribedGroup;
-use milena_client::consumer::Isolation;
 use tokio::time::{Instant, timeout_at};
 
 use super::actions::page_with_actions;
 use super::header::TopicTab;
 use super::lookup::find_topic;
 use crate::console::fields::NameInPath;
-use crate::console::ui::format::{NONE, count, millis, number};
+use crate::console::groups::progress::TimeLag;
+use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     PageResult, Section, Table, TableQuery, Tone, alert, badge, empty_state, path_of, user_link,
 };
@@ -31,7 +31,7 @@ struct GroupRow {
     /// The number of members that have a partition of the topic.
     members: usize,
     lag: Option<i64>,
-    age: Option<Duration>,
+    age: TimeLag,
 }
 
 /// Shows the groups.
@@ -84,9 +84,9 @@ async fn find_consumer(
         return Ok(None);
     }
     // The lag is unknown while a leader does not respond, but the group still belongs in the list.
-    let mut lags = context.lags(&group, Isolation::ReadUncommitted, None).await.unwrap_or_default();
+    let mut lags = context.lags_for_page(&group).await.unwrap_or_default();
     lags.retain(|lag| lag.partition.0 == topic);
-    Ok(Some(GroupRow { group, members, lag: lag::total(&lags), age: lag::oldest(&lags) }))
+    Ok(Some(GroupRow { group, members, lag: lag::total(&lags), age: TimeLag::of(&lags) }))
 }
 
 fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
@@ -104,7 +104,7 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
         .number("Lag")
         .sort("lag", |row| row.lag.unwrap_or(-1).into())
         .number("Time lag")
-        .sort("time", |row| row.age.map_or(-1.0, |age| age.as_secs_f64()).into())
+        .sort("time", |row| row.age.seconds().into())
         .empty(empty_state("No group consumes this topic", hint, &html! {}))
         .render(|row| {
             let group = &row.group;
@@ -113,14 +113,13 @@ fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {
                 "Empty" | "Dead" => Tone::Neutral,
                 _ => Tone::Warning,
             };
-            let age = row.age.map(|age| millis(age.as_millis() as f64));
             vec![
                 user_link(&path_of(Section::Groups.path(), &group.group), &group.group),
                 html! { (group.kind) },
                 badge(tone, &group.state),
                 html! { (number(row.members)) },
                 html! { (row.lag.map_or_else(|| NONE.to_owned(), number)) },
-                html! { (age.as_deref().unwrap_or(NONE)) },
+                html! { (row.age.format()) },
             ]
         })
 }

@@ -1,7 +1,7 @@
 //! Consumer lag resources.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::Query;
@@ -36,6 +36,8 @@ static MEASURE_PERMITS: Semaphore = Semaphore::const_new(4);
 const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The timeout for the ages in those partitions.
 const AGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// After this long, a page starts no more fetches for ages.
+const PAGE_AGE_BUDGET: Duration = Duration::from_millis(30);
 
 /// The lag of a group in a partition.
 #[derive(Debug, Serialize, ToSchema)]
@@ -160,6 +162,25 @@ impl HttpRequestContext {
         isolation: Isolation,
         only: Option<&TopicPartition>,
     ) -> Result<Vec<PartitionLag>, Failure> {
+        self.measure_lags(group, isolation, only, AGE_TIMEOUT).await
+    }
+
+    /// Like [`lags`](Self::lags), but soon stops fetching ages from other brokers. Those of the
+    /// largest lags come first.
+    ///
+    /// # Errors
+    /// As [`lags`](Self::lags).
+    pub async fn lags_for_page(&self, group: &DescribedGroup) -> Result<Vec<PartitionLag>, Failure> {
+        self.measure_lags(group, Isolation::ReadUncommitted, None, PAGE_AGE_BUDGET).await
+    }
+
+    async fn measure_lags(
+        &self,
+        group: &DescribedGroup,
+        isolation: Isolation,
+        only: Option<&TopicPartition>,
+        age_budget: Duration,
+    ) -> Result<Vec<PartitionLag>, Failure> {
         let (admin, right) =
             (self.admin(), (AclOperation::Describe, AclResource::Group(&group.group)));
         let mut lags = lag::committed(&admin, group).await.map_err(|it| self.failure(it, right))?;
@@ -183,10 +204,16 @@ impl HttpRequestContext {
             return Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message)));
         }
         // A fetch without the permission would be audited as a denial.
-        let readable: Vec<&mut PartitionLag> =
+        let mut readable: Vec<&mut PartitionLag> =
             remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
-        let now = self.broker.clock.now();
-        let _ = timeout(AGE_TIMEOUT, lag::add_ages(&admin, readable, isolation, now)).await;
+        readable.retain(|lag| lag.age.is_none());
+        readable.sort_by_key(|lag| lag.offsets());
+        let (now, began_at) = (self.broker.clock.now(), Instant::now());
+        while !readable.is_empty() && began_at.elapsed() < age_budget {
+            let largest = readable.split_off(readable.len().saturating_sub(lag::MAX_FETCHES));
+            let left = AGE_TIMEOUT.saturating_sub(began_at.elapsed());
+            let _ = timeout(left, lag::add_ages(&admin, largest, isolation, now)).await;
+        }
         lags.append(&mut remote);
         lags.sort_by(|a, b| {
             b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
