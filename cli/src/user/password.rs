@@ -16,7 +16,7 @@ use crate::output::{CliError, write_json};
 /// The arguments of `milena user add`.
 #[derive(Args, Clone, Debug)]
 pub struct Add {
-    /// The user whose password to change.
+    /// The name of the new user.
     name: String,
     /// The only mechanism with which the user can authenticate. By default both SCRAM-SHA-256 and
     /// SCRAM-SHA-512.

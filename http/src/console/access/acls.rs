@@ -74,7 +74,7 @@ fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -
                     AclPermission::Allow => badge(Tone::Neutral, "Allow"),
                     AclPermission::Deny => badge(Tone::Danger, "Deny"),
                 },
-                html! { (acl.operation.name()) },
+                html! { @for word in acl.operation.name().split_inclusive('_') { (word) wbr; } },
                 html! { (acl.resource_type.name()) },
                 html! {
                     (user_text(&acl.resource_name))

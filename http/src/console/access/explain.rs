@@ -55,7 +55,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         Field::text("user", "User").required(),
         Field::select("kind", "Resource type", KINDS),
         Field::text("name", "Resource name"),
-        Field::text("host", "Client IP address").placeholder("Ignore ACLs for specific hosts"),
+        Field::text("host", "Client IP address").placeholder("Optional"),
     ];
     let content = html! {
         form.filters method="get" action=(EXPLAIN) aria-label="Check permissions" {
@@ -96,7 +96,7 @@ async fn decisions(context: &HttpRequestContext, question: &Question) -> Result<
         offered.push(acl.clone());
         let form = acl_entry::form(context, change, acl, &input);
         html! {
-            div.inline {
+            div.inline.suggestion {
                 @if is_new { (form.dialog(label, ButtonStyle::Small)) } @else { span { (label) } }
                 span.mono { (user_text(&acl.to_string())) }
             }

@@ -29,6 +29,7 @@
   const WHOLE_STEPS = [...Array(15).keys()].flatMap((power) => [1, 2, 5].map((step) => step * 10 ** power));
   const BINARY_STEPS = [...Array(5).keys()].flatMap((power) =>
     [1, 2, 5, 10, 20, 50, 100, 256, 512].map((step) => step * 1024 ** power));
+  const TIME_STEPS = [5, 10, 30, 60, 120, 300, 600, 900, 1800, 3600];
   const AXIS_STEPS = { count: WHOLE_STEPS, bytes: BINARY_STEPS, bytesPerSecond: BINARY_STEPS };
 
   const clock = (seconds, withSeconds) =>
@@ -62,6 +63,13 @@
     tooltip.style.translate = `${x}px ${y}px`;
   };
 
+  // A sample between two gaps has no line, so it needs a point.
+  const isolated = (plot, position) => {
+    const values = plot.data[position];
+    const isSample = (index) => Number.isFinite(values[index]);
+    return [...values.keys()].filter((index) => isSample(index) && !isSample(index - 1) && !isSample(index + 1));
+  };
+
   const create = (container, { unit, series }, data) => {
     const [axisFormat, tooltipFormat] = UNITS[unit];
     const tooltip = Object.assign(element("div", "tooltip legend", ""), { hidden: true });
@@ -69,7 +77,7 @@
     const line = ({ name }, position) => {
       const stroke = colour(`--series-${position % COLOURS}`);
       const fill = series.length > 2 ? undefined : stroke.replace(")", ", 0.08)");
-      return { label: name, stroke, fill, width: 1.75, points: { show: false } };
+      return { label: name, stroke, fill, width: 1.75, points: { show: false, filter: isolated, size: 5, fill: stroke } };
     };
     const plot = new uPlot({
       width: container.clientWidth,
@@ -83,6 +91,7 @@
           ...axis,
           size: 26,
           space: 64,
+          incrs: TIME_STEPS,
           grid: { show: false },
           values: (_, times, index, space, step) => times.map((time) => clock(time, step < 60)),
         },

@@ -27,7 +27,7 @@ pub fn job_status(context: &HttpRequestContext, job: &Migration) -> Markup {
         None if progress.line.is_empty() => (Tone::Info, "starting".to_owned()),
         None => {
             let (line, elapsed) = (visibility.redact(&progress.line), job.began_at.elapsed());
-            (Tone::Info, format!("running for {}: {line}", format_duration(elapsed)))
+            (Tone::Info, format!("running for {} ({line})", format_duration(elapsed)))
         }
         Some(Ok(moved)) => {
             (Tone::Neutral, format!("finished: {} reassigned", count(*moved, "partition")))

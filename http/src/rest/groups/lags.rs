@@ -170,7 +170,10 @@ impl HttpRequestContext {
     ///
     /// # Errors
     /// As [`lags`](Self::lags).
-    pub async fn lags_for_page(&self, group: &DescribedGroup) -> Result<Vec<PartitionLag>, Failure> {
+    pub async fn lags_for_page(
+        &self,
+        group: &DescribedGroup,
+    ) -> Result<Vec<PartitionLag>, Failure> {
         self.measure_lags(group, Isolation::ReadUncommitted, None, PAGE_AGE_BUDGET).await
     }
 
