@@ -126,7 +126,7 @@ fn body(response: HttpResponse) -> Result<Option<Vec<u8>>, String> {
     match response.status {
         200 => Ok(Some(response.body)),
         404 => Ok(None),
-        300..400 => Err("it redirects, which is not followed; configure the final URL".to_owned()),
+        300..=399 => Err("it redirects, which is not followed; configure the final URL".to_owned()),
         status @ (401 | 403) => {
             Err(format!("it denies access with status {status}; check the configured credentials"))
         }

@@ -28,7 +28,7 @@ pub struct SchemaSource {
 
 enum Registry {
     Remote(RemoteApi),
-    Topic { schemas: Arc<TopicRegistry>, request: ReadRequest, is_current: bool },
+    Topic { schemas: Arc<TopicRegistry>, request: Box<ReadRequest>, is_current: bool },
 }
 
 struct RemoteApi(Arc<RegistryClient>);
@@ -73,7 +73,7 @@ impl SchemaSource {
             None => {
                 let request = call.read_request(TOPIC, 0).await.ok()?;
                 let schemas = call.schemas.topic.registry(request.topic_id.0);
-                Registry::Topic { schemas, request, is_current: false }
+                Registry::Topic { schemas, request: Box::new(request), is_current: false }
             }
         };
         Some(Self { registry, time_left: TIME_LIMIT })
