@@ -20,3 +20,4 @@ pub mod runner;
 pub mod sample;
 pub mod security;
 pub mod target;
+pub mod zookeeper;

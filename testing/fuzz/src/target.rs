@@ -21,6 +21,7 @@ use crate::input::FuzzInput;
 use crate::login::{self, LoginState};
 use crate::sample;
 use crate::security::{self, SecurityParser};
+use crate::zookeeper;
 
 /// The memory that a decoder may allocate besides its arrays.
 const FIXED_BYTES: usize = 4 * 1024;
@@ -71,6 +72,8 @@ pub enum TargetKind {
     LoginMessages,
     /// Configuration text, keystores and truststores used for authentication.
     LoginFiles,
+    /// The bytes of a ZooKeeper client's connection, decoded and served.
+    ZooKeeper,
     /// One parser of secrets, credentials or certificates.
     Security(&'static SecurityParser),
     /// A planted bug: a slice out of bounds.
@@ -83,7 +86,7 @@ pub enum TargetKind {
 
 impl TargetKind {
     /// The targets without a planted bug.
-    pub const DECODERS: [Self; 11] = [
+    pub const DECODERS: [Self; 12] = [
         Self::Frame,
         Self::Requests,
         Self::Responses,
@@ -95,6 +98,7 @@ impl TargetKind {
         Self::LoginFrames,
         Self::LoginMessages,
         Self::LoginFiles,
+        Self::ZooKeeper,
     ];
     /// The targets with a planted bug.
     pub const CANARIES: [Self; 3] = [Self::CanaryPanic, Self::CanaryMemory, Self::CanaryChange];
@@ -114,6 +118,7 @@ impl TargetKind {
             Self::LoginFrames => "login-frames",
             Self::LoginMessages => "login-messages",
             Self::LoginFiles => "login-files",
+            Self::ZooKeeper => "zookeeper",
             Self::Security(parser) => parser.name,
             Self::CanaryPanic => "canary-panic",
             Self::CanaryMemory => "canary-memory",
@@ -185,6 +190,7 @@ impl FuzzTarget {
                 self.login.as_ref().map(LoginState::messages).unwrap_or_default()
             }
             TargetKind::LoginFiles => login::files(),
+            TargetKind::ZooKeeper => zookeeper::conversations(),
             TargetKind::Security(parser) => {
                 self.login.as_ref().map(parser.seeds).unwrap_or_default()
             }
@@ -238,6 +244,10 @@ impl FuzzTarget {
             TargetKind::MetadataRecords => metadata_record(&input.bytes),
             TargetKind::Batches => run_of_batches(&input.bytes, &mut self.scratch),
             TargetKind::Codecs => codec(input),
+            TargetKind::ZooKeeper => {
+                with_text_allocation_limit(input, || zookeeper::serve(&input.bytes))??;
+                with_input_allocation_limit(input.bytes.len(), || zookeeper::decode(&input.bytes))
+            }
             TargetKind::ClientMetrics => client_metrics(input),
             TargetKind::CanaryPanic => {
                 let length = usize::from(input.bytes.first().copied().unwrap_or(0)) * 256

@@ -14,8 +14,12 @@ mod connections;
 mod handshake;
 mod reads;
 mod rounds;
+#[cfg(test)]
+mod simulation;
 mod state;
 mod status;
+#[cfg(test)]
+mod tests;
 mod writes;
 
 pub use rounds::{Round, TICK_MS};
