@@ -20,5 +20,6 @@ pub mod status;
 pub mod transactions;
 pub mod users;
 pub mod voters;
+pub mod zookeeper_status;
 
 pub use error::OperationError;

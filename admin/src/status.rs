@@ -44,11 +44,13 @@ pub enum StatusKind {
     Load = 11,
     /// The balancer's state and plan for the whole cluster.
     Balance = 12,
+    /// The sessions of the ZooKeeper service, if the broker leads it.
+    ZooKeeper = 13,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -62,6 +64,7 @@ impl StatusKind {
         Self::TopicSizes,
         Self::Load,
         Self::Balance,
+        Self::ZooKeeper,
     ];
 
     /// Returns the kind with this number.
@@ -91,6 +94,7 @@ impl StatusKind {
             Self::Client => Some("milena.client:"),
             Self::Ca => Some("milena.ca.status"),
             Self::Health
+            | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory
             | Self::GroupHistory

@@ -76,6 +76,15 @@ pub(super) const HUNG_NODES: FindingKind = FindingKind {
     command: Some("milena debug"),
 };
 
+pub(super) const ZOOKEEPER_OUTAGES: FindingKind = FindingKind {
+    id: "nodes that do not serve ZooKeeper clients",
+    one: "1 node does not serve ZooKeeper clients",
+    many: "nodes do not serve ZooKeeper clients",
+    advice: "Fix the cause. Sessions do not expire while the service has no leader. See \
+             docs/zookeeper.md.",
+    command: None,
+};
+
 pub(super) const OFFLINE_PARTITIONS: FindingKind = FindingKind {
     id: "partitions without a leader",
     one: "1 partition has no leader and cannot be read or written",

@@ -8,6 +8,7 @@ use super::catalog::{
     BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS,
     HELD_DEAD_LETTERS, HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS,
     REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER,
+    ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -48,6 +49,7 @@ pub(super) struct NodeCheck {
     offline_storage: OfflineStorageCheck,
     losses: ClusterLosses,
     hung: Vec<String>,
+    zookeeper_outages: Vec<String>,
     stalled: Vec<String>,
     long_transactions: Vec<String>,
     blocked_consumers: AffectedItems,
@@ -88,6 +90,8 @@ impl NodeCheck {
         for (follower, lag) in &observed.slow_followers {
             self.slow_followers.insert((NodeId(*follower), node), *lag);
         }
+        let outage = observed.zookeeper_outage.iter();
+        self.zookeeper_outages.extend(outage.map(|cause| format!("node {node}: {cause}")));
         self.clocks.extend(observed.clock_ahead_ms.map(|ahead| (node, ahead)));
         if observed.balance != BalanceAdvice::default() {
             self.balance = observed.balance.clone();
@@ -164,6 +168,7 @@ impl NodeCheck {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
         failures.push(Finding::new(&HUNG_NODES, self.hung));
+        failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
         let slow = slow.map(|((follower, leader), lag)| lag.describe(*follower, *leader));
         NodeFindings {

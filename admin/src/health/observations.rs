@@ -41,6 +41,8 @@ pub struct NodeObservations {
     pub replica_losses: ReplicaLosses,
     /// The balancer's advice for the cluster, from one of its brokers.
     pub balance: BalanceAdvice,
+    /// Why the node does not serve its ZooKeeper clients, if it does not.
+    pub zookeeper_outage: Option<String>,
     /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
     /// How far that time was ahead of the requester's clock, in milliseconds.

@@ -103,3 +103,32 @@ impl fmt::Display for ZooKeeperListener {
         write!(f, "{}{}", if self.is_encrypted { "SSL://" } else { "" }, self.endpoint)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::sources::ConfigSources;
+    use super::*;
+
+    fn load(settings: &[&str]) -> Result<Config, String> {
+        let secret = |setting: &&str| milena_cluster::configs::Secret::new((*setting).to_owned());
+        let set = settings.iter().map(secret).collect();
+        Config::load(&ConfigSources { set, ..Default::default() }).map_err(|it| it.to_string())
+    }
+
+    #[test]
+    fn a_reachable_listener_without_certificates_needs_consent() {
+        assert!(load(&[]).unwrap().zookeeper_listeners.is_empty());
+        load(&["milena.zookeeper.listeners=localhost:2181,[::1]:2181"]).unwrap();
+        let open = "milena.zookeeper.listeners=127.0.0.1:2181,:2182";
+        assert!(load(&[open]).unwrap_err().contains("allow.unauthenticated=true"));
+        load(&[open, "milena.zookeeper.allow.unauthenticated=true"]).unwrap();
+        let tls = load(&["milena.zookeeper.listeners=SSL://:2281"]).unwrap_err();
+        assert!(tls.contains("ssl.client.auth=required"), "{tls}");
+    }
+
+    #[test]
+    fn a_password_in_place_of_a_digest_is_rejected_and_not_printed() {
+        let error = load(&["milena.zookeeper.super.digest=super:hunter2"]).unwrap_err();
+        assert!(error.contains("USER:HASH") && !error.contains("hunter2"), "{error}");
+    }
+}

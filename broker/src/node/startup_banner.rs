@@ -75,8 +75,8 @@ impl fmt::Display for StartupBanner {
             let title = if index == 0 { "http" } else { "" };
             writeln!(f, "  {title:<8} {}://{}", listener.scheme(), display(&listener.endpoint))?;
         }
-        for (index, listener) in self.zookeeper.iter().enumerate() {
-            writeln!(f, "  {:<8} {listener}", if index == 0 { "zk" } else { "" })?;
+        for listener in &self.zookeeper {
+            writeln!(f, "  zk       {listener}")?;
         }
         for (index, path) in self.log_dirs.iter().enumerate() {
             let title = if index == 0 { "data" } else { "" };

@@ -17,6 +17,7 @@ pub mod reports;
 mod sampler;
 pub mod share_lag;
 pub mod visibility;
+mod zookeeper;
 
 pub use health_report::{directories, health_report, request_health_report};
 pub use otlp_metrics::export_metrics;

@@ -42,6 +42,7 @@ pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option
         }
         StatusKind::NodeHistory => to_string(&observed.history.of_node()),
         StatusKind::TopicHistory => to_string(&observed.rates.history(name)),
+        StatusKind::ZooKeeper => to_string(&super::zookeeper::report(broker)?),
         StatusKind::TopicSizes => to_string(&observed.rates.sizes()),
         StatusKind::GroupHistory => to_string(&observed.history.of_group(name)),
     };

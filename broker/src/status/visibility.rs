@@ -10,6 +10,7 @@ use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
 use milena_admin::status::StatusKind;
 use milena_cluster::balance::BrokerLoad;
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -31,6 +32,7 @@ pub fn filter(
     match kind {
         // These name only nodes.
         StatusKind::Ca | StatusKind::NodeHistory => Some(json),
+        StatusKind::ZooKeeper => view.sees(AclResource::Topic(ZOOKEEPER_TOPIC)).then_some(json),
         StatusKind::Health => edit(&json, |report: &mut BrokerReport| {
             hide_in_problems(view, &mut report.observations);
             report.long_transactions.retain(|id| view.sees(AclResource::TransactionalId(id)));

@@ -15,6 +15,7 @@ mod otlp;
 mod page;
 mod partitions;
 mod redpanda;
+mod zookeeper;
 
 use std::fmt;
 use std::time::UNIX_EPOCH;
@@ -93,6 +94,7 @@ impl MetricsCollector {
         self.directories(&mut page)?;
         self.moves(&mut page)?;
         self.losses(&mut page)?;
+        self.zookeeper(&mut page)?;
         self.certificates(&mut page)?;
         self.compaction(&mut page)?;
         self.damage(&mut page)?;

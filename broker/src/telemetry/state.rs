@@ -19,6 +19,21 @@ pub struct DeadLetterCounts {
     pub failed_requests: u64,
 }
 
+/// A node's part in the ZooKeeper service.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ZooKeeperState {
+    /// Whether it serves its clients, apart from brief failovers.
+    pub is_available: bool,
+    /// Its open client connections.
+    pub connections: u64,
+    /// The requests that it has received.
+    pub requests: u64,
+    /// Those without a response yet.
+    pub outstanding_requests: u64,
+    /// The server's counters, if this node leads.
+    pub leader: Option<milena_zookeeper::ServerCounters>,
+}
+
 /// The state of a node at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct NodeState {
@@ -49,6 +64,8 @@ pub struct NodeState {
     pub directory_moves: DirectoryMovesState,
     /// The records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
+    /// `None` if the node has no part in the ZooKeeper service.
+    pub zookeeper: Option<ZooKeeperState>,
     pub certificates: Vec<CertificateState>,
     /// The partitions that this node hosts.
     pub partitions: Vec<PartitionState>,
