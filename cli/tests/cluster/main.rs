@@ -9,3 +9,4 @@ mod internal_topics;
 mod join;
 mod roles;
 mod three_nodes;
+mod zookeeper;

@@ -26,3 +26,4 @@ mod streams_groups;
 mod topic_configs;
 mod topics;
 mod transactions;
+mod zookeeper;

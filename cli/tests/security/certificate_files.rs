@@ -2,10 +2,14 @@
 
 use std::fs;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use milena_harness::zookeeper_client::{ZooKeeperConnection, socket};
+use milena_zookeeper::wire::{Acl, Create, CreateMode, ErrorCode, Request};
+use openssl::ssl::{SslConnector, SslFiletype, SslMethod};
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 const LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:0,SSL://localhost:0";
@@ -153,4 +157,36 @@ fn without_a_truststore_the_variables_of_openssl_name_the_cas() {
         let output = output.unwrap();
         assert_eq!(output.status.success(), is_trusted, "{path}: {}", errors(&output));
     }
+}
+
+#[test]
+fn a_zookeeper_client_is_known_by_its_certificate_until_that_is_revoked() {
+    let files = Files::new();
+    let settings = vec![
+        "milena.zookeeper.listeners=127.0.0.1:0,SSL://127.0.0.1:0".to_owned(),
+        "listener.name.zookeeper.ssl.client.auth=required".to_owned(),
+        files.revocation_list(None),
+    ];
+    let (broker, _) = files.start(&[files.stores(), settings].concat());
+    let mut anonymous = ZooKeeperConnection::open(&broker);
+    let connect = |has_certificate: bool| {
+        let mut tls = SslConnector::builder(SslMethod::tls_client()).unwrap();
+        tls.set_ca_file(files.path("ca.pem")).unwrap();
+        if has_certificate {
+            tls.set_certificate_file(files.path("own.pem"), SslFiletype::PEM).unwrap();
+            tls.set_private_key_file(files.path("own.key"), SslFiletype::PEM).unwrap();
+        }
+        let socket = socket(&broker.listeners["ZOOKEEPER_SSL"], Duration::from_secs(20))?;
+        let stream = tls.build().connect("localhost", socket).ok()?;
+        ZooKeeperConnection::handshake(Box::new(stream), None)
+    };
+    assert!(connect(false).is_none());
+    let mut client = connect(true).unwrap();
+    let acl = vec![Acl { permissions: Acl::ALL, scheme: "x509", id: "CN=localhost" }];
+    let create = Create { acl, ..Create::new("/own", b"", CreateMode::Persistent) };
+    client.call(&Request::Create(create)).unwrap();
+    client.set("/own", &[1; 500_000], 0).unwrap();
+    assert_eq!(anonymous.set("/own", b"", -1), Err(ErrorCode::NoAuth));
+    files.revocation_list(Some("own.pem"));
+    until("the connection closes", || client.call(&Request::Ping).is_err());
 }

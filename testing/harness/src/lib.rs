@@ -9,5 +9,6 @@ mod poll;
 pub mod process;
 pub mod rest_client;
 pub mod strict_topic;
+pub mod zookeeper_client;
 
 pub use binary::milena;

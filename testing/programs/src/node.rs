@@ -19,7 +19,7 @@ pub fn add_serve_arguments(command: &mut Command, data: &Path, settings: &[&str]
 /// The addresses that a node prints when it starts, as `HOST:PORT`.
 #[derive(Debug, Default)]
 pub struct NodeAddresses {
-    /// The Kafka listeners, by name.
+    /// The Kafka listeners by name, and those for ZooKeeper as `ZOOKEEPER` and `ZOOKEEPER_SSL`.
     pub listeners: BTreeMap<String, String>,
     pub http: Option<String>,
 }
@@ -46,6 +46,11 @@ impl NodeProcess {
             let line = lines.next()?;
             let address = line.split_once("://").map(|(before, rest)| (before, rest.trim()));
             match address {
+                _ if line.starts_with("  zk ") => {
+                    let plain = || ("ZOOKEEPER", line[4..].trim());
+                    let (name, address) = address.map_or_else(plain, |it| ("ZOOKEEPER_SSL", it.1));
+                    addresses.listeners.insert(name.to_owned(), address.to_owned());
+                }
                 Some((before, address)) if before.trim_start().starts_with("http ") => {
                     addresses.http = Some(address.to_owned());
                 }
