@@ -53,7 +53,7 @@ pub(super) fn observations(broker: &Broker) -> NodeObservations {
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
         balance: broker.balancer.advice.lock().clone(),
-        zookeeper_outage: super::zookeeper::outage(broker),
+        zookeeper_outage: broker.zookeeper.lasting_outage(),
         ..broker.metrics.observed.current()
     }
 }

@@ -1,7 +1,6 @@
 //! The ZooKeeper service in this node's reports and metrics.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use milena_admin::zookeeper_status::{EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
 use milena_zookeeper::Server;
@@ -11,13 +10,6 @@ use crate::telemetry::state::ZooKeeperState;
 
 /// The most sessions, and the most ephemeral nodes, in a report.
 const MAX_LISTED: usize = 10_000;
-/// Shorter outages are failovers, not health problems.
-const UNHEALTHY_AFTER: Duration = Duration::from_secs(3);
-
-/// Returns why this node does not serve its ZooKeeper clients, if it does not.
-pub(super) fn outage(broker: &Broker) -> Option<String> {
-    broker.zookeeper.outage_longer_than(UNHEALTHY_AFTER)
-}
 
 /// Returns the state for metrics; `None` if this node has no part in the service.
 pub(super) fn state(broker: &Broker) -> Option<ZooKeeperState> {
@@ -27,7 +19,7 @@ pub(super) fn state(broker: &Broker) -> Option<ZooKeeperState> {
     }
     let traffic = &broker.zookeeper.traffic;
     Some(ZooKeeperState {
-        is_available: outage(broker).is_none(),
+        is_available: broker.zookeeper.lasting_outage().is_none(),
         connections: traffic.connections.load(Relaxed),
         requests: traffic.received.load(Relaxed),
         outstanding_requests: traffic.outstanding.load(Relaxed),

@@ -83,13 +83,13 @@ pub(super) fn read_inputs(bytes: &Bytes) -> Result<Vec<(u64, ClientInput)>, Deco
     Ok(inputs)
 }
 
-/// Writes the counters that the four-letter words report.
+/// Writes the counters that the four-letter words and the health check need.
 pub(super) fn write_counters(counters: &ServerCounters, out: &mut BytesMut) {
     let ServerCounters { zxid, nodes, ephemeral_nodes, tree_bytes, sessions, watches, .. } =
         *counters;
     let mut writer = Writer::new(out);
     writer.long(zxid);
-    for count in [nodes, ephemeral_nodes, tree_bytes, sessions, watches] {
+    for count in [nodes, ephemeral_nodes, tree_bytes, sessions, watches, counters.commit_wait_ms] {
         writer.long(count.cast_signed());
     }
 }
@@ -109,6 +109,7 @@ pub(super) fn read_outputs(bytes: &Bytes) -> Result<(ServerCounters, Vec<Output>
         tree_bytes: reader.long()?.cast_unsigned(),
         sessions: reader.long()?.cast_unsigned(),
         watches: reader.long()?.cast_unsigned(),
+        commit_wait_ms: reader.long()?.cast_unsigned(),
         ..ServerCounters::default()
     };
     while !reader.rest().is_empty() {

@@ -24,8 +24,6 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The bounds of the backoff after a role has failed.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// An outage is logged once it has lasted longer than a failover does.
-const LOG_OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
 /// What the metadata says about the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +98,7 @@ impl ZooKeeperService {
                 let since = outage.take().map_or_else(Instant::now, |(_, since)| since);
                 *outage = Some((cause, since));
             }
-            let outage = self.outage_longer_than(LOG_OUTAGE_AFTER);
+            let outage = self.lasting_outage();
             if let Some(cause) = outage.as_ref().filter(|_| outage != logged) {
                 tracing::warn!(cause, "ZooKeeper clients are not served");
             }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_zookeeper::{Client, Output, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -22,6 +23,8 @@ use crate::system::entropy::random_u64;
 /// How long a new connection waits for a leader. Waiting is faster than a client's backoff, but a
 /// node that is cut off must let the client try another one.
 const LEADER_WAIT: Duration = Duration::from_millis(1500);
+/// Shorter interruptions are failovers.
+const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
 /// Where this node's clients are served.
 #[derive(Clone)]
@@ -35,6 +38,13 @@ impl Backend {
         match self {
             Self::Local(leader) => leader.handle(connection, input, route),
             Self::Remote(relay) => relay.handle(connection, &input, route),
+        }
+    }
+
+    fn counters(&self) -> Option<ServerCounters> {
+        match self {
+            Self::Local(leader) => leader.counters(),
+            Self::Remote(relay) => relay.counters(),
         }
     }
 }
@@ -86,12 +96,11 @@ impl ZooKeeperService {
     }
 
     /// Returns the leader's counters, and whether this node is the leader; `None` if there is no
-    /// leader in time.
+    /// leader in time, or it cannot commit.
     pub async fn leader_counters(&self) -> Option<(ServerCounters, bool)> {
-        match self.wait_for_backend().await? {
-            Backend::Local(leader) => Some((leader.counters()?, true)),
-            Backend::Remote(relay) => Some((relay.counters()?, false)),
-        }
+        let backend = self.wait_for_backend().await?;
+        let counters = backend.counters().filter(|counters| !is_stalled(counters))?;
+        Some((counters, matches!(backend, Backend::Local(_))))
     }
 
     /// Returns the server, if it runs on this node.
@@ -112,11 +121,15 @@ impl ZooKeeperService {
         self.leader()
     }
 
-    /// Returns why clients are not served, if that has lasted for at least `duration`.
+    /// Returns why clients are not served, if that has lasted longer than a failover does.
     #[must_use]
-    pub fn outage_longer_than(&self, duration: Duration) -> Option<String> {
+    pub fn lasting_outage(&self) -> Option<String> {
+        let backend = self.backend.borrow().clone();
+        if backend.and_then(|it| it.counters()).is_some_and(|it| is_stalled(&it)) {
+            return Some(format!("the leader cannot commit to {ZOOKEEPER_TOPIC}"));
+        }
         let outage = self.outage.lock();
-        let outage = outage.as_ref().filter(|(_, since)| since.elapsed() >= duration);
+        let outage = outage.as_ref().filter(|(_, since)| since.elapsed() >= OUTAGE_AFTER);
         outage.map(|(cause, _)| cause.clone())
     }
 
@@ -128,6 +141,10 @@ impl ZooKeeperService {
         let found = timeout(LEADER_WAIT, backend.wait_for(Option::is_some)).await;
         found.ok()?.ok()?.clone()
     }
+}
+
+fn is_stalled(counters: &ServerCounters) -> bool {
+    Duration::from_millis(counters.commit_wait_ms) >= OUTAGE_AFTER
 }
 
 /// One client's connection to the leader, which closes when this is dropped.

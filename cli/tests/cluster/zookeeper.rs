@@ -75,6 +75,20 @@ fn a_deposed_leader_responds_to_no_request_that_waited_in_its_socket() {
     assert_eq!(stale.receive(read.opcode()), Err(ErrorCode::ConnectionLoss));
 }
 
+#[test]
+fn a_leader_without_followers_reports_an_outage_until_one_returns() {
+    let mut cluster = start();
+    let (leader, follower) = roles(&cluster);
+    let mut client = ZooKeeperConnection::open(cluster.node(leader).process());
+    (1..=3).filter(|id| *id != leader).for_each(|id| cluster.node(id).kill());
+    client.send(&Request::SetData { path: REGISTER, data: None, version: 0 });
+    let node = cluster.node(leader).process();
+    until("it reports the outage", || four_letter_word(node, "isro") == "null");
+    cluster.node(follower).start();
+    let mut client = client.resume(cluster.node(follower).process());
+    client.set(REGISTER, b"", -1).unwrap();
+}
+
 /// What the clients of the fault test share.
 #[derive(Default)]
 struct Race {

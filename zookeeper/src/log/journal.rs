@@ -88,6 +88,11 @@ impl Journal {
         self.in_flight.is_some()
     }
 
+    /// Returns how long the round in flight has been waiting for its commit.
+    pub fn commit_wait_ms(&self, now_ms: u64) -> u64 {
+        self.in_flight.as_ref().map_or(0, |round| now_ms.saturating_sub(round.taken_at_ms))
+    }
+
     pub fn is_wanted(&self) -> bool {
         self.is_wanted
     }

@@ -88,7 +88,6 @@ impl Server {
             if frames.is_empty() {
                 state.input.pop_front();
             }
-            self.request_count += 1;
             match (state.session, RequestHeader::decode(&frame)) {
                 (None, _) => self.handshake(connection, &frame),
                 (Some(_), Err(_)) => self.hang_up(connection),

@@ -167,18 +167,18 @@ impl Server {
         for (paths, kinds, missed_event) in lists {
             for path in paths {
                 let node = self.tree.node(path);
-                match missed_event(node, request.relative_zxid).filter(|_| replays) {
-                    Some(event_type) => {
-                        if node.is_none_or(|node| node.acl.permits(&caller.identities, Acl::READ)) {
-                            let event = WatchEvent { event_type, path };
-                            self.outboxes.push(connection, barrier.0, 0, |it| event.encode(-1, it));
-                        }
-                    }
+                let Some(event_type) =
+                    missed_event(node, request.relative_zxid).filter(|_| replays)
+                else {
                     // Clients ignore an error here, and would wait for events that never come.
-                    None if self.watches.add(connection, path, kinds).is_err() => {
+                    if self.watches.add(connection, path, kinds).is_err() {
                         return self.hang_up(connection);
                     }
-                    None => {}
+                    continue;
+                };
+                if node.is_none_or(|node| node.acl.permits(&caller.identities, Acl::READ)) {
+                    let event = WatchEvent { event_type, path };
+                    self.outboxes.push(connection, barrier.0, 0, |out| event.encode(-1, out));
                 }
             }
         }

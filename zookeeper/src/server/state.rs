@@ -138,7 +138,6 @@ pub struct Server {
     pub(super) connections: BTreeMap<u64, Connection>,
     pub(super) watches: Watches,
     pub(super) outboxes: Outboxes,
-    pub(super) request_count: u64,
     pub(super) write_count: u64,
     pub(super) expired_session_count: u64,
     #[cfg(test)]
@@ -172,7 +171,6 @@ impl Server {
             connections: BTreeMap::new(),
             watches: Watches::new(settings.max_watch_bytes),
             outboxes: Outboxes::default(),
-            request_count: 0,
             write_count: 0,
             expired_session_count: 0,
             #[cfg(test)]

@@ -19,8 +19,8 @@ pub struct ServerCounters {
     pub sessions: u64,
     /// The pairs of a connection and a path that it watches.
     pub watches: u64,
-    /// The requests that were handled, including pings.
-    pub requests: u64,
+    /// How long the current round has been waiting for its commit, as of the latest input.
+    pub commit_wait_ms: u64,
     /// The transactions that were applied.
     pub writes: u64,
     /// The sessions that timed out.
@@ -50,7 +50,7 @@ impl Server {
             tree_bytes: self.tree.memory_bytes() as u64,
             sessions: self.sessions.count() as u64,
             watches: self.watches.count() as u64,
-            requests: self.request_count,
+            commit_wait_ms: self.journal.commit_wait_ms(self.now.monotonic_ms),
             writes: self.write_count,
             expired_sessions: self.expired_session_count,
         }

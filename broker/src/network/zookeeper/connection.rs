@@ -24,7 +24,7 @@ use crate::zookeeper::{ClientInput, ClientLink};
 const MAX_FIRST_FRAME_BYTES: usize = 1024;
 /// Reading pauses while this many request bytes lack a response.
 const WINDOW_BYTES: usize = 256 << 10;
-/// The bounds of one read's size, which doubles whenever a read fills it.
+/// The bounds of one read's size, which adapts to the traffic.
 const MIN_READ_BYTES: usize = 512;
 const MAX_READ_BYTES: usize = 64 << 10;
 /// How often pings are read while the client does not accept responses.
@@ -182,11 +182,9 @@ impl ZooKeeperConnection<'_> {
         self.received.reserve(free_bytes);
         match self.stream.try_read_buf(&mut self.received) {
             Ok(0) => return Err(Disconnect::Lost),
-            Ok(count) if count >= self.read_bytes => {
-                self.read_bytes = (2 * self.read_bytes).min(MAX_READ_BYTES);
-            }
+            Ok(count) => self.read_bytes = (2 * count).clamp(MIN_READ_BYTES, MAX_READ_BYTES),
             Err(error) if !is_temporary(&error) => return Err(Disconnect::Lost),
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
         }
         Ok(())
     }
