@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use bytestring::ByteString;
 
 use super::error::DecodeError;
 
@@ -13,30 +14,30 @@ pub(super) const MAX_SHORT_LENGTH: usize = i16::MAX as usize;
 ///
 /// It keeps the whole frame alive. A value that outlives its request should use [`Text::detach`].
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Text(Bytes);
+pub struct Text(ByteString);
 
 impl Text {
     /// Wraps a static string without copying it.
     #[must_use]
     pub const fn from_static(text: &'static str) -> Self {
-        Self(Bytes::from_static(text.as_bytes()))
+        Self(ByteString::from_static(text))
     }
 
     /// Returns a copy that shares no memory with a frame.
     #[must_use]
     pub fn detach(&self) -> Self {
-        Self(Bytes::copy_from_slice(&self.0))
+        self.as_str().into()
     }
 
     pub(super) fn as_bytes(&self) -> &Bytes {
-        &self.0
+        self.0.as_bytes()
     }
 
     /// Returns the text as a string slice.
+    #[inline]
     #[must_use]
     pub fn as_str(&self) -> &str {
-        // Every constructor takes a str or validates the bytes.
-        std::str::from_utf8(&self.0).unwrap_or_default()
+        self.0.as_str()
     }
 
     /// Converts bytes to a string. Invalid UTF-8 becomes U+FFFD, as in Apache Kafka, so that
@@ -45,9 +46,10 @@ impl Text {
     /// # Errors
     /// [`DecodeError::BadLength`] when the string is too long to be encoded again.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        if std::str::from_utf8(&bytes).is_ok() {
-            return Ok(Self(bytes));
-        }
+        let bytes = match ByteString::from_utf8(bytes) {
+            Ok(text) => return Ok(Self(text)),
+            Err(error) => error.into_bytes(),
+        };
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if text.len() > MAX_SHORT_LENGTH { Err(DecodeError::BadLength) } else { Ok(text.into()) }
     }
@@ -55,12 +57,14 @@ impl Text {
 
 impl std::ops::Deref for Text {
     type Target = str;
+    #[inline]
     fn deref(&self) -> &str {
         self.as_str()
     }
 }
 
 impl std::borrow::Borrow<str> for Text {
+    #[inline]
     fn borrow(&self) -> &str {
         self.as_str()
     }
@@ -80,13 +84,13 @@ impl fmt::Display for Text {
 
 impl From<String> for Text {
     fn from(text: String) -> Self {
-        Self(Bytes::from(text))
+        Self(text.into())
     }
 }
 
 impl From<&str> for Text {
     fn from(text: &str) -> Self {
-        Self(Bytes::copy_from_slice(text.as_bytes()))
+        Self(text.into())
     }
 }
 
@@ -99,5 +103,18 @@ impl PartialEq<str> for Text {
 impl PartialEq<&str> for Text {
     fn eq(&self, other: &&str) -> bool {
         self.as_str() == *other
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    /// `Borrow<str>` requires equal hashes.
+    #[test]
+    fn a_hashed_text_is_found_by_its_str() {
+        assert!(HashSet::from([Text::from("orders")]).contains("orders"));
     }
 }

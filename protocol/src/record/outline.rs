@@ -7,7 +7,7 @@
 use std::io::Read;
 
 use super::batch::Batch;
-use super::compression::{Compression, CompressionError, Decoder};
+use super::compression::{Compression, CompressionError, Decoder, ZstdContext};
 use super::record::{Cursor, Record, RecordError};
 
 /// The size of the window, in bytes.
@@ -19,6 +19,7 @@ const VARINT_BYTES: usize = 10;
 #[derive(Debug, Default)]
 pub struct Scratch {
     window: Vec<u8>,
+    zstd: ZstdContext,
 }
 
 /// The properties of a record, without its contents.
@@ -62,10 +63,10 @@ impl<'a> Outlines<'a> {
         scratch: &'a mut Scratch,
     ) -> Result<Self, OutlineError> {
         let codec = batch.attributes().codec().unwrap_or_default();
-        let decoder = Decoder::begin(codec, batch.records_bytes(), limit_bytes)
+        let Scratch { window: buffer, zstd } = scratch;
+        let decoder = Decoder::with_context(codec, batch.records_bytes(), limit_bytes, Some(zstd))
             .map_err(OutlineError::Compression)?;
-        scratch.window.resize(WINDOW_BYTES, 0);
-        let buffer = &mut scratch.window;
+        buffer.resize(WINDOW_BYTES, 0);
         let window = Window { decoder, codec, limit_bytes, buffer, start: 0, end: 0 };
         Ok(Self { window, left: batch.record_count() })
     }
@@ -111,11 +112,15 @@ impl<'a> Outlines<'a> {
 impl Iterator for Outlines<'_> {
     type Item = Result<Outline, OutlineError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left <= 0 {
             return None;
         }
         self.left -= 1;
+        if let Ok(outline) = self.window.buffered_record() {
+            return Some(Ok(outline));
+        }
         let outline = self.window.record();
         if outline.is_err() {
             self.left = 0;
@@ -163,6 +168,8 @@ impl Window<'_> {
         Ok(self.end - self.start)
     }
 
+    /// Decompresses as much as the next record needs, and reads it.
+    #[cold]
     fn record(&mut self) -> Result<Outline, OutlineError> {
         self.fill(VARINT_BYTES)?;
         let mut cursor = Cursor::new(self.bytes());
@@ -173,16 +180,25 @@ impl Window<'_> {
             return self.large(prefix_bytes, length);
         }
         self.fill(prefix_bytes + length)?;
-        let mut cursor = Cursor::new(self.bytes());
+        Ok(self.buffered_record()?)
+    }
+
+    /// Reads a record that is completely in the window. Consumes nothing if it fails.
+    #[inline(always)]
+    fn buffered_record(&mut self) -> Result<Outline, RecordError> {
+        let bytes = self.bytes();
+        let mut cursor = Cursor::new(bytes);
         let record = Record::read(&mut cursor)?;
-        record.check_headers()?;
+        if record.header_count() > 0 {
+            record.check_headers()?;
+        }
         let outline = Outline {
             timestamp_delta: record.timestamp_delta,
             offset_delta: record.offset_delta,
             has_key: record.key.is_some(),
-            total_bytes: prefix_bytes + length,
+            total_bytes: bytes.len() - cursor.remaining(),
         };
-        self.start = self.end - cursor.remaining();
+        self.start += outline.total_bytes;
         Ok(outline)
     }
 

@@ -76,13 +76,8 @@ impl<'a> Cursor<'a> {
             }
             _ => {}
         }
-        self.long_varint()
-    }
-
-    #[cold]
-    fn long_varint(&mut self) -> Result<i32, RecordError> {
-        let first = self.byte()?;
-        let bits = self.long_tail(first, 32)?;
+        let (bits, length) = long_varint(self.bytes, 32)?;
+        self.take(length)?;
         let bits = u32::try_from(bits).map_err(|_| RecordError::BadVarint)?;
         Ok((bits >> 1) as i32 ^ -((bits & 1) as i32))
     }
@@ -90,29 +85,15 @@ impl<'a> Cursor<'a> {
     /// Reads a zigzag varint of at most 64 bits.
     #[inline(always)]
     pub(crate) fn varlong(&mut self) -> Result<i64, RecordError> {
-        let first = self.byte()?;
-        if first < 0x80 {
-            return Ok(i64::from(first >> 1) ^ -i64::from(first & 1));
-        }
-        let bits = self.long_tail(first, 64)?;
+        let (bits, length) = match self.bytes {
+            [first, ..] if *first < 0x80 => (u64::from(*first), 1),
+            [first, second, ..] if *second < 0x80 => {
+                (u64::from(first & 0x7f) | u64::from(*second) << 7, 2)
+            }
+            bytes => long_varint(bytes, 64)?,
+        };
+        self.take(length)?;
         Ok((bits >> 1) as i64 ^ -((bits & 1) as i64))
-    }
-
-    fn long_tail(&mut self, first: u8, max_bits: u32) -> Result<u64, RecordError> {
-        let mut value = u64::from(first & 0x7f);
-        let mut shift = 7;
-        loop {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift >= max_bits || (bits << shift) >> shift != bits {
-                return Err(RecordError::BadVarint);
-            }
-            value |= bits << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-            shift += 7;
-        }
     }
 
     #[inline(always)]
@@ -133,6 +114,26 @@ impl<'a> Cursor<'a> {
             }
         }
     }
+}
+
+/// Decodes an unsigned varint of at most `max_bits`, and returns it with its length in bytes.
+///
+/// It takes no `&mut Cursor`, so that the cursors of its callers can stay in registers.
+#[cold]
+fn long_varint(bytes: &[u8], max_bits: u32) -> Result<(u64, usize), RecordError> {
+    let (mut value, mut shift) = (0, 0);
+    for (index, byte) in bytes.iter().enumerate() {
+        let bits = u64::from(byte & 0x7f);
+        if shift >= max_bits || (bits << shift) >> shift != bits {
+            return Err(RecordError::BadVarint);
+        }
+        value |= bits << shift;
+        if *byte < 0x80 {
+            return Ok((value, index + 1));
+        }
+        shift += 7;
+    }
+    Err(RecordError::Truncated)
 }
 
 /// One record, borrowed from its batch.
@@ -168,6 +169,7 @@ impl<'a> Record<'a> {
     ///
     /// # Errors
     /// The error of the first invalid header, or of bytes after the last one.
+    #[inline(always)]
     pub(crate) fn check_headers(&self) -> Result<(), RecordError> {
         let mut cursor = Cursor::new(self.header_bytes);
         for _ in 0..self.header_count {
