@@ -250,6 +250,9 @@ impl Segment {
     /// Returns the log file, opening it if necessary.
     pub(crate) fn file(&self, environment: &DirectoryEnvironment) -> io::Result<Arc<File>> {
         let descriptors = &environment.descriptors;
+        if let Some(file) = descriptors.get(self.file_id) {
+            return Ok(file);
+        }
         descriptors.get_or_open(&*environment.disk, self.file_id, &self.path(SegmentFileKind::Log))
     }
 
@@ -405,7 +408,7 @@ impl Segment {
         offset: Offset,
     ) -> usize {
         let index = self.offset_index.load();
-        let path = self.path(SegmentFileKind::OffsetIndex);
+        let path = || self.path(SegmentFileKind::OffsetIndex);
         let entry = index.floor(&path, &*environment.disk, self.relative(offset));
         // The index may be that of the segment that replaced this one.
         let position = if self.is_replaced() { 0 } else { entry.position as usize };
@@ -472,7 +475,7 @@ impl Segment {
         if self.map.load().is_none() || !index.is_lookup_in_memory(relative) {
             return size > 0;
         }
-        let path = self.path(SegmentFileKind::OffsetIndex);
+        let path = || self.path(SegmentFileKind::OffsetIndex);
         let start = index.floor(&path, &*environment.disk, relative).position as usize;
         let end = start.saturating_add(max_bytes).min(size);
         let checked_from = usize::try_from(self.checked_from.load(Ordering::Acquire));
@@ -502,7 +505,7 @@ impl Segment {
         max_bytes: usize,
     ) -> Result<(), ReadError> {
         let index = self.offset_index.load();
-        let path = self.path(SegmentFileKind::OffsetIndex);
+        let path = || self.path(SegmentFileKind::OffsetIndex);
         let start = index.floor(&path, &*environment.disk, self.relative(offset)).position as usize;
         let end = start.saturating_add(max_bytes).min(self.limit(map));
         self.read_into_memory(map, start.min(end)..end).or_else(|error| {

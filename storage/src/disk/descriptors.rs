@@ -52,6 +52,15 @@ impl DescriptorCache {
         FileId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// Returns a file if it is open.
+    pub(crate) fn get(&self, id: FileId) -> Option<Arc<File>> {
+        let now = self.clock.fetch_add(1, Ordering::Relaxed);
+        let mut open = self.open.lock();
+        let slot = open.get_mut(&id)?;
+        slot.used_at = now;
+        Some(Arc::clone(&slot.file))
+    }
+
     /// Returns the cached file, or opens `path` for reading and writing.
     pub(crate) fn get_or_open(
         &self,
@@ -59,13 +68,9 @@ impl DescriptorCache {
         id: FileId,
         path: &Path,
     ) -> io::Result<Arc<File>> {
-        let now = self.clock.fetch_add(1, Ordering::Relaxed);
-        let mut open = self.open.lock();
-        if let Some(slot) = open.get_mut(&id) {
-            slot.used_at = now;
-            return Ok(Arc::clone(&slot.file));
+        if let Some(file) = self.get(id) {
+            return Ok(file);
         }
-        drop(open);
         let file = Arc::new(disk.open(path, OpenMode::Write)?);
         self.insert(id, Arc::clone(&file));
         Ok(file)

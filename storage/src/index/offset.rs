@@ -13,7 +13,7 @@
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -98,7 +98,7 @@ impl OffsetIndex {
 
     /// Returns the last entry at or below `relative_offset`, where the search for that offset
     /// starts. A damaged file affects only speed, because callers verify what they find there.
-    pub(crate) fn floor(&self, path: &Path, disk: &dyn Disk, relative_offset: u32) -> OffsetEntry {
+    pub(crate) fn floor(&self, path: &dyn Fn() -> PathBuf, disk: &dyn Disk, relative_offset: u32) -> OffsetEntry {
         let count = self.recent.partition_point(|bits| {
             OffsetEntry::from_bits(bits).relative_offset <= relative_offset
         });
@@ -118,14 +118,14 @@ impl OffsetIndex {
         self.in_file == 0 || self.map.load().is_some() || is_in_memory()
     }
 
-    fn floor_in_file(&self, path: &Path, disk: &dyn Disk, offset: u32) -> Option<OffsetEntry> {
+    fn floor_in_file(&self, path: &dyn Fn() -> PathBuf, disk: &dyn Disk, offset: u32) -> Option<OffsetEntry> {
         if self.in_file == 0 {
             return None;
         }
         let map = match self.map.load_full() {
             Some(map) => map,
             None => {
-                let file = disk.open(path, OpenMode::Read).ok()?;
+                let file = disk.open(&path(), OpenMode::Read).ok()?;
                 let map = SegmentMap::read_only(&file, self.in_file * ENTRY_BYTES).ok()?;
                 self.map.store(Some(Arc::clone(&map)));
                 map
@@ -223,7 +223,7 @@ mod tests {
         index.persist(&RealDisk, &file).unwrap();
         assert_eq!(std::fs::read(&path).unwrap().len(), 24);
         for (offset, position) in [(0, 0), (9, 0), (10, 100), (25, 200), (30, 300), (99, 300)] {
-            assert_eq!(index.floor(&path, &RealDisk, offset).position, position);
+            assert_eq!(index.floor(&|| path.clone(), &RealDisk, offset).position, position);
         }
     }
 
