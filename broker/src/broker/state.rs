@@ -33,6 +33,8 @@ use crate::zookeeper::ZooKeeperService;
 ///
 /// The trait object hides them from the compiler, which would otherwise walk all their types to
 /// prove `Broker: Sync` in every async function that holds a broker.
+// Every request reads it, so it must not share a cache line with the counts of its `Arc`.
+#[repr(align(64))]
 pub struct Broker(Box<dyn Borrow<Subsystems> + Send + Sync>);
 
 impl Deref for Broker {

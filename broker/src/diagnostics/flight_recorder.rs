@@ -18,12 +18,12 @@ use milena_protocol::error_code::ErrorCode;
 use parking_lot::Mutex;
 
 use crate::request::RequestContext;
-use crate::system::thread_work::current_thread;
+use crate::system::striped::Striped;
 
 /// Requests in a ring.
 const RING_REQUESTS: usize = 64;
-/// The rings between which threads are divided.
-const RINGS: usize = 4;
+/// The maximum number of requests in a report.
+const REPORTED_REQUESTS: usize = 4 * RING_REQUESTS;
 /// A request that takes longer than this is kept with the failed ones.
 const SLOW: Duration = Duration::from_secs(1);
 /// The words of a client id that are kept.
@@ -147,7 +147,7 @@ impl Default for Ring {
 #[derive(Debug)]
 pub struct FlightRecorder {
     began: Instant,
-    last: [Ring; RINGS],
+    last: Striped<Ring>,
     notable: Ring,
     connections: Mutex<Vec<Weak<ConnectionActivity>>>,
 }
@@ -194,10 +194,7 @@ impl FlightRecorder {
     pub fn on_response(&self, context: &RequestContext, took: Duration, error: ErrorCode) {
         let came_at = context.received_at.saturating_duration_since(self.began);
         let (came_at_us, took_us) = (micros(came_at), micros(took));
-        let own = current_thread() as usize % RINGS;
-        if let Some(ring) = self.last.get(own) {
-            ring.write(context, took_us, error, came_at_us + took_us);
-        }
+        self.last.own().write(context, took_us, error, came_at_us + took_us);
         if took > SLOW || !error.is_none() {
             self.notable.write(context, took_us, error, came_at_us + took_us);
         }
@@ -208,8 +205,9 @@ impl FlightRecorder {
     pub fn last(&self) -> Vec<RecordedRequest> {
         let now = self.began.elapsed();
         let mut all: Vec<RecordedRequest> =
-            self.last.iter().flat_map(|ring| ring.read(now)).collect();
+            self.last.all().flat_map(|ring| ring.read(now)).collect();
         all.sort_by_key(|request| request.ago);
+        all.truncate(REPORTED_REQUESTS);
         all
     }
 

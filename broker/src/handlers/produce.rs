@@ -35,6 +35,7 @@ use crate::request::rejected_batches::{BatchSequences, NamedPartition};
 use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::{run_blocking_in_place, run_in_place_if};
+use crate::system::task_timer;
 use crate::telemetry::stages;
 use batches::{
     FIRST_BY_ID, PartitionBatch, PartitionSlot, ProducedBatches, SMALL_BATCH_BYTES, TopicBatches,
@@ -177,17 +178,17 @@ impl PendingAppends {
         let _stage = stages::begin("wait for replicas");
         for append in appends {
             let acknowledged = append.partition.acknowledged(append.acknowledgement);
-            let error_code = match tokio::time::timeout_at(deadline, acknowledged).await {
-                Ok(Ok(())) => continue,
-                Ok(Err(NotAcknowledged::Storage(error))) => {
+            let error_code = match task_timer::timeout_at(deadline, acknowledged).await {
+                Some(Ok(())) => continue,
+                Some(Err(NotAcknowledged::Storage(error))) => {
                     if !error.is_offline() {
                         tracing::error!(partition = %append.partition, %error, "sync failed");
                     }
                     ErrorCode::KAFKA_STORAGE_ERROR
                 }
-                Ok(Err(NotAcknowledged::Refused(code))) => code,
+                Some(Err(NotAcknowledged::Refused(code))) => code,
                 // The records may still be replicated and committed.
-                Err(_) => ErrorCode::REQUEST_TIMED_OUT,
+                None => ErrorCode::REQUEST_TIMED_OUT,
             };
             let BatchInRequest { at, index, sequences, .. } = append.batch;
             let Some(topic) = response.responses.get_mut(at.topic) else { continue };
@@ -329,7 +330,8 @@ impl ProduceAppender<'_> {
             ProduceError::Refused(code) => AppendFault::from(code),
             ProduceError::Append(error) => self.log_fault(partition, &error),
         })?;
-        self.broker.metrics.produced(partition.topic(), receipt.records, batch.total_bytes());
+        let metrics = &self.broker.metrics;
+        metrics.produced(partition.counters(metrics), receipt.records, batch.total_bytes());
         Ok(receipt)
     }
 
@@ -374,7 +376,7 @@ impl ProduceAppender<'_> {
         index: PartitionIndex,
         fault: AppendFault,
     ) -> ProducePartitionResponse {
-        self.broker.metrics.failed_produce(partition.topic());
+        self.broker.metrics.failed_produce(partition.counters(&self.broker.metrics));
         let AppendFault { code, message, records } = fault;
         ProducePartitionResponse {
             record_errors: records

@@ -32,6 +32,12 @@ impl MemoryBudget {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether more than half is held, so that connections should not keep buffers for later.
+    #[must_use]
+    pub fn is_scarce(&self) -> bool {
+        self.held_bytes() > self.limit_bytes / 2
+    }
+
     /// Takes `bytes` if they fit.
     fn try_take(&self, bytes: usize) -> bool {
         self.held_bytes

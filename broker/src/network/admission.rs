@@ -391,11 +391,11 @@ impl<'a> UnauthenticatedConnection<'a> {
             if let Some(frame) = frame {
                 return Ok(frame);
             }
-            let capacity = self.buffer.wanted_capacity(max_bytes).max(self.buffer.capacity());
+            let capacity = self.buffer.wanted_capacity(max_bytes);
             if !self.memory.resize(capacity).await {
                 return Err(AdmissionError::NoRoom);
             }
-            self.buffer.grow_to(capacity);
+            self.buffer.prepare_read(max_bytes);
             match self.stream.try_read_buf(self.buffer.incoming()) {
                 Ok(0) => return Err(AdmissionError::Closed),
                 Ok(_) => {}

@@ -14,6 +14,7 @@ use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::{self, TcpStream};
 use milena_storage::{ensure_intact, send_views};
+use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 
 /// Encrypted bytes that may wait for the socket.
@@ -67,7 +68,7 @@ impl ClientStream {
     /// closed without a flush.
     pub fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(stream) => send_views(slices, || stream.try_write_vectored(slices)),
+            Self::Plain(stream) => send_views(slices, || write_available(stream, slices)),
             Self::Tls(stream) => stream.try_write_vectored(slices),
         }
     }
@@ -286,6 +287,18 @@ fn read_available(socket: &mut TcpStream, buffer: &mut impl BufMut) -> io::Resul
         count => Ok(count),
     });
     short_read.map_or(read, Ok)
+}
+
+/// Writes as many bytes as fit. Unlike `writev`, `send` and `sendmsg` bypass the file layer.
+fn write_available(socket: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    let Some(system) = tcp::of_system(socket) else { return socket.try_write_vectored(slices) };
+    match slices {
+        [only] => system.try_write(only),
+        _ => system.try_io(Interest::WRITABLE, || {
+            let mut control = SendAncillaryBuffer::default();
+            Ok(rustix::net::sendmsg(system, slices, &mut control, SendFlags::NOSIGNAL)?)
+        }),
+    }
 }
 
 /// Reads the first message of a TLS handshake.

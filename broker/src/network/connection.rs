@@ -6,11 +6,12 @@
 //! expect.
 
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,7 +36,7 @@ use crate::request::{
     StartedRequest,
 };
 use crate::security::{SessionEnd, SessionWatch};
-use crate::system::tasks;
+use crate::system::{task_timer, tasks};
 use crate::telemetry::otlp::span::OpenSpan;
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
@@ -104,7 +105,7 @@ pub async fn serve(
     let mut connection = ClientConnection::new(&broker, stream, peer.clone(), &permit);
     connection.buffer = buffer;
     connection.session = session;
-    let closed = connection.run().await;
+    let closed = task_timer::scope(pin!(connection.run())).await;
     drop(permit);
     broker.metrics.connection_closed();
     if matches!(closed, DisconnectReason::Displaced) {
@@ -421,9 +422,22 @@ impl<'a> ClientConnection<'a> {
             return Ok(());
         };
         let response = (&mut oldest.response).await;
-        self.pending.pop_front();
-        self.note_oldest();
-        self.take(response)
+        self.take_settled(response).await
+    }
+
+    /// Takes the oldest pending response and the finished ones after it, so that one system call
+    /// sends them all.
+    async fn take_settled(&mut self, mut response: ResponseAction) -> Result<(), DisconnectReason> {
+        loop {
+            self.pending.pop_front();
+            self.note_oldest();
+            self.take(response)?;
+            let Some(next) = self.pending.front_mut() else { return Ok(()) };
+            match poll_fn(|context| Poll::Ready(next.response.as_mut().poll(context))).await {
+                Poll::Ready(settled) => response = settled,
+                Poll::Pending => return Ok(()),
+            }
+        }
     }
 
     /// Waits for more requests or for the oldest pending response, whichever comes first.
@@ -440,11 +454,7 @@ impl<'a> ClientConnection<'a> {
             }
         };
         match settled {
-            Some(response) => {
-                self.pending.pop_front();
-                self.note_oldest();
-                self.take(response)
-            }
+            Some(response) => self.take_settled(response).await,
             // Readiness may be spurious; the loop then waits for the response again.
             None => self.read_once().await.map(|_| ()),
         }
@@ -461,17 +471,23 @@ impl<'a> ClientConnection<'a> {
     /// Reads the bytes that have arrived. Returns false if there are none.
     async fn read_once(&mut self) -> Result<bool, DisconnectReason> {
         let max_bytes = self.broker.limits.request_max_bytes(&self.peer);
-        let capacity = self.buffer.wanted_capacity(max_bytes).max(self.buffer.capacity());
-        if !self.memory.resize(capacity).await {
+        if self.has_large_empty_buffer() && self.broker.limits.requests().is_scarce() {
+            self.buffer.release();
+        }
+        if !self.memory.resize(self.buffer.wanted_capacity(max_bytes)).await {
             return Err(DisconnectReason::NoRoom);
         }
-        self.buffer.grow_to(capacity);
+        self.buffer.prepare_read(max_bytes);
         match self.stream.try_read_buf(self.buffer.incoming()) {
             Ok(0) => Err(DisconnectReason::ByPeer),
             Ok(_) => Ok(true),
             Err(error) if is_temporary(&error) => Ok(false),
             Err(error) => Err(DisconnectReason::Failed(error)),
         }
+    }
+
+    fn has_large_empty_buffer(&self) -> bool {
+        self.buffer.is_empty() && self.buffer.capacity() > IDLE_BYTES
     }
 
     /// Waits for bytes, up to the client's timeout.
@@ -488,15 +504,15 @@ impl<'a> ClientConnection<'a> {
         let soon = time_limit.min(IDLE_AFTER);
         let ready = tokio::select! {
             biased;
-            ready = timeout(soon, self.stream.readable()) => ready,
+            ready = task_timer::timeout_at(Instant::now() + soon, self.stream.readable()) => ready,
             end = self.revocation.ended_finally() => {
                 return Err(DisconnectReason::SessionEnded(end));
             }
         };
-        if let Ok(ready) = ready {
+        if let Some(ready) = ready {
             return ready.map_err(DisconnectReason::Failed);
         }
-        if is_between_frames && self.buffer.capacity() > IDLE_BYTES {
+        if self.has_large_empty_buffer() {
             self.buffer.release();
             self.memory.resize(0).await;
         }
@@ -554,9 +570,7 @@ impl<'a> ClientConnection<'a> {
         let mut held: Option<(HeldResponse, Arc<Notify>)> = None;
         let (began_at, mut sent_bytes) = (Instant::now(), 0);
         while !chunks.is_empty() {
-            let slices: Vec<io::IoSlice<'_>> =
-                chunks.iter().take(MAX_SLICES).map(|chunk| io::IoSlice::new(chunk)).collect();
-            match self.stream.try_write_vectored(&slices) {
+            match try_send(&mut self.stream, &chunks) {
                 Ok(0) => return Err(DisconnectReason::ByPeer),
                 Ok(sent) => {
                     sent_bytes += sent;
@@ -599,6 +613,13 @@ impl<'a> ClientConnection<'a> {
 fn left_of(timeout: Duration, began_at: Instant, moved_bytes: usize) -> Duration {
     let for_bytes = Duration::from_secs((moved_bytes / SLOWEST_BYTES_PER_SECOND) as u64);
     (timeout + for_bytes.min(LONGEST_TRANSFER)).saturating_sub(began_at.elapsed())
+}
+
+/// Writes as much of the chunks as fits.
+fn try_send(stream: &mut ClientStream, chunks: &VecDeque<Bytes>) -> io::Result<usize> {
+    let mut slices = [io::IoSlice::new(&[]); MAX_SLICES];
+    slices.iter_mut().zip(chunks).for_each(|(slice, chunk)| *slice = io::IoSlice::new(chunk));
+    stream.try_write_vectored(slices.get(..chunks.len()).unwrap_or(&slices))
 }
 
 fn drop_sent(chunks: &mut VecDeque<Bytes>, mut sent: usize) {

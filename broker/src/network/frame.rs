@@ -11,6 +11,10 @@ pub const FIRST_BYTES: usize = 8 * 1024;
 /// The largest buffer that an idle connection keeps.
 pub const IDLE_BYTES: usize = 16 * 1024;
 
+/// Spare bytes after a frame. A read that leaves some has emptied the socket, which saves the next
+/// one.
+const SPARE_BYTES: usize = 1024;
+
 /// An invalid frame length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadFrame {
@@ -44,6 +48,8 @@ impl std::fmt::Display for BadFrame {
 #[derive(Debug, Default)]
 pub struct FrameBuffer {
     bytes: BytesMut,
+    /// The size of the allocation, including the frames that were split from it.
+    allocated: usize,
 }
 
 impl FrameBuffer {
@@ -74,22 +80,35 @@ impl FrameBuffer {
         }
     }
 
-    /// The capacity the buffer should have before the next read.
-    #[must_use]
-    pub fn wanted_capacity(&self, max_bytes: usize) -> usize {
+    /// The space that the current frame needs for the next read.
+    fn needed_bytes(&self, max_bytes: usize) -> usize {
         let received = self.bytes.len();
         let announced = match self.announced(max_bytes) {
-            Ok(Some(length)) => length + 4,
+            Ok(Some(length)) => length + 4 + SPARE_BYTES,
             _ => 0,
         };
-        let doubled = (2 * received).max(FIRST_BYTES);
-        announced.min(doubled).max(received + 1024).max(FIRST_BYTES)
+        let allowed = (2 * received).max(self.allocated);
+        announced.min(allowed).max(received + SPARE_BYTES).max(FIRST_BYTES)
     }
 
-    /// Grows the buffer to `capacity` bytes.
-    pub fn grow_to(&mut self, capacity: usize) {
-        if self.bytes.capacity() < capacity {
-            self.bytes.reserve(capacity - self.bytes.len());
+    /// The capacity that the buffer may have after [`Self::prepare_read`].
+    #[must_use]
+    pub fn wanted_capacity(&self, max_bytes: usize) -> usize {
+        self.needed_bytes(max_bytes).max(self.capacity())
+    }
+
+    /// Makes space for the next read.
+    pub fn prepare_read(&mut self, max_bytes: usize) {
+        self.allocated = self.capacity();
+        let (received, needed) = (self.bytes.len(), self.needed_bytes(max_bytes));
+        // The start of the allocation is in the CPU's cache, and the whole next frame fits there.
+        if received == 0 && needed <= self.allocated && self.bytes.try_reclaim(self.allocated) {
+            return;
+        }
+        if !self.bytes.try_reclaim(needed - received) {
+            let mut grown = BytesMut::with_capacity(needed);
+            grown.extend_from_slice(&self.bytes);
+            (self.allocated, self.bytes) = (grown.capacity(), grown);
         }
     }
 
@@ -113,13 +132,13 @@ impl FrameBuffer {
     /// The size of the buffer.
     #[must_use]
     pub fn capacity(&self) -> usize {
-        self.bytes.capacity()
+        self.allocated.max(self.bytes.capacity())
     }
 
     /// Frees the memory of the buffer, which must be empty.
     pub fn release(&mut self) {
         debug_assert!(self.bytes.is_empty());
-        self.bytes = BytesMut::new();
+        *self = Self::default();
     }
 }
 
@@ -155,5 +174,33 @@ mod tests {
         let mut buffer = FrameBuffer::default();
         buffer.incoming().extend_from_slice(&11i32.to_be_bytes());
         assert_eq!(buffer.next_frame(10), Err(BadFrame::TooLarge(11)));
+    }
+
+    /// Receives a frame in reads that are as large as the buffer allows. Returns its address and
+    /// the number of reads.
+    fn receive(buffer: &mut FrameBuffer, length: usize) -> (usize, usize) {
+        let stream = [&(length as i32).to_be_bytes()[..], &vec![7; length]].concat();
+        let (mut rest, mut reads) = (&stream[..], 0);
+        while !rest.is_empty() {
+            let reserved = buffer.wanted_capacity(length);
+            buffer.prepare_read(length);
+            assert!(buffer.capacity() <= reserved);
+            let incoming = buffer.incoming();
+            let count = rest.len().min(incoming.capacity() - incoming.len());
+            incoming.extend_from_slice(rest.split_off(..count).unwrap());
+            reads += 1;
+        }
+        let frame = buffer.next_frame(length).unwrap().unwrap();
+        assert!(frame == stream[4..]);
+        (frame.as_ptr().addr(), reads)
+    }
+
+    #[test]
+    fn later_frames_take_one_read_into_the_same_memory() {
+        let mut buffer = FrameBuffer::default();
+        let (address, _) = receive(&mut buffer, 900_000);
+        for length in [200_000, 900_000, 100, 600_000, 600_000] {
+            assert_eq!(receive(&mut buffer, length), (address, 1), "{length} bytes");
+        }
     }
 }

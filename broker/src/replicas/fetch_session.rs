@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::partition_waiters::{PartitionWaiters, ProgressWatcher};
@@ -337,7 +337,7 @@ pub struct FetchSessionRequest {
 #[derive(Debug)]
 pub struct FetchSessionCache {
     slots: usize,
-    state: Mutex<SessionCacheState>,
+    state: RwLock<SessionCacheState>,
 }
 
 /// Upper bound on the partitions of all sessions together, some 80 MB.
@@ -351,7 +351,7 @@ struct SessionCacheState {
     last_id: i32,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct CachedFetchSession {
     session: Arc<Mutex<FetchSession>>,
     /// Its share of [`SessionCacheState::partitions`].
@@ -362,13 +362,13 @@ impl FetchSessionCache {
     /// Creates a cache for up to `slots` sessions.
     #[must_use]
     pub fn new(slots: usize) -> Self {
-        Self { slots, state: Mutex::default() }
+        Self { slots, state: RwLock::default() }
     }
 
     /// How many sessions there are.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.state.lock().sessions.len()
+        self.state.read().sessions.len()
     }
 
     /// Finds the session of a request, or opens one.
@@ -388,11 +388,14 @@ impl FetchSessionCache {
 
     /// Closes a session.
     pub fn close(&self, id: i32) {
-        self.state.lock().remove(id);
+        self.state.write().remove(id);
     }
 
     fn full(&self, requested: FetchSessionRequest, now: Instant) -> FetchContext {
-        let mut state = self.state.lock();
+        if requested.id == 0 && requested.epoch < 0 {
+            return FetchContext::Sessionless(requested.wanted);
+        }
+        let mut state = self.state.write();
         if requested.id != 0 {
             state.remove(requested.id);
         }
@@ -415,9 +418,8 @@ impl FetchSessionCache {
         epoch: i32,
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
-        let mut state = self.state.lock();
-        let known = state.sessions.get(&requested.id).map(|entry| entry.session.clone());
-        let shared = known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let known = self.state.read().sessions.get(&requested.id).cloned();
+        let CachedFetchSession { session: shared, partitions: counted } = known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let mut session = shared.lock();
         if session.by_id != requested.by_id {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
@@ -438,6 +440,10 @@ impl FetchSessionCache {
             changed: Arc::clone(&session.changed),
         });
         drop(session);
+        if partitions == counted {
+            return Ok(FetchContext::Incremental(shared, wanted, idle));
+        }
+        let mut state = self.state.write();
         if partitions == 0 {
             state.remove(requested.id);
             return Ok(FetchContext::Sessionless(wanted));

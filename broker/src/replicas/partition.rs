@@ -15,8 +15,8 @@
 //! | `deletion` | deletes the oldest records |
 //! | `relocation` | switches to a log in another directory |
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -38,6 +38,7 @@ use super::stable_offset::UndecidedFrom;
 pub use super::transaction_gate::TxnMarker;
 use crate::system::thread_work::Work;
 use crate::system::watched_lock::WatchedLock;
+use crate::telemetry::metrics::{Metrics, TopicCounters};
 use crate::telemetry::names::PartitionName;
 
 mod acknowledge;
@@ -82,6 +83,7 @@ pub struct Partition {
     progress: PartitionWaiters,
     /// Fetches of followers, which wait for the log's end.
     log_end_waiters: PartitionWaiters,
+    counters: OnceLock<TopicCounters>,
     is_retired: AtomicBool,
     /// Whether the log has lost records that other replicas may have.
     may_lack_records: AtomicBool,
@@ -109,6 +111,7 @@ impl Partition {
             undecided: state.stable().published(),
             progress: PartitionWaiters::default(),
             log_end_waiters: PartitionWaiters::default(),
+            counters: OnceLock::new(),
             is_retired: AtomicBool::new(false),
             may_lack_records: AtomicBool::new(may_lack_records),
             awaits_first_leader: AtomicBool::new(false),
@@ -227,6 +230,12 @@ impl Partition {
     pub fn is_catching_up(&self) -> bool {
         let high_watermark = || self.reader.offsets().high_watermark;
         self.is_leading() && high_watermark() < self.leadership.epoch_start()
+    }
+
+    /// Returns the counters of its topic.
+    #[must_use]
+    pub fn counters(&self, metrics: &Metrics) -> &TopicCounters {
+        self.counters.get_or_init(|| metrics.topic(self.topic()))
     }
 
     /// The replication throttle of this partition.

@@ -98,7 +98,7 @@ impl Counters {
             errors: apis().map(|api| api.errors.now()).sum::<u64>()
                 + topics.failed_produce_requests.now()
                 + topics.failed_fetch_requests.now(),
-            produce_us: produce.map_or(0, |api| api.duration_us.now()),
+            produce_us: produce.as_ref().map_or(0, |api| api.duration_us.now()),
             produce_buckets: produce
                 .iter()
                 .flat_map(|api| &api.durations)

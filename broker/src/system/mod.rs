@@ -12,6 +12,8 @@ pub mod named_task;
 pub mod private_file;
 pub mod service_manager;
 pub mod stop_signal;
+pub mod striped;
+pub mod task_timer;
 pub mod tasks;
 pub mod thread_work;
 pub mod threads;

@@ -88,6 +88,7 @@ pub struct ThreadWork {
 
 /// A thread's status words. From the top: 24 bits count, 8 bits activity, 32 bits subject.
 #[derive(Debug)]
+#[repr(align(64))]
 struct ThreadWords {
     thread: u32,
     lock: AtomicU64,

@@ -1,8 +1,8 @@
 //! Counters of requests, connections and compaction.
 //!
-//! Counting a request costs a few relaxed additions and no allocation: each API has a slot, and
-//! each topic an entry from its first request on. Topics beyond `MAX_COUNTED_TOPICS` share one
-//! entry, so that clients cannot fill the memory by creating topics.
+//! Counting a request costs a few relaxed additions to the thread's own counters, which readers
+//! sum up. Each API has a slot, and each topic an entry from its first request on. Topics beyond
+//! `MAX_COUNTED_TOPICS` share one entry, so that clients cannot fill the memory by creating topics.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use super::observations::Observed;
 use super::process;
 use super::topic_rates::TopicTotals;
+use crate::system::striped::Striped;
 
 /// Topics with counters of their own.
 const MAX_COUNTED_TOPICS: usize = 10_000;
@@ -63,6 +64,21 @@ pub struct ApiCounts {
     pub durations: [MonotonicCounter; DURATION_BOUNDS_US.len() + 1],
 }
 
+impl ApiCounts {
+    fn counters(&self) -> impl Iterator<Item = &MonotonicCounter> {
+        let Self { requests, errors, request_bytes, response_bytes, duration_us, durations } = self;
+        [requests, errors, request_bytes, response_bytes, duration_us].into_iter().chain(durations)
+    }
+
+    fn sum(stripes: &Striped<Self>) -> Self {
+        let sum = Self::default();
+        for stripe in stripes.all() {
+            sum.counters().zip(stripe.counters()).for_each(|(sum, part)| sum.add(part.now()));
+        }
+        sum
+    }
+}
+
 /// The counters of one topic, or of all topics together.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
@@ -81,6 +97,33 @@ pub struct TopicCounts {
     /// Partitions in fetch requests that failed.
     pub failed_fetch_requests: MonotonicCounter,
 }
+
+impl TopicCounts {
+    fn counters(&self) -> impl Iterator<Item = &MonotonicCounter> {
+        [
+            &self.messages_in,
+            &self.bytes_in,
+            &self.bytes_out,
+            &self.produce_requests,
+            &self.fetch_requests,
+            &self.failed_produce_requests,
+            &self.failed_fetch_requests,
+        ]
+        .into_iter()
+    }
+
+    fn sum(stripes: &Striped<Self>) -> Self {
+        let sum = Self::default();
+        for stripe in stripes.all() {
+            sum.counters().zip(stripe.counters()).for_each(|(sum, part)| sum.add(part.now()));
+        }
+        sum
+    }
+}
+
+/// A handle to a topic's counters. A partition keeps one, so that counting needs no lookup.
+#[derive(Clone, Debug, Default)]
+pub struct TopicCounters(Arc<Striped<TopicCounts>>);
 
 /// The counters of compaction.
 #[derive(Debug, Default)]
@@ -151,10 +194,10 @@ pub struct SecurityCounts {
 #[derive(Debug)]
 pub struct NodeCounters {
     /// By API key.
-    apis: Box<[ApiCounts]>,
-    all_topics: TopicCounts,
+    apis: Box<[Striped<ApiCounts>]>,
+    all_topics: Striped<TopicCounts>,
     topics: RwLock<HashMap<Box<str>, CountedTopic>>,
-    other_topics: Arc<TopicCounts>,
+    other_topics: TopicCounters,
     pub compaction: CompactionCounts,
     /// Authentication and the audit log.
     pub security: SecurityCounts,
@@ -171,7 +214,7 @@ pub struct NodeCounters {
 
 #[derive(Debug)]
 struct CountedTopic {
-    counts: Arc<TopicCounts>,
+    counts: TopicCounters,
     /// Whether it was one of the first, which are in each scrape.
     is_scraped: bool,
 }
@@ -185,10 +228,10 @@ struct IdleSample {
 impl Default for NodeCounters {
     fn default() -> Self {
         Self {
-            apis: (0..API_SLOTS).map(|_| ApiCounts::default()).collect(),
-            all_topics: TopicCounts::default(),
+            apis: (0..API_SLOTS).map(|_| Striped::default()).collect(),
+            all_topics: Striped::default(),
             topics: RwLock::default(),
-            other_topics: Arc::default(),
+            other_topics: TopicCounters::default(),
             compaction: CompactionCounts::default(),
             security: SecurityCounts::default(),
             connections: AtomicUsize::new(0),
@@ -237,7 +280,7 @@ impl NodeCounters {
         request_bytes: usize,
         response_bytes: usize,
     ) {
-        let Some(api) = self.api(key) else { return };
+        let Some(api) = self.own_api(key) else { return };
         let duration_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         api.requests.add(1);
         api.request_bytes.add(request_bytes as u64);
@@ -251,13 +294,13 @@ impl NodeCounters {
 
     /// Counts a request that failed as a whole.
     pub fn request_failed(&self, key: ApiKey) {
-        if let Some(api) = self.api(key) {
+        if let Some(api) = self.own_api(key) {
             api.errors.add(1);
         }
     }
 
     /// Counts a client's batch that was appended.
-    pub fn produced(&self, topic: &str, records: u64, bytes: usize) {
+    pub fn produced(&self, topic: &TopicCounters, records: u64, bytes: usize) {
         self.count(topic, |counts| {
             counts.produce_requests.add(1);
             counts.messages_in.add(records);
@@ -266,7 +309,7 @@ impl NodeCounters {
     }
 
     /// Counts a client's batch that was rejected.
-    pub fn failed_produce(&self, topic: &str) {
+    pub fn failed_produce(&self, topic: &TopicCounters) {
         self.count(topic, |counts| {
             counts.produce_requests.add(1);
             counts.failed_produce_requests.add(1);
@@ -274,7 +317,7 @@ impl NodeCounters {
     }
 
     /// Counts a client's fetch of a partition, with the bytes in the response.
-    pub fn fetched(&self, topic: &str, bytes: usize) {
+    pub fn fetched(&self, topic: &TopicCounters, bytes: usize) {
         self.count(topic, |counts| {
             counts.fetch_requests.add(1);
             counts.bytes_out.add(bytes as u64);
@@ -282,7 +325,7 @@ impl NodeCounters {
     }
 
     /// Counts a client's fetch of a partition that failed.
-    pub fn failed_fetch(&self, topic: &str) {
+    pub fn failed_fetch(&self, topic: &TopicCounters) {
         self.count(topic, |counts| {
             counts.fetch_requests.add(1);
             counts.failed_fetch_requests.add(1);
@@ -352,23 +395,23 @@ impl NodeCounters {
 
     /// The counters of one API.
     #[must_use]
-    pub fn api(&self, key: ApiKey) -> Option<&ApiCounts> {
-        self.apis.get(key.number() as usize)
+    pub fn api(&self, key: ApiKey) -> Option<ApiCounts> {
+        self.apis.get(key.number() as usize).map(ApiCounts::sum)
     }
 
     /// The counters of all topics together.
     #[must_use]
-    pub fn all_topics(&self) -> &TopicCounts {
-        &self.all_topics
+    pub fn all_topics(&self) -> TopicCounts {
+        TopicCounts::sum(&self.all_topics)
     }
 
     /// The counters of each topic, sorted by name, without the topics beyond [`MAX_TOPICS`].
     #[must_use]
-    pub fn topics(&self) -> Vec<(String, Arc<TopicCounts>)> {
+    pub fn topics(&self) -> Vec<(String, TopicCounts)> {
         let topics = self.topics.read();
         let scraped = topics.iter().filter(|(_, topic)| topic.is_scraped);
         let mut scraped: Vec<_> =
-            scraped.map(|(name, topic)| (name.to_string(), topic.counts.clone())).collect();
+            scraped.map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0))).collect();
         drop(topics);
         scraped.sort_by(|a, b| a.0.cmp(&b.0));
         scraped
@@ -378,7 +421,7 @@ impl NodeCounters {
     #[must_use]
     pub fn topic_totals(&self) -> Vec<(String, TopicTotals)> {
         let total = |topic: &CountedTopic| {
-            let TopicCounts { messages_in, bytes_in, bytes_out, .. } = &*topic.counts;
+            let TopicCounts { messages_in, bytes_in, bytes_out, .. } = &TopicCounts::sum(&topic.counts.0);
             [messages_in, bytes_in, bytes_out].map(MonotonicCounter::now)
         };
         let topics = self.topics.read();
@@ -407,16 +450,18 @@ impl NodeCounters {
         (1.0 - used / (elapsed * processors as f64)).clamp(0.0, 1.0)
     }
 
-    fn count(&self, topic: &str, add: impl Fn(&TopicCounts)) {
-        add(&self.all_topics);
-        if let Some(known) = self.topics.read().get(topic) {
-            add(&known.counts);
-            return;
-        }
-        add(&self.enter(topic));
+    fn own_api(&self, key: ApiKey) -> Option<&ApiCounts> {
+        self.apis.get(key.number() as usize).map(Striped::own)
     }
 
-    fn enter(&self, topic: &str) -> Arc<TopicCounts> {
+    fn count(&self, topic: &TopicCounters, add: impl Fn(&TopicCounts)) {
+        add(self.all_topics.own());
+        add(topic.0.own());
+    }
+
+    /// Returns the counters of a topic, and creates them at the first call.
+    #[must_use]
+    pub fn topic(&self, topic: &str) -> TopicCounters {
         let mut topics = self.topics.write();
         if let Some(known) = topics.get(topic) {
             return known.counts.clone();
@@ -425,7 +470,7 @@ impl NodeCounters {
             return self.other_topics.clone();
         }
         let is_scraped = topics.values().filter(|topic| topic.is_scraped).count() < MAX_TOPICS;
-        let counts: Arc<TopicCounts> = Arc::default();
+        let counts = TopicCounters::default();
         topics.insert(topic.into(), CountedTopic { counts: counts.clone(), is_scraped });
         counts
     }
@@ -438,11 +483,11 @@ mod tests {
     #[test]
     fn produces_and_fetches_are_counted() {
         let metrics = Metrics::new();
-        metrics.produced("a", 3, 300);
-        metrics.produced("b", 1, 100);
-        metrics.failed_produce("a");
-        metrics.fetched("a", 50);
-        metrics.failed_fetch("b");
+        metrics.produced(&metrics.topic("a"), 3, 300);
+        metrics.produced(&metrics.topic("b"), 1, 100);
+        metrics.failed_produce(&metrics.topic("a"));
+        metrics.fetched(&metrics.topic("a"), 50);
+        metrics.failed_fetch(&metrics.topic("b"));
         assert_eq!(metrics.all_topics().messages_in.now(), 4);
         assert_eq!(metrics.all_topics().produce_requests.now(), 3);
         let topics = metrics.topics();
@@ -459,7 +504,7 @@ mod tests {
     fn topics_are_capped() {
         let metrics = Metrics::new();
         for index in 0..MAX_COUNTED_TOPICS + 50 {
-            metrics.produced(&format!("topic-{index}"), 1, 10);
+            metrics.produced(&metrics.topic(&format!("topic-{index}")), 1, 10);
         }
         assert_eq!(metrics.topics().len(), MAX_TOPICS);
         assert_eq!(metrics.topic_totals().len(), MAX_COUNTED_TOPICS);

@@ -118,7 +118,7 @@ impl MetricsCollector {
         for (name, help, counted) in families {
             let name = format!("kafka_server_brokertopicmetrics_{name}");
             let mut family = page.family(&name, help, MetricType::Counter)?;
-            family.add(NO_LABELS, counted(self.metrics.all_topics()).now())?;
+            family.add(NO_LABELS, counted(&self.metrics.all_topics()).now())?;
             for (topic, counts) in &topics {
                 let labels = [("topic", topic.as_str())];
                 family.add(&labels, counted(counts).now())?;
@@ -307,7 +307,7 @@ impl MetricsCollector {
             ("kafka_network_requestmetrics_requestbytes", "Bytes received", |c| &c.request_bytes),
             ("kafka_network_requestmetrics_responsebytes", "Bytes sent", |c| &c.response_bytes),
         ];
-        let served: Vec<(String, &ApiCounts)> = ApiKey::all()
+        let served: Vec<(String, ApiCounts)> = ApiKey::all()
             .filter_map(|key| Some((format!("{key:?}"), self.metrics.api(key)?)))
             .filter(|(_, counts)| counts.requests.now() > 0)
             .collect();

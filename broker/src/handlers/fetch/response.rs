@@ -46,10 +46,11 @@ impl FetchOperation {
             if let Ok(partition) = &target.partition
                 && self.fetcher == FetcherKind::Consumer
             {
+                let metrics = &self.broker.metrics;
                 if found.error_code.is_none() {
-                    self.broker.metrics.fetched(partition.topic(), found.records.len());
+                    metrics.fetched(partition.counters(metrics), found.records.len());
                 } else {
-                    self.broker.metrics.failed_fetch(partition.topic());
+                    metrics.failed_fetch(partition.counters(metrics));
                 }
             }
             let key = &target.key;

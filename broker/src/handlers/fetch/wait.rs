@@ -8,6 +8,7 @@ use milena_storage::LogOffsets;
 use super::read::ReadAttempt;
 use super::*;
 use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
+use crate::system::task_timer;
 
 impl FetchOperation {
     /// Reads the partitions and, if that yields too little, waits for more and reads again. Idle
@@ -66,7 +67,7 @@ impl FetchOperation {
             let has_moved = tokio::select! {
                 biased;
                 changed = idle_changed => return ControlFlow::Continue(self.targets(changed)),
-                moved = tokio::time::timeout_at(until, waiting.moved()) => moved.is_ok(),
+                moved = task_timer::timeout_at(until, waiting.moved()) => moved.is_some(),
             };
             if !has_moved && until == deadline {
                 times.iter_mut().for_each(FetchTimes::resumes);

@@ -119,7 +119,7 @@ impl RedpandaCollector {
             let mut family = page.family(name, help, MetricType::Histogram)?;
             for (key, value) in values {
                 if let Some(counts) = self.0.metrics.api(key) {
-                    family.add_durations(&[(label, value)], counts)?;
+                    family.add_durations(&[(label, value)], &counts)?;
                 }
             }
         }

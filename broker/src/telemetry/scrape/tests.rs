@@ -119,7 +119,7 @@ fn progress() -> Vec<GroupPartitionState> {
 
 fn page() -> String {
     let metrics = Metrics::new();
-    metrics.produced("orders", 3, 300);
+    metrics.produced(&metrics.topic("orders"), 3, 300);
     metrics.request(ApiKey::Produce, Duration::from_micros(70), 350, 40);
     metrics.connection_opened();
     metrics.encode(node(), ExpositionFormat::OpenMetrics)
@@ -128,7 +128,7 @@ fn page() -> String {
 #[test]
 fn redpandas_dashboards_find_their_series() {
     let metrics = Metrics::new();
-    metrics.produced("orders", 3, 300);
+    metrics.produced(&metrics.topic("orders"), 3, 300);
     metrics.request(ApiKey::Produce, Duration::from_micros(70), 350, 40);
     let page = metrics.encode_for_redpanda(node(), ExpositionFormat::OpenMetrics);
     let topic = "redpanda_namespace=\"kafka\",redpanda_topic=\"orders\"";

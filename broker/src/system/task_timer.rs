@@ -1,0 +1,103 @@
+//! Timeouts that share one timer per task.
+//!
+//! Starting and cancelling a tokio timer each take a lock that all threads share. A connection
+//! would do both for every request, although its timeouts almost never expire. So its timer stays
+//! armed for the earliest deadline so far, and is moved only when it fires too early.
+
+use std::cell::RefCell;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
+
+use tokio::time::{Instant, Sleep, sleep_until};
+
+tokio::task_local! {
+    static TIMER: (Waker, RefCell<LazyTimer>);
+}
+
+#[derive(Default)]
+struct LazyTimer(Option<Pin<Box<Sleep>>>);
+
+impl LazyTimer {
+    /// Wakes the task no later than at `deadline`.
+    fn arm(&mut self, deadline: Instant, context: &mut Context<'_>) {
+        let sleep = self.0.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        if deadline < sleep.deadline() || sleep.is_elapsed() {
+            sleep.as_mut().reset(deadline);
+        }
+        if sleep.as_mut().poll(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+    }
+}
+
+/// Runs a task whose calls of [`timeout_at`] share one timer.
+pub async fn scope<F: Future + Unpin>(task: F) -> F::Output {
+    let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+    TIMER.scope((waker, RefCell::default()), task).await
+}
+
+/// Waits for a future, or returns `None` at the deadline. Outside of a [`scope`], it uses a timer
+/// of its own.
+pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Option<F::Output> {
+    let (mut future, mut own) = (pin!(future), LazyTimer::default());
+    poll_fn(|context| match future.as_mut().poll(context) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => poll_deadline(deadline, &mut own, context).map(|()| None),
+    })
+    .await
+}
+
+fn poll_deadline(deadline: Instant, own: &mut LazyTimer, context: &mut Context<'_>) -> Poll<()> {
+    if Instant::now() >= deadline {
+        return Poll::Ready(());
+    }
+    let is_shared = TIMER.try_with(|(task, timer)| {
+        // A combinator with wakers of its own would not poll this future when the task is woken.
+        let is_task = task.will_wake(context.waker());
+        if is_task {
+            timer.borrow_mut().arm(deadline, context);
+        }
+        is_task
+    });
+    if !is_shared.unwrap_or(false) {
+        own.arm(deadline, context);
+    }
+    Poll::Pending
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::system::tasks;
+
+    /// Returns after how many seconds a timeout of `seconds` has expired.
+    async fn expiry(seconds: u64) -> u64 {
+        let start = Instant::now();
+        let deadline = start + Duration::from_secs(seconds);
+        assert_eq!(timeout_at(deadline, pending::<()>()).await, None);
+        start.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_timeouts_of_a_task_expire_at_their_own_deadlines() {
+        let waits = Box::pin(async { tokio::join!(expiry(7), expiry(2), expiry(30)) });
+        assert_eq!(tasks::spawn(scope(waits)).await.unwrap(), (7, 2, 30));
+        assert_eq!(expiry(3).await, 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancelled_timeout_leaves_the_timer_armed_and_does_not_end_the_next() {
+        let waits = Box::pin(async {
+            let first = Instant::now() + Duration::from_secs(2);
+            assert_eq!(timeout_at(first, tokio::task::yield_now()).await, Some(()));
+            let armed = TIMER.with(|(_, timer)| timer.borrow().0.as_ref().map(|it| it.deadline()));
+            assert_eq!(armed, Some(first));
+            expiry(5).await
+        });
+        assert_eq!(tasks::spawn(scope(waits)).await.unwrap(), 5);
+    }
+}
