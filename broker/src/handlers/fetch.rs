@@ -29,6 +29,7 @@ use crate::broker::{Broker, throttle};
 use crate::limits::quota_meters::ClientQuota;
 use crate::replicas::fetch_session::{
     FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
+    max_follower_sweep_interval,
 };
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
@@ -110,6 +111,10 @@ pub async fn handle(
     let deadline = Instant::now() + max_wait;
     let security_version = broker.metadata.security_version();
     let mut session_request = session_request(request, by_id, security_version);
+    if let FetcherKind::Follower(..) = fetcher {
+        let max_lag = broker.replicas.max_lag();
+        session_request.max_sweep_interval = max_follower_sweep_interval(max_lag, max_wait);
+    }
     remove_repeats(&broker, &mut session_request.wanted);
     let session = match broker.fetch_sessions.resolve(session_request, Instant::now().into_std()) {
         Ok(session) => session,
@@ -234,6 +239,7 @@ fn session_request(
         wanted,
         forgotten,
         may_wait: request.max_wait_ms > 0 && request.min_bytes > 0,
+        max_sweep_interval: Duration::MAX,
         security_version,
     }
 }

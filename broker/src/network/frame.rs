@@ -87,7 +87,8 @@ impl FrameBuffer {
             Ok(Some(length)) => length + 4 + SPARE_BYTES,
             _ => 0,
         };
-        let allowed = (2 * received).max(self.allocated);
+        let is_full = received + SPARE_BYTES > self.capacity();
+        let allowed = if is_full { 2 * received } else { self.capacity() };
         announced.min(allowed).max(received + SPARE_BYTES).max(FIRST_BYTES)
     }
 
@@ -202,5 +203,20 @@ mod tests {
         for length in [200_000, 900_000, 100, 600_000, 600_000] {
             assert_eq!(receive(&mut buffer, length), (address, 1), "{length} bytes");
         }
+    }
+
+    /// Growing with every read would copy a large frame thousands of times.
+    #[test]
+    fn a_frame_that_arrives_slowly_is_moved_only_when_the_buffer_doubles() {
+        let (mut buffer, length) = (FrameBuffer::default(), 1 << 20);
+        buffer.incoming().extend_from_slice(&(length as i32).to_be_bytes());
+        let mut capacities = Vec::new();
+        while buffer.len() < length {
+            buffer.prepare_read(length);
+            buffer.incoming().extend_from_slice(&[0; 1000]);
+            capacities.push(buffer.capacity());
+        }
+        capacities.dedup();
+        assert!(capacities.len() <= 10, "{capacities:?}");
     }
 }

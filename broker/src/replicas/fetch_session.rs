@@ -31,6 +31,14 @@ pub fn sweep_interval(partitions: usize) -> Duration {
     Duration::from_millis((partitions as u64 / 20).clamp(100, 500))
 }
 
+/// Returns the longest time between two sweeps of a follower whose fetches wait for `max_wait`. An
+/// idle partition's follower counts as caught up as of the last sweep, which must therefore be well
+/// within `max_lag` when a record arrives.
+#[must_use]
+pub fn max_follower_sweep_interval(max_lag: Duration, max_wait: Duration) -> Duration {
+    max_lag.saturating_sub(max_wait) / 4
+}
+
 /// A partition as a request names it: by name up to version 12, by id from 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FetchPartitionKey {
@@ -229,9 +237,10 @@ impl FetchSession {
 
     /// Returns whether a request must visit all partitions, and records that it does.
     fn begin_sweep(&mut self, request: &FetchSessionRequest, now: Instant) -> bool {
+        let interval = sweep_interval(self.order.len()).min(request.max_sweep_interval);
         let is_due = !request.may_wait
             || request.security_version != self.security_version
-            || now.saturating_duration_since(self.swept_at) >= sweep_interval(self.order.len());
+            || now.saturating_duration_since(self.swept_at) >= interval;
         if is_due {
             (self.swept_at, self.security_version) = (now, request.security_version);
         }
@@ -329,6 +338,8 @@ pub struct FetchSessionRequest {
     /// Whether the fetch waits for records. One that does not skips no partition, because a record
     /// may be acknowledged just before its partition signals it.
     pub may_wait: bool,
+    /// An upper bound for [`sweep_interval`].
+    pub max_sweep_interval: Duration,
     /// The current version of the ACLs.
     pub security_version: u64,
 }
@@ -419,7 +430,8 @@ impl FetchSessionCache {
         now: Instant,
     ) -> Result<FetchContext, ErrorCode> {
         let known = self.state.read().sessions.get(&requested.id).cloned();
-        let CachedFetchSession { session: shared, partitions: counted } = known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let CachedFetchSession { session: shared, partitions: counted } =
+            known.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         let mut session = shared.lock();
         if session.by_id != requested.by_id {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);

@@ -410,8 +410,9 @@ impl NodeCounters {
     pub fn topics(&self) -> Vec<(String, TopicCounts)> {
         let topics = self.topics.read();
         let scraped = topics.iter().filter(|(_, topic)| topic.is_scraped);
-        let mut scraped: Vec<_> =
-            scraped.map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0))).collect();
+        let mut scraped: Vec<_> = scraped
+            .map(|(name, topic)| (name.to_string(), TopicCounts::sum(&topic.counts.0)))
+            .collect();
         drop(topics);
         scraped.sort_by(|a, b| a.0.cmp(&b.0));
         scraped
@@ -421,7 +422,8 @@ impl NodeCounters {
     #[must_use]
     pub fn topic_totals(&self) -> Vec<(String, TopicTotals)> {
         let total = |topic: &CountedTopic| {
-            let TopicCounts { messages_in, bytes_in, bytes_out, .. } = &TopicCounts::sum(&topic.counts.0);
+            let TopicCounts { messages_in, bytes_in, bytes_out, .. } =
+                &TopicCounts::sum(&topic.counts.0);
             [messages_in, bytes_in, bytes_out].map(MonotonicCounter::now)
         };
         let topics = self.topics.read();

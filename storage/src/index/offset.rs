@@ -98,7 +98,12 @@ impl OffsetIndex {
 
     /// Returns the last entry at or below `relative_offset`, where the search for that offset
     /// starts. A damaged file affects only speed, because callers verify what they find there.
-    pub(crate) fn floor(&self, path: &dyn Fn() -> PathBuf, disk: &dyn Disk, relative_offset: u32) -> OffsetEntry {
+    pub(crate) fn floor(
+        &self,
+        path: &dyn Fn() -> PathBuf,
+        disk: &dyn Disk,
+        relative_offset: u32,
+    ) -> OffsetEntry {
         let count = self.recent.partition_point(|bits| {
             OffsetEntry::from_bits(bits).relative_offset <= relative_offset
         });
@@ -118,7 +123,12 @@ impl OffsetIndex {
         self.in_file == 0 || self.map.load().is_some() || is_in_memory()
     }
 
-    fn floor_in_file(&self, path: &dyn Fn() -> PathBuf, disk: &dyn Disk, offset: u32) -> Option<OffsetEntry> {
+    fn floor_in_file(
+        &self,
+        path: &dyn Fn() -> PathBuf,
+        disk: &dyn Disk,
+        offset: u32,
+    ) -> Option<OffsetEntry> {
         if self.in_file == 0 {
             return None;
         }

@@ -45,6 +45,7 @@ fn requested(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
         wanted,
         forgotten: vec![],
         may_wait: true,
+        max_sweep_interval: Duration::MAX,
         security_version: 0,
     }
 }
@@ -202,4 +203,14 @@ fn all_partitions_are_visited_periodically_after_acl_changes_and_without_a_wait(
         count(FetchSessionRequest { may_wait: false, ..changed_acls() }, Duration::ZERO),
         600
     );
+}
+
+/// A fetch that skips the sweep may wait in full before the next one records the follower.
+#[test]
+fn a_short_lag_time_makes_a_follower_sweep_in_time() {
+    let idle = IdleSession::new();
+    let (max_lag, max_wait) = (Duration::from_millis(600), Duration::from_millis(500));
+    let max_sweep_interval = max_follower_sweep_interval(max_lag, max_wait);
+    let request = FetchSessionRequest { max_sweep_interval, ..idle.request(&[]) };
+    assert_eq!(idle.visit(request, (max_lag - max_wait) / 2).0.len(), 600);
 }
