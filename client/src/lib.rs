@@ -72,6 +72,7 @@ mod login;
 pub mod metadata;
 mod offsets;
 pub mod producer;
+mod response_buffer;
 mod retirement;
 pub mod schema_registry;
 pub mod security;

@@ -17,7 +17,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::login::Login;
 use crate::security_keys;
-use crate::stream::{ReadHalf, WriteHalf};
+use crate::stream::{ReadHalf, WriteHalf, join_for_tls};
 use crate::tcp::TcpStream;
 
 /// The encryption and authentication settings of connections. The default has neither.
@@ -135,7 +135,7 @@ impl Security {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| format!("{host:?} is not a valid host name for TLS"))?;
         let connector = TlsConnector::from(Arc::clone(config));
-        let stream = connector.connect(name, tokio::io::join(read, write)).await;
+        let stream = connector.connect(name, join_for_tls(read, write)).await;
         let stream = stream.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
                 "the TLS handshake failed: the server closed the connection; check that this port \

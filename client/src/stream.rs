@@ -4,12 +4,20 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, Join, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, Join, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
 use crate::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-type TcpHalves = Join<OwnedReadHalf, OwnedWriteHalf>;
+/// The encrypted bytes that one system call reads; `rustls` itself reads 4 KiB at a time.
+const TLS_READ_BYTES: usize = 64 * 1024;
+
+type TcpHalves = Join<BufReader<OwnedReadHalf>, OwnedWriteHalf>;
+
+/// Joins the halves of a socket for use with TLS.
+pub(crate) fn join_for_tls(read: OwnedReadHalf, write: OwnedWriteHalf) -> TcpHalves {
+    tokio::io::join(BufReader::with_capacity(TLS_READ_BYTES, read), write)
+}
 
 /// The read half of a connection.
 #[derive(Debug)]

@@ -10,21 +10,22 @@
 //! Memory grows with the bytes received, never with an announced length.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::IoSlice;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 
 use crate::error::ClientError;
+use crate::response_buffer::ResponseBuffer;
 use crate::stream::{ReadHalf, WriteHalf};
 
 /// The maximum number of buffers in one vectored write.
 const MAX_WRITE_CHUNKS: usize = 64;
-/// The smallest read buffer, in bytes.
-const READ_BYTES: usize = 64 * 1024;
 
 /// The length that an HTTP response appears to announce: its first four bytes.
 const HTTP: i32 = i32::from_be_bytes(*b"HTTP");
@@ -164,7 +165,7 @@ impl TransportShared {
 }
 
 async fn read_responses(shared: Arc<TransportShared>, mut read: ReadHalf, max_bytes: usize) {
-    let mut buffer = BytesMut::new();
+    let mut buffer = ResponseBuffer::default();
     let mut responses = 0u64;
     loop {
         match read_response(&shared, &mut read, &mut buffer, max_bytes).await {
@@ -191,11 +192,11 @@ async fn read_responses(shared: Arc<TransportShared>, mut read: ReadHalf, max_by
 async fn read_response(
     shared: &TransportShared,
     read: &mut ReadHalf,
-    buffer: &mut BytesMut,
+    buffer: &mut ResponseBuffer,
     max_bytes: usize,
 ) -> Result<Bytes, ClientError> {
     fill(shared, read, buffer, 4).await?;
-    let announced = buffer.get_i32();
+    let announced = buffer.take_length();
     let length = usize::try_from(announced)
         .ok()
         .filter(|length| (4..=max_bytes).contains(length))
@@ -207,20 +208,20 @@ async fn read_response(
             _ => shared.garbled(format!("a response of {announced} bytes")),
         })?;
     fill(shared, read, buffer, length).await?;
-    Ok(buffer.split_to(length).freeze())
+    Ok(buffer.take_frame(length))
 }
 
 /// Reads until the buffer holds `needed` bytes.
 async fn fill(
     shared: &TransportShared,
     read: &mut ReadHalf,
-    buffer: &mut BytesMut,
+    buffer: &mut ResponseBuffer,
     needed: usize,
 ) -> Result<(), ClientError> {
     while buffer.len() < needed {
-        let missing = needed - buffer.len();
-        buffer.reserve(missing.clamp(1, READ_BYTES.max(buffer.len())));
-        let count = read.read_buf(buffer).await.map_err(|error| shared.disconnected(error))?;
+        // Space is made at every poll: once bytes arrive, the previous frame is usually dropped.
+        let count = poll_fn(|context| pin!(read.read_buf(buffer.space_for(needed))).poll(context));
+        let count = count.await.map_err(|error| shared.disconnected(error))?;
         if count == 0 {
             return Err(shared.disconnected(CLOSED));
         }
@@ -287,5 +288,6 @@ async fn write_all(write: &mut WriteHalf, chunks: &mut VecDeque<Bytes>) -> std::
             chunks.pop_front();
         }
     }
-    Ok(())
+    // TLS may have accepted bytes that did not fit into the socket.
+    write.flush().await
 }

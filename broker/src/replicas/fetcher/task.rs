@@ -27,8 +27,9 @@ use crate::system::clock::{SteadyClock, WallClock};
 use crate::telemetry::otlp::span::{OpenSpan, SpanKind};
 use crate::telemetry::stages;
 
-/// A response of at least this size is handled on a thread that may block.
-const COSTLY_FROM_BYTES: usize = 256 * 1024;
+/// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
+/// the thread's other tasks to another one.
+const COSTLY_FROM_BYTES: usize = 2 << 20;
 
 /// The fetch settings of followers.
 #[derive(Clone, Copy, Debug)]
