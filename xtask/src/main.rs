@@ -19,7 +19,7 @@ const USAGE: &str = "usage: cargo xtask COMMAND
   interop    foreign clients and tools against the broker
              [--list] [--on milena|cluster|kafka] [--at-a-time N] [NAME…]
   dist       packages in target/dist: tarball, Debian package, container image
-             [--binary FILE] [--try]
+             [--binary FILE | --train | --profile FILE] [--try]
   nemesis    real nodes under faults; installs the jars of Apache Kafka first
              kill9 [--rounds N] [--seed S] [--client librdkafka|java|go]…
              run [--help] …

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use milena_programs::check::{TaskError, TaskResult};
 
-use super::product::ReleaseBuild;
+use super::product::{BinarySource, ReleaseBuild};
 use super::{debian, image, tarball, trial};
 
-pub const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--try]";
+pub const USAGE: &str = "usage: cargo xtask dist [--binary FILE | --train | --profile FILE] [--try]";
 
 /// Writes one kind of package and returns its path.
 type PackageWriter = fn(&ReleaseBuild) -> TaskResult<PathBuf>;
@@ -20,17 +20,20 @@ const KINDS: [(&str, PackageWriter); 3] =
 /// # Errors
 /// When a package cannot be written, or does not work.
 pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
-    let mut binary = None;
+    let mut source = None;
     let mut is_tried = false;
     let mut arguments = arguments.iter().map(String::as_str);
     while let Some(argument) = arguments.next() {
+        let mut file = || arguments.next().map(Path::new).ok_or_else(|| TaskError::new(USAGE));
         match argument {
-            "--binary" => binary = Some(arguments.next().ok_or_else(|| TaskError::new(USAGE))?),
+            "--binary" if source.is_none() => source = Some(BinarySource::File(file()?)),
+            "--profile" if source.is_none() => source = Some(BinarySource::Profile(file()?)),
+            "--train" if source.is_none() => source = Some(BinarySource::Training),
             "--try" => is_tried = true,
             _ => return Err(TaskError::new(USAGE)),
         }
     }
-    let product = ReleaseBuild::of(root, binary)?;
+    let product = ReleaseBuild::of(root, source.unwrap_or(BinarySource::Plain))?;
     let mut packages = Vec::new();
     for (kind, write) in KINDS {
         let path = write(&product)?;

@@ -9,12 +9,25 @@ use milena_programs::check::{TaskError, TaskResult};
 use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::notices;
+use super::{notices, training};
 
 /// How long the optimised build may take.
 const BUILD_LIMIT: Duration = Duration::from_secs(3600);
 /// How long any other command may take.
 const LIMIT: Duration = Duration::from_secs(120);
+
+/// Where the binary comes from.
+#[derive(Clone, Copy, Debug)]
+pub enum BinarySource<'a> {
+    /// An existing static binary.
+    File(&'a Path),
+    /// A build without a profile.
+    Plain,
+    /// A build that is optimized with this profile.
+    Profile(&'a Path),
+    /// A build that is optimized with a new profile, which is kept beside the packages.
+    Training,
+}
 
 /// The binary to package, and its metadata.
 #[derive(Debug)]
@@ -38,16 +51,22 @@ impl ReleaseBuild {
     ///
     /// # Errors
     /// When a compiler is missing or fails.
-    pub fn of(root: &Path, binary: Option<&str>) -> TaskResult<Self> {
-        let binary = match binary {
-            Some(path) => PathBuf::from(path),
-            None => build(root)?,
-        };
-        let binary = fs::read(&binary)
-            .map_err(TaskError::context(format!("cannot read {}", binary.display())))?;
+    pub fn of(root: &Path, source: BinarySource<'_>) -> TaskResult<Self> {
         let out = root.join("target/dist");
         fs::create_dir_all(&out)
             .map_err(TaskError::context(format!("cannot make {}", out.display())))?;
+        let binary = match source {
+            BinarySource::File(path) => path.to_owned(),
+            BinarySource::Plain => build(root, "")?,
+            BinarySource::Profile(profile) => build_with_profile(root, profile)?,
+            BinarySource::Training => {
+                let profile = out.join("milena.profdata");
+                training::record(&build(root, "-Cprofile-generate")?, &profile)?;
+                build_with_profile(root, &profile)?
+            }
+        };
+        let binary = fs::read(&binary)
+            .map_err(TaskError::context(format!("cannot read {}", binary.display())))?;
         let program = out.join("milena");
         fs::write(&program, &binary)
             .and_then(|()| fs::set_permissions(&program, Permissions::from_mode(0o755)))
@@ -93,8 +112,16 @@ pub fn architecture() -> &'static str {
     }
 }
 
-/// Builds the statically linked binary and returns its path.
-fn build(root: &Path) -> TaskResult<PathBuf> {
+fn build_with_profile(root: &Path, profile: &Path) -> TaskResult<PathBuf> {
+    // The compiler runs in a different directory for each dependency.
+    let absolute = profile.canonicalize();
+    let absolute =
+        absolute.map_err(TaskError::context(format!("cannot read {}", profile.display())))?;
+    build(root, &format!("-Cprofile-use={}", absolute.display()))
+}
+
+/// Builds the statically linked binary with extra compiler flags, and returns its path.
+fn build(root: &Path, extra_flags: &str) -> TaskResult<PathBuf> {
     let target = target();
     packages::musl()?;
     ExternalProgram::new("rustup", BUILD_LIMIT)
@@ -105,7 +132,7 @@ fn build(root: &Path) -> TaskResult<PathBuf> {
         .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
     // Remap local paths, which would make the build non-reproducible.
     let flags = format!(
-        "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena",
+        "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena {extra_flags}",
         root.display()
     );
     let messages = ExternalProgram::new(env!("CARGO"), BUILD_LIMIT)
