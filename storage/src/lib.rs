@@ -60,6 +60,7 @@ pub use log::admission::{AdmittedBatch, AppendOrigin, single_batch};
 pub use log::copy_source::CopySource;
 pub use log::damage::LogDamage;
 pub use log::evidence::IncompleteLog;
+pub use log::file_view::FileView;
 pub use log::flush::FlushHandle;
 pub use log::quarantine::QuarantinedRecords;
 pub use log::reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};

@@ -134,6 +134,8 @@ pub(crate) struct Segment {
     map: ArcSwapOption<SegmentMap>,
     /// Every map that readers may have views of, including replaced ones.
     maps: Arc<Mutex<Vec<Weak<SegmentMap>>>>,
+    /// Pages below this position may be queued in sockets: see [`crate::FileView`].
+    pub(crate) sent_end: Arc<AtomicU64>,
     used_at: AtomicU32,
     pub(crate) offset_index: ArcSwap<OffsetIndex>,
     pub(crate) time_index: Mutex<TimeIndex>,
@@ -186,6 +188,7 @@ impl Segment {
             integrity: SegmentIntegrity::default(),
             map: ArcSwapOption::empty(),
             maps: Arc::default(),
+            sent_end: Arc::default(),
             used_at: AtomicU32::new(environment.seconds()),
             offset_index: ArcSwap::default(),
             time_index: Mutex::default(),
@@ -262,6 +265,11 @@ impl Segment {
         self.map.store(Some(Arc::clone(map)));
     }
 
+    /// Returns the map if there is one, without creating it.
+    pub(crate) fn current_map(&self) -> Option<Arc<SegmentMap>> {
+        self.map.load_full()
+    }
+
     fn note_map(&self, map: &Arc<SegmentMap>) {
         let mut maps = self.maps.lock();
         maps.retain(|known| known.strong_count() > 0);
@@ -295,6 +303,7 @@ impl Segment {
         let segment = Self {
             // Views of the old segment are views of the same file.
             maps: Arc::clone(&self.maps),
+            sent_end: Arc::clone(&self.sent_end),
             ..Self::new(environment, self.log, directory, self.base_offset, self.size())
         };
         segment.offset_index.store(self.offset_index.load_full());

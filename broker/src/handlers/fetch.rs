@@ -21,6 +21,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::FileView;
 use tokio::time::Instant;
 
 use super::quorum;
@@ -67,11 +68,13 @@ pub struct FetchOutcome {
     pub response: FetchResponse,
     /// The span of the fetch, if it has one.
     pub span: Option<OpenSpan>,
+    /// The records of the response that are worth sending from their files, in order.
+    pub files: Vec<FileView>,
 }
 
 impl From<FetchResponse> for FetchOutcome {
     fn from(response: FetchResponse) -> Self {
-        Self { response, span: None }
+        Self { response, span: None, files: Vec::new() }
     }
 }
 
@@ -143,8 +146,9 @@ pub async fn handle(
         let bytes: usize = results.iter().map(|found| found.records.len()).sum();
         quota.charge_ahead(bytes as f64);
     }
+    let files = operation.file_views(&targets, &results);
     let response = operation.respond(session, only_changes, &targets, results);
-    FetchOutcome { response, span }
+    FetchOutcome { response, span, files }
 }
 
 /// Builds an empty response for a throttled client (KIP-219). Any session that the request would

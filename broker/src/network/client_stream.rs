@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Read, Write};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -13,7 +14,7 @@ use milena_auth::rustls::server::{Accepted, AcceptedAlert, Acceptor, ClientHello
 use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::{self, TcpStream};
-use milena_storage::{ensure_intact, send_views};
+use milena_storage::{FileView, ensure_intact, send_views};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 
@@ -67,10 +68,28 @@ impl ClientStream {
     /// Fails if a slice is a view of a segment that became unreadable. The connection must then be
     /// closed without a flush.
     pub fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.try_write_part(slices, false)
+    }
+
+    /// As [`Self::try_write_vectored`]. With `has_more`, the last packet may wait for the next
+    /// call.
+    pub fn try_write_part(&mut self, slices: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
         match self {
-            Self::Plain(stream) => send_views(slices, || write_available(stream, slices)),
+            Self::Plain(stream) => send_views(slices, || write_available(stream, slices, has_more)),
             Self::Tls(stream) => stream.try_write_vectored(slices),
         }
+    }
+
+    /// Whether [`Self::try_send_file`] can send anything.
+    pub fn sends_files(&self) -> bool {
+        matches!(self, Self::Plain(stream) if tcp::of_system(stream).is_some())
+    }
+
+    /// Sends as much of `rest` from its file as fits. Returns `None` if it must be written instead.
+    pub fn try_send_file(&mut self, file: &FileView, rest: &[u8]) -> io::Result<Option<usize>> {
+        let Self::Plain(stream) = self else { return Ok(None) };
+        let Some(system) = tcp::of_system(stream) else { return Ok(None) };
+        system.try_io(Interest::WRITABLE, || file.send(rest, system.as_fd()))
     }
 
     /// Whether encrypted bytes wait for the socket.
@@ -290,15 +309,16 @@ fn read_available(socket: &mut TcpStream, buffer: &mut impl BufMut) -> io::Resul
 }
 
 /// Writes as many bytes as fit. Unlike `writev`, `send` and `sendmsg` bypass the file layer.
-fn write_available(socket: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+fn write_available(socket: &TcpStream, slices: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
     let Some(system) = tcp::of_system(socket) else { return socket.try_write_vectored(slices) };
-    match slices {
-        [only] => system.try_write(only),
-        _ => system.try_io(Interest::WRITABLE, || {
-            let mut control = SendAncillaryBuffer::default();
-            Ok(rustix::net::sendmsg(system, slices, &mut control, SendFlags::NOSIGNAL)?)
-        }),
-    }
+    let mut flags = SendFlags::NOSIGNAL;
+    flags.set(SendFlags::MORE, has_more);
+    system.try_io(Interest::WRITABLE, || {
+        Ok(match slices {
+            [only] => rustix::net::send(system, only, flags)?,
+            _ => rustix::net::sendmsg(system, slices, &mut SendAncillaryBuffer::default(), flags)?,
+        })
+    })
 }
 
 /// Reads the first message of a TLS handshake.

@@ -24,6 +24,7 @@ use super::authentication::{LoginError, LoginStep, SaslSession};
 use super::client_stream::{ClientStream, is_temporary};
 use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
+use super::outbox::Outbox;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::controller::broker_liveness;
@@ -55,8 +56,6 @@ const LONGEST_TRANSFER: Duration = Duration::from_secs(600);
 /// A connection without requests for this long is idle: it frees a large buffer, and may be evicted
 /// for a new client.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// The maximum number of chunks per vectored write.
-const MAX_SLICES: usize = 64;
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -201,8 +200,7 @@ struct ClientConnection<'a> {
     /// Produces that wait for their acknowledgement, oldest first.
     pending: VecDeque<PendingProduce>,
     /// Responses that are finished but not yet sent.
-    ready: Vec<Bytes>,
-    ready_bytes: usize,
+    ready: Outbox,
     /// Whether the latest request is for records, which are views of the logs and take no memory.
     is_fetching: bool,
     /// The spans of the requests whose responses are in `ready`.
@@ -233,8 +231,7 @@ impl<'a> ClientConnection<'a> {
             buffer: FrameBuffer::default(),
             memory: MemoryReservation::new(broker.limits.requests()),
             pending: VecDeque::new(),
-            ready: Vec::new(),
-            ready_bytes: 0,
+            ready: Outbox::default(),
             is_fetching: false,
             traced: Vec::new(),
             frame_began_at: None,
@@ -266,7 +263,7 @@ impl<'a> ClientConnection<'a> {
                 }
                 None => break,
             }
-            if self.ready_bytes >= SEND_AT_BYTES {
+            if self.ready.bytes() >= SEND_AT_BYTES {
                 self.send().await?;
             }
         }
@@ -398,8 +395,11 @@ impl<'a> ClientConnection<'a> {
     fn take(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
         match response {
             ResponseAction::Send(chunks) => {
-                self.ready_bytes += chunks.iter().map(Bytes::len).sum::<usize>();
-                self.ready.extend(chunks);
+                self.ready.push(chunks, Vec::new());
+                Ok(())
+            }
+            ResponseAction::SendFiles(chunks, files) => {
+                self.ready.push(chunks, files);
                 Ok(())
             }
             ResponseAction::SendTraced(chunks, span) => {
@@ -561,21 +561,19 @@ impl<'a> ClientConnection<'a> {
 
     /// Sends all finished responses.
     async fn send(&mut self) -> Result<(), DisconnectReason> {
-        if self.ready.is_empty() {
+        if self.ready.bytes() == 0 {
             return Ok(());
         }
-        let mut chunks: VecDeque<Bytes> = std::mem::take(&mut self.ready).into();
-        let bytes = std::mem::take(&mut self.ready_bytes);
+        // After an error, nothing more may be sent.
+        let mut outbox = std::mem::take(&mut self.ready);
+        let bytes = outbox.bytes();
         let is_counted = bytes >= MIN_COUNTED_BYTES && !self.is_fetching;
         let mut held: Option<(HeldResponse, Arc<Notify>)> = None;
         let (began_at, mut sent_bytes) = (Instant::now(), 0);
-        while !chunks.is_empty() {
-            match try_send(&mut self.stream, &chunks) {
+        while outbox.bytes() > 0 {
+            match outbox.try_send(&mut self.stream) {
                 Ok(0) => return Err(DisconnectReason::ByPeer),
-                Ok(sent) => {
-                    sent_bytes += sent;
-                    drop_sent(&mut chunks, sent);
-                }
+                Ok(sent) => sent_bytes += sent,
                 Err(error) if is_counted && is_temporary(&error) => {
                     let (_, evicted) = held.get_or_insert_with(|| {
                         let evicted = Arc::new(Notify::new());
@@ -602,8 +600,8 @@ impl<'a> ClientConnection<'a> {
                 flushed => flushed.map_err(DisconnectReason::Failed)?,
             }
         }
-        // Keep the vector's allocation for the next responses.
-        self.ready = Vec::from(chunks);
+        // Keep its allocations for the next responses.
+        self.ready = outbox;
         self.traced.clear();
         Ok(())
     }
@@ -613,24 +611,6 @@ impl<'a> ClientConnection<'a> {
 fn left_of(timeout: Duration, began_at: Instant, moved_bytes: usize) -> Duration {
     let for_bytes = Duration::from_secs((moved_bytes / SLOWEST_BYTES_PER_SECOND) as u64);
     (timeout + for_bytes.min(LONGEST_TRANSFER)).saturating_sub(began_at.elapsed())
-}
-
-/// Writes as much of the chunks as fits.
-fn try_send(stream: &mut ClientStream, chunks: &VecDeque<Bytes>) -> io::Result<usize> {
-    let mut slices = [io::IoSlice::new(&[]); MAX_SLICES];
-    slices.iter_mut().zip(chunks).for_each(|(slice, chunk)| *slice = io::IoSlice::new(chunk));
-    stream.try_write_vectored(slices.get(..chunks.len()).unwrap_or(&slices))
-}
-
-fn drop_sent(chunks: &mut VecDeque<Bytes>, mut sent: usize) {
-    while let Some(first) = chunks.front_mut() {
-        if sent < first.len() {
-            *first = first.slice(sent..);
-            return;
-        }
-        sent -= first.len();
-        chunks.pop_front();
-    }
 }
 
 #[cfg(test)]

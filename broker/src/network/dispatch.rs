@@ -245,7 +245,7 @@ fn count(
     error: ErrorCode,
 ) {
     let sent_bytes = match response {
-        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) => {
+        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) | ResponseAction::SendFiles(chunks, _) => {
             chunks.iter().map(Bytes::len).sum()
         }
         ResponseAction::Nothing | ResponseAction::Close(_) => 0,
@@ -336,7 +336,8 @@ fn start_fetch(
         let mut response = fetched.response;
         let action = finish_parts::<FetchRequest>(&broker, &context, &mut response, &time, error);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        action.if_intact(partitions.filter_map(|it| it.records.as_ref())).traced(fetched.span)
+        let action = action.if_intact(partitions.filter_map(|it| it.records.as_ref()));
+        action.traced(fetched.span).with_files(fetched.files)
     })))
 }
 

@@ -10,6 +10,7 @@ pub mod dispatch;
 pub mod frame;
 pub mod listener;
 pub mod node_gate;
-pub mod rejected_clients;
+pub mod outbox;
+mod rejected_clients;
 pub mod truststores;
 pub mod zookeeper;

@@ -13,6 +13,7 @@ use milena_protocol::api::{ApiKey, Request, response_header_version};
 use milena_protocol::codec::{DecodeError, EncodeError, Reader, Records, Text, Writer};
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_protocol::message::Message;
+use milena_storage::FileView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -241,6 +242,8 @@ pub enum ResponseAction {
     Send(Vec<Bytes>),
     /// As `Send`, for a request whose span ends once the frame is in the socket.
     SendTraced(Vec<Bytes>, OpenSpan),
+    /// As `Send`, for a frame of which these pieces may be sent from their files.
+    SendFiles(Vec<Bytes>, Vec<FileView>),
     /// Nothing, after a produce with acks=0.
     Nothing,
     /// It closes.
@@ -258,11 +261,21 @@ impl ResponseAction {
         }
     }
 
+    /// Lets the connection send these records of the response from their files, unless it is
+    /// traced.
+    #[must_use]
+    pub fn with_files(self, files: Vec<FileView>) -> Self {
+        match self {
+            Self::Send(chunks) if !files.is_empty() => Self::SendFiles(chunks, files),
+            response => response,
+        }
+    }
+
     /// Keeps a span open until the response is sent, if there is one.
     #[must_use]
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
         match (self, span) {
-            (Self::Send(chunks), Some(span)) => {
+            (Self::Send(chunks) | Self::SendFiles(chunks, _), Some(span)) => {
                 span.on_response();
                 Self::SendTraced(chunks, span)
             }

@@ -205,3 +205,32 @@ fn aborted_transactions_are_a_list_for_readers_of_committed_records_only() {
         assert_eq!(records_of(all), records_of(committed));
     }
 }
+
+/// Such records are sent from their files, between parts of the response that are not.
+#[test]
+fn large_records_of_several_partitions_arrive_intact() {
+    let mut broker = Broker::start(&[]);
+    let topics = [("a", 900_000), ("b", 1_000), ("c", 200_000), ("d", 900_000)];
+    let mut request = FetchRequest { max_bytes: 64 << 20, ..fetch_request("a", 0, 0) };
+    request.topics.clear();
+    for (topic, value_bytes) in topics {
+        broker.create(topic, &[]);
+        for _ in 0..8 {
+            assert!(broker.produce(topic, process::broker::large(value_bytes)).error_code.is_none());
+        }
+        let mut wanted = fetch_request(topic, 1, 0).topics.remove(0);
+        wanted.partitions[0].partition_max_bytes = 16 << 20;
+        request.topics.push(wanted);
+    }
+    // The response exceeds the socket's buffer.
+    for version in [11, 12] {
+        let response = broker.connection.ask(&request, version);
+        assert_eq!(response.responses.len(), topics.len());
+        for topic in response.responses {
+            let records = records_of(&topic.partitions[0]);
+            let batches = Batches::new(&records).inspect(|batch| batch.verify_crc().unwrap());
+            let bases: Vec<i64> = batches.map(|batch| batch.base_offset().0).collect();
+            assert_eq!(bases, [1, 2, 3, 4, 5, 6, 7], "{}", topic.topic);
+        }
+    }
+}

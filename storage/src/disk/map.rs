@@ -22,9 +22,9 @@ pub(crate) mod views;
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::sync::Arc;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use memmap2::{Advice, MmapOptions, MmapRaw};
@@ -50,6 +50,8 @@ pub(crate) struct SegmentMap {
     published: AtomicUsize,
     is_writable: bool,
     sentinel: AtomicUsize,
+    /// The device and inode of a segment's file.
+    identity: OnceLock<Option<(u64, u64)>>,
 }
 
 /// The last published byte that is not zero, or the last byte if a whole page of zeros ends the
@@ -91,6 +93,7 @@ impl SegmentMap {
             published: AtomicUsize::new(published),
             is_writable,
             sentinel: AtomicUsize::new(Sentinel::NONE.0),
+            identity: OnceLock::new(),
         })
     }
 
@@ -110,6 +113,7 @@ impl SegmentMap {
     /// Lets [`is_intact`](Self::is_intact) notice a truncation of the mapped file that causes no
     /// fault. Blocks; best effort.
     pub(crate) fn watch_for_truncation(&self, file: &File) {
+        self.identity.get_or_init(|| identity_of(file));
         let end = self.published();
         let mut page = [0; PAGE_BYTES];
         let last = page.get_mut(..end.min(PAGE_BYTES)).unwrap_or_default();
@@ -184,6 +188,17 @@ impl SegmentMap {
         Some(unsafe { std::slice::from_raw_parts(self.raw.as_ptr().add(range.start), range.len()) })
     }
 
+    /// Returns the file position of `bytes`, if they are published bytes of this map.
+    pub(crate) fn position_of(&self, bytes: &[u8]) -> Option<usize> {
+        let position = bytes.as_ptr().addr().checked_sub(self.raw.as_ptr().addr())?;
+        (position.checked_add(bytes.len())? <= self.published()).then_some(position)
+    }
+
+    /// Whether `file` is the mapped file, and not one that has replaced it.
+    pub(crate) fn is_of(&self, file: &File) -> bool {
+        self.identity.get().is_some_and(|own| own.is_some() && *own == identity_of(file))
+    }
+
     /// Returns a view of published bytes that keeps the map alive.
     pub(crate) fn view(self: &Arc<Self>, range: Range<usize>) -> Option<Bytes> {
         self.bytes(range.clone())?;
@@ -222,6 +237,10 @@ impl SegmentMap {
             }
         }
     }
+}
+
+fn identity_of(file: &File) -> Option<(u64, u64)> {
+    file.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 /// Runs a read again if any map faulted meanwhile, since it may have seen zeros. The next attempt

@@ -22,6 +22,7 @@ pub(crate) mod current_location;
 pub(crate) mod damage;
 pub(crate) mod derived;
 pub(crate) mod evidence;
+pub(crate) mod file_view;
 pub(crate) mod flush;
 pub(crate) mod growth_rate;
 pub(crate) mod preallocation;

@@ -378,14 +378,18 @@ impl LogState {
         let environment = &self.environment;
         environment.descriptors.close(old.file_id);
         let bytes = short.size();
-        let timeout = if !self.has_space_for(bytes) {
+        let (has_space, sent_end) = (self.has_space_for(bytes), Arc::clone(&old.sent_end));
+        let timeout = if !has_space {
             FULL_DISK_READER_WAIT
         } else if bytes < WORTH_WAITING_BYTES as u64 {
             Duration::ZERO
         } else {
             READER_WAIT
         };
-        if wait_until_released(old, timeout) {
+        // On a full disk, a consumer of the removed records may find their checksum wrong.
+        let is_in_sockets = || has_space && sent_end.load(Ordering::SeqCst) > bytes;
+        if wait_until_released(old, timeout) && !is_in_sockets() {
+            short.sent_end.fetch_max(sent_end.load(Ordering::SeqCst).min(bytes), Ordering::SeqCst);
             // Regardless of the error code, part of the file may be gone.
             let cut = self.cut_in_place(file, bytes);
             return cut

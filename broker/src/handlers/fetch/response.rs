@@ -11,7 +11,29 @@ use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::replicas::fetch_session::{FetchSession, PartitionUpdate, SentOffsets};
 
+/// Copying fewer bytes costs less than the system call that sends them from their file.
+const MIN_FILE_VIEW_BYTES: usize = 128 * 1024;
+
 impl FetchOperation {
+    /// Returns the records to send from their files. Only consumers get any, because the
+    /// uncommitted records that others read may soon be truncated.
+    pub(super) fn file_views(
+        &self,
+        targets: &[FetchTarget],
+        results: &[PartitionReadResult],
+    ) -> Vec<FileView> {
+        if self.fetcher != FetcherKind::Consumer {
+            return Vec::new();
+        }
+        let reads = targets.iter().zip(results);
+        let large = reads.filter(|(_, found)| found.records.len() >= MIN_FILE_VIEW_BYTES);
+        let views = large.filter_map(|(target, found)| {
+            let reader = Arc::clone(target.partition.as_ref().ok()?.reader());
+            Some(FileView::new(reader, target.wanted.fetch_offset, found.records.clone()))
+        });
+        views.collect()
+    }
+
     /// Builds the response from the results of all partitions.
     pub(super) fn respond(
         &self,

@@ -145,6 +145,7 @@ fn a_fault_on_a_foreign_mapping_still_ends_the_process() {
         let foreign = MmapOptions::new().len(10_000).map_raw_read_only(&file).unwrap();
         // It is registered at other addresses, so the handler does not know it.
         let foreign = SegmentMap {
+            identity: OnceLock::new(),
             registration: Registration::new(0, 0),
             raw: foreign,
             published: AtomicUsize::new(10_000),

@@ -1,0 +1,64 @@
+//! Sends a view of a segment with `sendfile`, which queues the file's pages instead of a copy.
+//!
+//! The socket holds these pages until the peer has read them, long after the view is dropped. So a
+//! segment remembers how far it was sent, and a truncation below that position starts a new file.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use milena_protocol::ids::Offset;
+
+use crate::log::reader::LogReader;
+use crate::log::state::LogState;
+
+/// Records that were read from a log, and may be sent from its file.
+#[derive(Debug)]
+pub struct FileView {
+    reader: Arc<LogReader>,
+    from: Offset,
+    records: Bytes,
+}
+
+impl FileView {
+    /// Wraps the records of a read at `from`. They should be committed: truncating records that
+    /// were sent copies the rest of their segment.
+    #[must_use]
+    pub fn new(reader: Arc<LogReader>, from: Offset, records: Bytes) -> Self {
+        Self { reader, from, records }
+    }
+
+    /// Whether `bytes` start within the memory of the records.
+    #[must_use]
+    pub fn contains(&self, bytes: &[u8]) -> bool {
+        self.records.as_ptr_range().contains(&bytes.as_ptr())
+    }
+
+    /// Sends as much of `rest`, a part of the records, as the socket accepts, and returns the
+    /// number of bytes. Returns `None` if the caller must write them instead: they are not in an
+    /// open segment file, or sending has failed.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::WouldBlock`] if the socket is full.
+    pub fn send(&self, rest: &[u8], socket: BorrowedFd<'_>) -> io::Result<Option<usize>> {
+        let state = self.reader.state();
+        let segments = state.segments.load();
+        let source = segments.get(LogState::segment_index(&segments, self.from));
+        let source = source.and_then(|segment| {
+            let map = segment.current_map().filter(|map| map.is_intact())?;
+            let position = map.position_of(rest)?;
+            let file = state.environment.descriptors.get(segment.file_id)?;
+            map.is_of(&file).then_some((segment, file, position as u64))
+        });
+        let Some((segment, file, mut position)) = source else { return Ok(None) };
+        segment.sent_end.fetch_max(position + rest.len() as u64, Ordering::SeqCst);
+        match rustix::fs::sendfile(socket, &*file, Some(&mut position), rest.len()) {
+            Ok(sent @ 1..) => Ok(Some(sent)),
+            Err(rustix::io::Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+            // Writing the view tells a failed file from a failed socket, and reports it.
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Records that are sent from their segment's file.
+
+use std::io::Read;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use crate::support::*;
+use milena_protocol::ids::Offset;
+use milena_storage::{FileView, LogConfig, ReadLimit, RealDisk};
+
+/// The socket holds the file's pages, which a truncation in place would zero.
+#[test]
+fn records_in_a_socket_survive_the_truncation_of_their_log() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    for value in 1..=3 {
+        append(&mut log, &[vec![value; 1_000]]).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    directory.maintain().unwrap();
+    let (sender, mut receiver) = UnixStream::pair().unwrap();
+    let (reader, limit) = (log.reader(), ReadLimit::new(Offset(3), 1 << 20));
+    let records = reader.read(Offset(1), limit).unwrap().records;
+    assert!(!reader.may_block(Offset(1), limit));
+    let expected = records.to_vec();
+    let view = FileView::new(reader, Offset(1), records.clone());
+    assert_eq!(view.send(&expected, sender.as_fd()).unwrap(), None, "a copy is not in the file");
+    assert_eq!(view.send(&records, sender.as_fd()).unwrap(), Some(expected.len()));
+    drop((view, records, sender));
+
+    log.truncate_to(Offset(1), NOW).unwrap();
+    append(&mut log, &[vec![9; 2_000]]).unwrap();
+    let mut received = Vec::new();
+    receiver.read_to_end(&mut received).unwrap();
+    assert!(received == expected);
+}
