@@ -37,7 +37,7 @@ use crate::request::{
     StartedRequest,
 };
 use crate::security::{SessionEnd, SessionWatch};
-use crate::system::{task_timer, tasks};
+use crate::system::{deferred_wakes, task_timer, tasks};
 use crate::telemetry::otlp::span::OpenSpan;
 
 /// The maximum number of in-flight produces per connection; beyond it, no request is read.
@@ -104,7 +104,7 @@ pub async fn serve(
     let mut connection = ClientConnection::new(&broker, stream, peer.clone(), &permit);
     connection.buffer = buffer;
     connection.session = session;
-    let closed = task_timer::scope(pin!(connection.run())).await;
+    let closed = deferred_wakes::scope(pin!(task_timer::scope(pin!(connection.run())))).await;
     drop(permit);
     broker.metrics.connection_closed();
     if matches!(closed, DisconnectReason::Displaced) {
@@ -268,6 +268,7 @@ impl<'a> ClientConnection<'a> {
             }
         }
         self.send().await?;
+        deferred_wakes::yield_if_busy().await;
         if let Some(until) = self.peer.muted.until() {
             return self.rest(until).await;
         }

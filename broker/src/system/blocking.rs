@@ -13,6 +13,7 @@ pub fn run_blocking_in_place<T>(run: impl FnOnce() -> T) -> T {
 
 /// Not generic, so that `block_in_place` is compiled once.
 fn hand_off_and_run(run: &mut dyn FnMut()) {
+    super::deferred_wakes::flush();
     match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(run),
         _ => run(),

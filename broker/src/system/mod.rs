@@ -3,6 +3,7 @@
 
 pub mod blocking;
 pub mod clock;
+pub mod deferred_wakes;
 pub mod descriptors;
 pub mod entropy;
 pub mod environment;

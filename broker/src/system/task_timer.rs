@@ -54,7 +54,8 @@ fn poll_deadline(deadline: Instant, own: &mut LazyTimer, context: &mut Context<'
     }
     let is_shared = TIMER.try_with(|(task, timer)| {
         // A combinator with wakers of its own would not poll this future when the task is woken.
-        let is_task = task.will_wake(context.waker());
+        // `will_wake` may not recognize a clone.
+        let is_task = task.data() == context.waker().data();
         if is_task {
             timer.borrow_mut().arm(deadline, context);
         }
