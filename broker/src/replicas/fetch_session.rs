@@ -24,11 +24,11 @@ use super::partition_waiters::{PartitionWaiters, ProgressWatcher};
 /// A session that is idle for this long may be dropped for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
 
-/// Returns the time between two sweeps over this many partitions. It is at most a follower's
-/// default wait, and grows so that sweeps use little CPU time.
+/// Returns the time between two sweeps over this many partitions. Visiting one takes some
+/// microseconds, so sweeps use less than a percent of a core.
 #[must_use]
 pub fn sweep_interval(partitions: usize) -> Duration {
-    Duration::from_millis((partitions as u64 / 20).clamp(100, 500))
+    Duration::from_millis((2 * partitions as u64).clamp(100, 10_000))
 }
 
 /// Returns the longest time between two sweeps of a follower whose fetches wait for `max_wait`. An

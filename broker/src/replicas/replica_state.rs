@@ -6,7 +6,9 @@
 use milena_cluster::replica::{
     LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
 };
+use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::NodeId;
 use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
@@ -59,6 +61,16 @@ impl ReplicaState {
         }
     }
 
+    /// Returns when a follower last had all records, if this broker leads and knows.
+    pub(super) fn caught_up_at(&self, follower: NodeId) -> Option<MonotonicTime> {
+        let ReplicaRole::Leading(LeaderState { machine, idle_until, .. }) = &self.role else {
+            return None;
+        };
+        let (_, progress) = machine.followers().find(|(id, _)| *id == follower)?;
+        let is_in_sync = machine.standing().isr.contains(&follower);
+        progress.caught_up_at.map(|at| if is_in_sync { at.max(*idle_until) } else { at })
+    }
+
     /// Returns the follower state, if this broker is a follower.
     pub(super) fn following(&self) -> Option<&FollowerState> {
         match &self.role {
@@ -78,8 +90,10 @@ impl ReplicaState {
     /// Becomes the leader with the current log.
     pub(super) fn begin_to_lead(&mut self, context: &ReplicaContext, start: LeadershipStart) {
         let mut outputs = Vec::new();
-        let machine = PartitionLeader::begin(start, context.clock().now(), &mut outputs);
-        self.role = ReplicaRole::Leading(LeaderState { machine, outputs: Vec::new() });
+        let (appended_end, idle_until) = (start.log_end_offset, context.clock().now());
+        let machine = PartitionLeader::begin(start, idle_until, &mut outputs);
+        let leading = LeaderState { machine, outputs: Vec::new(), appended_end, idle_until };
+        self.role = ReplicaRole::Leading(leading);
         self.transactions = TransactionGate::default();
         self.execute(context, &mut outputs);
         self.step(context, LeaderInput::LogStart(self.log.log_start_offset()));
@@ -99,7 +113,14 @@ impl ReplicaState {
         let ReplicaRole::Leading(leading) = &mut self.role else { return false };
         let mut outputs = std::mem::take(&mut leading.outputs);
         let before = leading.machine.standing().isr.len();
-        leading.machine.step(context.clock().now(), input, &mut outputs);
+        let now = context.clock().now();
+        if let LeaderInput::Appended(end) = input {
+            if leading.machine.high_watermark() >= leading.appended_end {
+                leading.idle_until = now;
+            }
+            leading.appended_end = end;
+        }
+        leading.machine.step(now, input, &mut outputs);
         let PartitionEpochState { replicas, isr, .. } = leading.machine.standing();
         if before != isr.len() {
             let missing = replicas.iter().filter(|id| !isr.contains(id)).copied().collect();

@@ -28,6 +28,11 @@ pub(super) struct LeaderState {
     pub(super) machine: PartitionLeader,
     /// A buffer that is reused for every step.
     pub(super) outputs: Vec<LeaderOutput>,
+    /// The log end offset after the last append.
+    pub(super) appended_end: Offset,
+    /// The time of the last append before which everything was committed. The ISR was caught up
+    /// until then, even if its fetches had skipped the idle partition for longer.
+    pub(super) idle_until: MonotonicTime,
 }
 
 /// The state of a follower.

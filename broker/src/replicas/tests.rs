@@ -198,6 +198,39 @@ async fn a_replica_that_lags_leaves_and_comes_back() {
     assert_eq!(counted.map(|it| it.load(std::sync::atomic::Ordering::Relaxed)), [1, 1]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_of_an_idle_partition_lags_only_from_the_next_append() {
+    let cluster = ReplicationCluster::new(&[]);
+    cluster.produce(1, "first").await;
+    cluster.cut_off(3);
+    tokio::time::advance(MAX_LAG / 2).await;
+    cluster.append(1, "second", 1);
+    let awaited = cluster.partition(1).awaited_followers();
+    assert!(awaited.contains(&(NodeId(3), Duration::ZERO)), "{awaited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_rejoins_the_isr_of_an_idle_partition_without_a_sweep() {
+    let cluster = ReplicationCluster::new(&[]);
+    cluster.produce(1, "first").await;
+    cluster.cut_off(3);
+    let mut request = FetchRequest { max_wait_ms: 1, min_bytes: 1, ..consume("", 1) };
+    (request.replica_state.replica_id, request.session_epoch) = (NodeId(3), 0);
+    request.topics[0].partitions[0].log_start_offset = Offset(0);
+    request.session_id = fetch(cluster.broker(1), request.clone()).await.session_id;
+    request.topics.clear();
+    let next =
+        |session_epoch| fetch(cluster.broker(1), FetchRequest { session_epoch, ..request.clone() });
+    next(1).await;
+    // The follower leaves the ISR while its fetch waits and skips the partition.
+    let isr = Some(vec![NodeId(1), NodeId(2)]);
+    let shrink = async { cluster.change(PartitionChangeRecord { isr, ..Default::default() }) };
+    tokio::join!(biased; next(2), shrink);
+    assert_eq!(cluster.isr(), [1, 2]);
+    next(3).await;
+    eventually("it is in sync again", || cluster.isr() == [1, 2, 3]).await;
+}
+
 /// No write is acknowledged with fewer replicas than `min.insync.replicas`.
 #[tokio::test(start_paused = true)]
 async fn too_few_in_sync_reject_writes() {

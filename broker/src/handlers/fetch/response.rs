@@ -111,6 +111,11 @@ impl FetchOperation {
             offsets.high_watermark == sent.high_watermark
                 && offsets.log_start_offset == sent.log_start_offset
                 && !self.has_news(target)
+                && match self.fetcher {
+                    // It can join the ISR only if the leader sees its fetches.
+                    FetcherKind::Follower(follower, _) => partition.gates_high_watermark(follower),
+                    FetcherKind::Consumer | FetcherKind::Tool => true,
+                }
         });
     }
 

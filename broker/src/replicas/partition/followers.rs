@@ -109,7 +109,7 @@ impl Partition {
         let followers = leader.followers().filter(|(id, _)| leader.is_waited_for(*id));
         followers
             .filter(|(_, progress)| progress.end_offset.is_none_or(|offset| offset < end))
-            .map(|(id, progress)| (id, now.since(progress.caught_up_at.unwrap_or(now))))
+            .map(|(id, _)| (id, now.since(state.caught_up_at(id).unwrap_or(now))))
             .collect()
     }
 
@@ -122,7 +122,7 @@ impl Partition {
         let (end, now) = (state.log.log_end_offset(), self.context.clock().now());
         let slow = leader.followers().filter_map(|(id, progress)| {
             // Without a time it has not caught up since its start, and may be about to.
-            let lacks_for = now.since(progress.caught_up_at?);
+            let lacks_for = now.since(state.caught_up_at(id)?);
             let lacks = end.0 - progress.end_offset?.0;
             (lacks > 0 && lacks_for > after).then_some((id, lacks, lacks_for))
         });
