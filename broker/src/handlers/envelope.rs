@@ -62,9 +62,9 @@ async fn respond(
         StartedRequest::Produce(later) | StartedRequest::Other(later) => later.await,
     };
     match response {
-        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) | ResponseAction::SendFiles(chunks, _) => {
-            Ok(without_length(chunks))
-        }
+        ResponseAction::Send(chunks)
+        | ResponseAction::SendTraced(chunks, _)
+        | ResponseAction::SendFiles(chunks, _) => Ok(without_length(chunks)),
         ResponseAction::Nothing | ResponseAction::Close(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }

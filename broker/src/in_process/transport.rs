@@ -146,7 +146,9 @@ fn is_for_controller(api: ApiKey) -> bool {
 
 fn response_of(action: ResponseAction) -> Result<Bytes, ClientError> {
     match action {
-        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) | ResponseAction::SendFiles(chunks, _) => {
+        ResponseAction::Send(chunks)
+        | ResponseAction::SendTraced(chunks, _)
+        | ResponseAction::SendFiles(chunks, _) => {
             Ok(Bytes::from(chunks.concat()).slice(size_of::<i32>()..))
         }
         ResponseAction::Nothing => Ok(Bytes::new()),

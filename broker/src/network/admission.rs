@@ -413,7 +413,9 @@ impl<'a> UnauthenticatedConnection<'a> {
     /// When the socket fails, or there is no response to send.
     pub async fn write(&mut self, response: ResponseAction) -> Result<(), AdmissionError> {
         let chunks = match response {
-            ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) | ResponseAction::SendFiles(chunks, _) => chunks,
+            ResponseAction::Send(chunks)
+            | ResponseAction::SendTraced(chunks, _)
+            | ResponseAction::SendFiles(chunks, _) => chunks,
             ResponseAction::Nothing => return Ok(()),
             ResponseAction::Close(rejection) => return Err(AdmissionError::BadRequest(rejection)),
         };

@@ -309,7 +309,11 @@ fn read_available(socket: &mut TcpStream, buffer: &mut impl BufMut) -> io::Resul
 }
 
 /// Writes as many bytes as fit. Unlike `writev`, `send` and `sendmsg` bypass the file layer.
-fn write_available(socket: &TcpStream, slices: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
+fn write_available(
+    socket: &TcpStream,
+    slices: &[IoSlice<'_>],
+    has_more: bool,
+) -> io::Result<usize> {
     let Some(system) = tcp::of_system(socket) else { return socket.try_write_vectored(slices) };
     let mut flags = SendFlags::NOSIGNAL;
     flags.set(SendFlags::MORE, has_more);

@@ -245,9 +245,9 @@ fn count(
     error: ErrorCode,
 ) {
     let sent_bytes = match response {
-        ResponseAction::Send(chunks) | ResponseAction::SendTraced(chunks, _) | ResponseAction::SendFiles(chunks, _) => {
-            chunks.iter().map(Bytes::len).sum()
-        }
+        ResponseAction::Send(chunks)
+        | ResponseAction::SendTraced(chunks, _)
+        | ResponseAction::SendFiles(chunks, _) => chunks.iter().map(Bytes::len).sum(),
         ResponseAction::Nothing | ResponseAction::Close(_) => 0,
     };
     let took = context.received_at.elapsed();

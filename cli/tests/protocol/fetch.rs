@@ -216,7 +216,9 @@ fn large_records_of_several_partitions_arrive_intact() {
     for (topic, value_bytes) in topics {
         broker.create(topic, &[]);
         for _ in 0..8 {
-            assert!(broker.produce(topic, process::broker::large(value_bytes)).error_code.is_none());
+            assert!(
+                broker.produce(topic, process::broker::large(value_bytes)).error_code.is_none()
+            );
         }
         let mut wanted = fetch_request(topic, 1, 0).topics.remove(0);
         wanted.partitions[0].partition_max_bytes = 16 << 20;

@@ -7,7 +7,8 @@ use milena_programs::check::{TaskError, TaskResult};
 use super::product::{BinarySource, ReleaseBuild};
 use super::{debian, image, tarball, trial};
 
-pub const USAGE: &str = "usage: cargo xtask dist [--binary FILE | --train | --profile FILE] [--try]";
+pub const USAGE: &str =
+    "usage: cargo xtask dist [--binary FILE | --train | --profile FILE] [--try]";
 
 /// Writes one kind of package and returns its path.
 type PackageWriter = fn(&ReleaseBuild) -> TaskResult<PathBuf>;
