@@ -15,6 +15,8 @@ use milena_auth::rustls::{Error as TlsError, ServerConfig, ServerConnection};
 use milena_auth::tls::subject;
 use milena_client::tcp::{self, TcpStream};
 use milena_storage::{FileView, ensure_intact, send_views};
+use nix::sys::socket::setsockopt;
+use nix::{libc, setsockopt_impl, sockopt_impl};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 
@@ -24,6 +26,11 @@ const MAX_UNENCRYPTED_BYTES: usize = 256 * 1024;
 /// The minimum and maximum bytes that one system call reads from a TLS connection.
 const MIN_READ_BYTES: usize = 4 * 1024;
 const READ_BYTES: usize = 128 * 1024;
+
+/// More than the largest TLS record, of which `rustls` may hold a part.
+const TLS_RECORD_BYTES: usize = 32 * 1024;
+
+sockopt_impl!(ReceiveLowWater, SetOnly, libc::SOL_SOCKET, libc::SO_RCVLOWAT, usize);
 
 thread_local! {
     /// Encrypted bytes between the socket and `rustls`. It is empty between two calls.
@@ -45,6 +52,16 @@ impl ClientStream {
             Self::Plain(stream) => stream.readable().await,
             Self::Tls(stream) => stream.readable().await,
         }
+    }
+
+    /// Makes the socket readable only once this many bytes have arrived, or with TLS a few less.
+    /// The default is 1. Returns whether the socket supports it.
+    pub fn set_low_water(&self, bytes: usize) -> bool {
+        let (socket, bytes) = match self {
+            Self::Plain(stream) => (stream, bytes),
+            Self::Tls(stream) => (&stream.socket, bytes.saturating_sub(TLS_RECORD_BYTES).max(1)),
+        };
+        tcp::of_system(socket).is_some_and(|it| setsockopt(it, ReceiveLowWater, &bytes).is_ok())
     }
 
     /// Waits until the socket may be writable.

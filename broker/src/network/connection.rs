@@ -56,6 +56,13 @@ const LONGEST_TRANSFER: Duration = Duration::from_secs(600);
 /// A connection without requests for this long is idle: it frees a large buffer, and may be evicted
 /// for a new client.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// If this much of a frame is missing, the connection waits for all of it instead of waking for
+/// every packet.
+const MIN_BULK_BYTES: usize = 128 * 1024;
+/// The most bytes to wait for at once. The kernel enlarges the socket's buffer to hold them.
+const MAX_BULK_BYTES: usize = 1024 * 1024;
+/// A frame whose bytes take longer is read as it arrives.
+const BULK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -463,10 +470,27 @@ impl<'a> ClientConnection<'a> {
 
     /// Waits for bytes and reads them.
     async fn receive(&mut self) -> Result<(), DisconnectReason> {
-        while !self.read_once().await? {
+        while !self.read_once().await? && !self.read_in_bulk().await? {
             self.wait_readable().await?;
         }
         Ok(())
+    }
+
+    /// Briefly waits for the rest of a large frame, and reads it. Returns false if it read nothing.
+    async fn read_in_bulk(&mut self) -> Result<bool, DisconnectReason> {
+        let missing = self.buffer.missing_bytes(self.broker.limits.request_max_bytes(&self.peer));
+        let is_slow = self.frame_began_at.is_some();
+        if missing < MIN_BULK_BYTES
+            || is_slow
+            || !self.stream.set_low_water(missing.min(MAX_BULK_BYTES))
+        {
+            return Ok(false);
+        }
+        // The read reports an error of the socket.
+        let _ = task_timer::timeout_at(Instant::now() + BULK_TIMEOUT, self.stream.readable()).await;
+        let has_read = self.read_once().await;
+        self.stream.set_low_water(1);
+        has_read
     }
 
     /// Reads the bytes that have arrived. Returns false if there are none.

@@ -80,6 +80,13 @@ impl FrameBuffer {
         }
     }
 
+    /// The bytes of the current frame that have not arrived; 0 if its length is not known.
+    #[must_use]
+    pub fn missing_bytes(&self, max_bytes: usize) -> usize {
+        let announced = self.announced(max_bytes).ok().flatten();
+        announced.map_or(0, |length| (length + 4).saturating_sub(self.bytes.len()))
+    }
+
     /// The space that the current frame needs for the next read.
     fn needed_bytes(&self, max_bytes: usize) -> usize {
         let received = self.bytes.len();

@@ -122,3 +122,19 @@ async fn a_short_read_waits_for_new_bytes_without_another_system_call() {
     stream.readable().await.unwrap();
     assert_eq!(stream.try_read_buf(&mut received).unwrap(), 0);
 }
+
+#[tokio::test]
+async fn bytes_below_the_low_water_mark_are_readable_only_after_it_is_reset() {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let listener = TcpListener::from_std(listener).unwrap();
+    let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let mut stream = ClientStream::Plain(listener.accept().await.unwrap().0);
+    assert!(stream.set_low_water(200_000));
+    client.write_all(&[7; 1_000]).unwrap();
+    let wait = Duration::from_millis(50);
+    assert!(tokio::time::timeout(wait, stream.readable()).await.is_err(), "readable too early");
+    assert!(stream.set_low_water(1));
+    tokio::time::timeout(Duration::from_secs(30), stream.readable()).await.unwrap().unwrap();
+    assert_eq!(stream.try_read_buf(&mut BytesMut::with_capacity(8_192)).unwrap(), 1_000);
+}
