@@ -7,6 +7,8 @@
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
 //! | `loss-witness` | kernel boot id, mount id, directory id, broker epoch: see [`LossWitness`] |
+//! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
+//! | `sync-journal` | the newest records of logs that are synced often |
 //! | `<topic>-<partition>` | a log |
 //! | `<topic>-<partition>.<hex>-delete` | a deleted log, to be unlinked |
 //! | `<topic>-<partition>.<hex>-stray` | a log put aside because its topic is unknown |
@@ -33,12 +35,13 @@ use crate::directory::names::{
     holds_only_files, is_deleted_name, parse_future_name, parse_log_name,
 };
 use crate::directory::previous_process::{LossWitness, kernel_of};
-use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore, KernelIdentity};
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::failure::StorageFailure;
+use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
 
 pub mod future_logs;
@@ -49,6 +52,7 @@ pub(crate) mod maintenance;
 pub(crate) mod move_progress;
 mod names;
 pub(crate) mod previous_process;
+mod replay;
 mod restart;
 #[cfg(test)]
 mod tests;
@@ -69,13 +73,16 @@ pub struct DirectoryOptions {
     /// Whether the directory runs its own background threads. Without them, as in tests, the caller
     /// must run [`LogDirectory::maintain`].
     pub runs_threads: bool,
+    /// The settings of the write buffer and the sync journal.
+    pub writes: WriteOptions,
 }
 
 impl DirectoryOptions {
     /// Returns Kafka-like defaults for a node.
     #[must_use]
     pub fn new(node_id: NodeId) -> Self {
-        Self { cluster_id: None, node_id, descriptor_budget: 1024, runs_threads: true }
+        let writes = WriteOptions::default();
+        Self { cluster_id: None, node_id, descriptor_budget: 1024, runs_threads: true, writes }
     }
 }
 
@@ -106,6 +113,7 @@ pub struct LogDirectory {
     previous: Option<LossWitness>,
     witness: Mutex<LossWitness>,
     is_kernel_known: bool,
+    has_lost_buffer: bool,
     known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
     futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
@@ -135,6 +143,12 @@ impl LogDirectory {
         let lock = lock(path)?;
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
+        let mut has_lost_buffer = false;
+        replay::replay(&*disk, path, || {
+            has_lost_buffer = true;
+            assume_power_loss(&*disk, path)
+        })
+        .map_err(at(path))?;
         let found_kernel = kernel_of(path);
         let is_kernel_known = found_kernel.is_some();
         // A new one each time, so that the next process does not rely on unsynced pages.
@@ -168,7 +182,7 @@ impl LogDirectory {
         let environment = Arc::new(DirectoryEnvironment::new(
             disk,
             path.to_owned(),
-            options.descriptor_budget,
+            (options.descriptor_budget, options.writes),
             space.map_or(0, |space| space.reserved_bytes()),
             reserve,
             ledger,
@@ -182,6 +196,7 @@ impl LogDirectory {
             previous,
             witness: Mutex::new(witness.clone()),
             is_kernel_known,
+            has_lost_buffer,
             known: Mutex::default(),
             futures: Mutex::default(),
             links: BTreeSet::new(),
@@ -256,7 +271,8 @@ impl LogDirectory {
 
     fn start(&mut self) -> io::Result<()> {
         type MaintenanceLoop = fn(&LogRegistry);
-        let works: [(&str, MaintenanceLoop); 3] = [
+        let works: [(&str, MaintenanceLoop); 4] = [
+            ("storage-write", |registry| registry.environment.write_buffer.run()),
             ("storage-sync", LogRegistry::run_sync),
             ("storage-save", LogRegistry::run_save),
             ("storage-pages", LogRegistry::run_pages),
@@ -347,7 +363,9 @@ impl LogDirectory {
         let maintenance = &self.registry.environment.maintenance;
         maintenance.take_page_requests().into_iter().for_each(|one| self.registry.make_ready(one));
         let awake = maintenance.active_logs();
+        self.registry.environment.write_buffer.maintain()?;
         self.registry.sync(false)?;
+        self.registry.environment.sync_journal.tick()?;
         self.registry.save(&awake)?;
         self.registry.save(&[])?;
         self.registry.sync(true)?;
@@ -369,6 +387,38 @@ impl LogDirectory {
         self.registry.environment.suspected_logs.subscribe(Box::new(callback));
     }
 
+    /// Allows or forbids the write buffer and the sync journal. Their files mean nothing to Apache
+    /// Kafka and to earlier releases, which would miss the newest records after a crash. Once they
+    /// are forbidden, the directory's threads remove the files within a second or two.
+    pub fn set_fast_writes(&self, is_allowed: bool) {
+        self.registry.environment.write_buffer.set_allowed(is_allowed);
+        self.registry.environment.sync_journal.set_allowed(is_allowed);
+    }
+
+    /// Forbids the write buffer and the sync journal, and returns once all records are in their
+    /// segments and the files are removed. Blocks.
+    ///
+    /// # Errors
+    /// Fails on a disk error. The next process then completes the segments.
+    pub fn end_fast_writes(&self) -> Result<(), StorageError> {
+        self.set_fast_writes(false);
+        self.registry.environment.write_buffer.shut_down()?;
+        self.registry.environment.sync_journal.shut_down()
+    }
+
+    /// Returns the number of bytes of the write buffer that logs use.
+    #[must_use]
+    pub fn buffered_bytes(&self) -> usize {
+        self.registry.environment.write_buffer.used_bytes()
+    }
+
+    /// Returns whether records in the previous process's write buffer were damaged. The restart
+    /// then counts as one after a power loss.
+    #[must_use]
+    pub fn has_lost_buffer(&self) -> bool {
+        self.has_lost_buffer
+    }
+
     /// Limits the number of files that logs keep open, and closes any excess.
     pub fn set_descriptor_budget(&self, files: usize) {
         self.registry.environment.descriptors.set_budget(files);
@@ -381,9 +431,19 @@ impl LogDirectory {
     }
 }
 
+/// Withdraws the files' promise that the previous process's unsynced records are all there.
+fn assume_power_loss(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    disk.remove_if_present(&root.join(CheckpointFile::Tail.name()))?;
+    let path = root.join(WITNESS);
+    let Some(witness) = LossWitness::read(&path) else { return Ok(()) };
+    let witness = LossWitness { boot_id: "lost-write-buffer".to_owned(), ..witness }.render();
+    checkpoint::replace_atomically(disk, &path, witness.as_bytes(), DurabilityLevel::PowerLoss)
+}
+
 impl Drop for LogDirectory {
     fn drop(&mut self) {
         self.registry.environment.maintenance.stop();
+        self.registry.environment.write_buffer.stop();
         for thread in self.threads.drain(..) {
             // A thread that panicked has aborted the process already.
             let _ = thread.join();

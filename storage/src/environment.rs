@@ -19,13 +19,20 @@ use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::health::DirectoryHealth;
 use crate::environment::suspected_logs::SuspectedLogs;
+use crate::environment::sync_journal::SyncJournal;
+use crate::environment::write_buffer::WriteBuffer;
+use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
 
 pub(crate) mod checkpoint_store;
 pub(crate) mod emergency_reserve;
 pub(crate) mod failure;
 pub(crate) mod health;
+pub(crate) mod segment_address;
 pub(crate) mod suspected_logs;
+pub(crate) mod sync_journal;
+pub(crate) mod write_buffer;
+pub(crate) mod write_options;
 
 /// How often everything that is unsynced is synced.
 pub(crate) const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +46,9 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
     pub(crate) descriptors: DescriptorCache,
-    pub(crate) health: DirectoryHealth,
+    pub(crate) health: Arc<DirectoryHealth>,
+    pub(crate) write_buffer: WriteBuffer,
+    pub(crate) sync_journal: SyncJournal,
     pub(crate) maintenance: MaintenanceQueue,
     /// Space that only deletions and internal logs may use, so that a full disk can be recovered
     /// from.
@@ -57,14 +66,17 @@ impl DirectoryEnvironment {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         root: PathBuf,
-        descriptors: usize,
+        (descriptors, writes): (usize, WriteOptions),
         reserve_bytes: u64,
         reserve: EmergencyReserve,
         ledger: CheckpointStore,
         vouchers: Vec<PathBuf>,
     ) -> Self {
+        let health = Arc::new(DirectoryHealth::new(root.clone(), Arc::clone(&disk), vouchers));
         Self {
-            health: DirectoryHealth::new(root.clone(), Arc::clone(&disk), vouchers),
+            write_buffer: WriteBuffer::new(disk.clone(), health.clone(), root.clone(), writes),
+            sync_journal: SyncJournal::new(disk.clone(), health.clone(), root.clone(), writes),
+            health,
             disk,
             root,
             descriptors: DescriptorCache::new(descriptors),
@@ -86,6 +98,14 @@ impl DirectoryEnvironment {
 
     pub(crate) fn next_log(&self) -> LogNumber {
         LogNumber(self.next_log.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Moves a log's bytes from the write buffer and the sync journal to its segments, so that the
+    /// next process copies none back. Call it before the log's files are changed in any way other
+    /// than by an append. Blocks.
+    pub(crate) fn settle(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        self.write_buffer.forget(partition)?;
+        self.sync_journal.forget(partition)
     }
 
     /// Runs work that must not fail on a full disk, retrying with the emergency reserve if there is

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `config`, `error` | settings and errors |
 //! | `disk` | system calls, mapped files (the only unsafe code), small files |
-//! | `environment` | what the logs of a data directory share: checkpoints, health, queues |
+//! | `environment` | what the logs of a data directory share: checkpoints, health, write buffer |
 //! | `index` | indexes, leader epochs and producer state |
 //! | `inspect` | the content of those files, for tools |
 //! | `segment` | one file with its indexes, and whether its batches are intact |
@@ -50,6 +50,7 @@ pub use disk::checkpoint;
 pub use disk::map::views::{ensure_intact, is_intact, send_views};
 pub use disk::{Disk, RealDisk};
 pub use environment::failure::{FailureScope, StorageFailure};
+pub use environment::write_options::WriteOptions;
 pub use error::{
     AppendError, CompactError, OpenDirectoryError, OpenLogError, ReadError, StorageError,
 };

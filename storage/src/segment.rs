@@ -116,6 +116,9 @@ impl TimestampOffset {
 
 /// The size of an active segment's tail that is assumed to be in memory.
 const HOT_TAIL_BYTES: usize = 8 << 20;
+/// A reader within this distance of the end would soon find its bytes in the page cache, if the
+/// write buffer did not bypass it.
+const LAGGING_BYTES: usize = 512 << 20;
 /// The stride at which a range is probed for residency, in bytes.
 const PROBE_BYTES: usize = 128 << 10;
 
@@ -351,6 +354,7 @@ impl Segment {
         if size == 0 {
             return Ok(None);
         }
+        environment.write_buffer.write_segment(self.file_id)?;
         let opened = environment.disk.open(&self.path(SegmentFileKind::Log), OpenMode::Read);
         let mapped = opened.and_then(|file| {
             SegmentMap::read_only(&file, size).inspect(|map| map.watch_for_truncation(&file))
@@ -481,9 +485,10 @@ impl Segment {
         let size = usize::try_from(self.size()).unwrap_or(usize::MAX);
         let index = self.offset_index.load();
         let relative = self.relative(offset);
-        if self.map.load().is_none() || !index.is_lookup_in_memory(relative) {
+        let map = self.map.load();
+        let Some(map) = map.as_ref().filter(|_| index.is_lookup_in_memory(relative)) else {
             return size > 0;
-        }
+        };
         let path = || self.path(SegmentFileKind::OffsetIndex);
         let start = index.floor(&path, &*environment.disk, relative).position as usize;
         let end = start.saturating_add(max_bytes).min(size);
@@ -497,12 +502,20 @@ impl Segment {
         {
             return true;
         }
-        let is_active = !self.sealed.load(Ordering::Acquire);
-        if is_active && size - start.min(size) <= HOT_TAIL_BYTES {
+        let hot_bytes = if self.sealed.load(Ordering::Acquire) { 0 } else { HOT_TAIL_BYTES };
+        let hot_from = size.saturating_sub(hot_bytes).max(map.residency.uncached_end());
+        let in_memory_from = map.residency.buffered_from().unwrap_or(size).min(hot_from);
+        if start >= in_memory_from {
             return false;
         }
         let Ok(file) = self.file(environment) else { return true };
-        (start..end).step_by(PROBE_BYTES).any(|position| !is_resident(&file, position as u64))
+        let mut probes = (start..end.min(in_memory_from)).step_by(PROBE_BYTES);
+        probes.any(|position| !is_resident(&file, position as u64))
+    }
+
+    /// Whether the newest bytes are in the write buffer.
+    pub(crate) fn is_buffered(&self) -> bool {
+        self.map.load().as_ref().is_some_and(|map| map.residency.buffered_from().is_some())
     }
 
     /// Loads the pages that a read from an offset will touch. Blocks.
@@ -517,6 +530,9 @@ impl Segment {
         let path = || self.path(SegmentFileKind::OffsetIndex);
         let start = index.floor(&path, &*environment.disk, self.relative(offset)).position as usize;
         let end = start.saturating_add(max_bytes).min(self.limit(map));
+        if start < map.residency.uncached_end() && self.limit(map) < start + LAGGING_BYTES {
+            map.residency.note_miss();
+        }
         self.read_into_memory(map, start.min(end)..end).or_else(|error| {
             // A failure of the whole disk is not damage to this segment.
             self.check_readable(environment, self.limit(map))?;

@@ -12,7 +12,8 @@ use crate::cycles::ModuleGraph;
 /// The maximum line width.
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
-const UNSAFE_FILES: [&str; 2] = ["storage/src/disk/map.rs", "storage/src/disk/map/sigbus.rs"];
+const UNSAFE_FILES: [&str; 3] =
+    ["storage/src/disk/map.rs", "storage/src/disk/map/buffer.rs", "storage/src/disk/map/sigbus.rs"];
 /// The directory of each crate, with the crates of this workspace on which it may depend.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
@@ -163,7 +164,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
                 code.trim_start().starts_with(start) || code.contains(&format!(" {start}"))
             });
         if is_unsafe && !UNSAFE_FILES.contains(&&*source.name) {
-            fault("unsafe code is allowed only in storage/src/disk/map.rs and map/sigbus.rs");
+            fault("unsafe code is allowed only in storage/src/disk/map.rs and its folder");
         }
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");

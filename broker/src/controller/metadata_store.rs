@@ -13,6 +13,7 @@ use milena_cluster::controller::ledger::{self, AppendedBatch};
 use milena_cluster::metadata::batch;
 use milena_cluster::metadata::delta::{MetadataChanges, ReplayError};
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::STORAGE_VERSION;
 use milena_cluster::metadata::snapshot::{self, MetadataSnapshot};
 use milena_cluster::quorum::{
     BatchContent, LeaderBatch, QuorumMembership, ReplicatedBatch, SnapshotChunk, SnapshotId,
@@ -139,7 +140,13 @@ impl MetadataStore {
         high_watermark: Offset,
     ) -> Result<Option<MetadataChanges>, FatalError> {
         self.log.update_high_watermark(high_watermark);
-        self.metadata.commit(high_watermark).map_err(fatal)
+        let storage_level = self.image().feature(STORAGE_VERSION);
+        let changes = self.metadata.commit(high_watermark).map_err(fatal)?;
+        if self.image().feature(STORAGE_VERSION) < storage_level {
+            // Apache Kafka cannot replay the record that raised the level. A snapshot hides it.
+            self.bytes_since_snapshot = u64::MAX / 2;
+        }
+        Ok(changes)
     }
 
     /// Reads the batches between two offsets: at most `max_bytes`, but at least one batch.

@@ -20,13 +20,14 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::expansion::ExpansionBudget;
 use milena_protocol::record::{Batch, Compression, SharedBatch};
-use milena_storage::{AppendError, StorageError};
+use milena_storage::{AppendError, LogReader, StorageError};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
 use crate::broker::leader_hint::LeaderHints;
 use crate::broker::resolve::{self, ResolvedTopic, TopicKey};
+use crate::replicas::back_pressure;
 use crate::replicas::error_codes::{AppendFault, append_fault};
 use crate::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
@@ -55,6 +56,27 @@ pub enum ProduceOutcome {
     Waiting(PendingAppends),
     /// Nothing is appended yet: the transaction must first be verified with its coordinator.
     Requesting(UnverifiedProduce),
+    /// The batches are appended to a log whose disk has fallen behind. The connection's next
+    /// request should wait for the response.
+    Congested(Arc<LogReader>, Box<Self>),
+}
+
+impl ProduceOutcome {
+    /// Does the remaining steps.
+    pub async fn response(mut self) -> ProduceResponse {
+        loop {
+            self = match self {
+                Self::Done(response) => return response,
+                Self::Waiting(waiting) => return waiting.acknowledged().await,
+                Self::Requesting(unverified) => unverified.verify_and_append().await,
+                Self::Congested(log, outcome) => {
+                    let _stage = stages::begin("wait for the disk");
+                    back_pressure::wait_for_disk(&log).await;
+                    *outcome
+                }
+            };
+        }
+    }
 }
 
 /// A request whose transaction must be verified with the coordinator.
@@ -113,15 +135,10 @@ pub fn begin(
 }
 
 impl UnverifiedProduce {
-    /// Verifies the transaction, appends, and waits for the acknowledgement.
-    pub async fn on_response(self) -> ProduceResponse {
+    async fn verify_and_append(self) -> ProduceOutcome {
         let Self { broker, context, question, request } = self;
         let verified = question.ask(&broker, &context).await;
-        match append(&broker, &context, request, verified, None) {
-            ProduceOutcome::Done(response) => response,
-            ProduceOutcome::Waiting(waiting) => waiting.acknowledged().await,
-            ProduceOutcome::Requesting(_) => unreachable!("an append asks no coordinator"),
-        }
+        append(&broker, &context, request, verified, None)
     }
 }
 
@@ -140,6 +157,7 @@ fn append(
         now: broker.clock.now(),
         verified,
         appends: Vec::new(),
+        congested: None,
         expansion: ExpansionBudget::default(),
         hints: LeaderHints::new(broker, &context.peer),
     };
@@ -150,8 +168,12 @@ fn append(
     });
     let node_endpoints = run.hints.endpoints().map(node_endpoint).collect();
     let mut response = ProduceResponse { responses, node_endpoints, ..Default::default() };
+    let paced = |outcome| match run.congested {
+        Some(log) => ProduceOutcome::Congested(log, Box::new(outcome)),
+        None => outcome,
+    };
     if request.acks != -1 || run.appends.is_empty() {
-        return ProduceOutcome::Done(response);
+        return paced(ProduceOutcome::Done(response));
     }
     // The timeout starts here, since earlier responses may delay this one.
     let deadline = Instant::now() + request.timeout;
@@ -160,7 +182,12 @@ fn append(
         topic.name = topic.name.detach();
     }
     let peer = Arc::clone(&context.peer);
-    ProduceOutcome::Waiting(PendingAppends { peer, response, appends: run.appends, deadline })
+    paced(ProduceOutcome::Waiting(PendingAppends {
+        peer,
+        response,
+        appends: run.appends,
+        deadline,
+    }))
 }
 
 /// The error of the first partition that failed, or NONE.
@@ -211,6 +238,7 @@ struct ProduceAppender<'a> {
     now: Timestamp,
     verified: VerificationResults,
     appends: Vec<PendingAppend>,
+    congested: Option<Arc<LogReader>>,
     expansion: ExpansionBudget,
     hints: LeaderHints<'a>,
 }
@@ -351,6 +379,9 @@ impl ProduceAppender<'_> {
     ) -> ProducePartitionResponse {
         let acknowledgement = receipt.acknowledgement;
         let counts = partition.counts(&acknowledgement);
+        if partition.reader().is_congested() {
+            self.congested = Some(Arc::clone(partition.reader()));
+        }
         if !counts && acknowledgement.must_flush {
             // Consumers see the records once they are on stable storage, even if the producer does
             // not wait for that.

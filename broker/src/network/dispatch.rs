@@ -405,10 +405,10 @@ fn begin_produce(
                 finish_parts::<ProduceRequest>(&broker, &context, &mut response, &time, error)
             }))
         }
-        ProduceOutcome::Requesting(requesting) => {
+        outcome @ (ProduceOutcome::Requesting(_) | ProduceOutcome::Congested(..)) => {
             let broker = broker.clone();
             StartedRequest::Other(Box::pin(async move {
-                let response = time.drive(requesting.on_response()).await;
+                let response = time.drive(outcome.response()).await;
                 let response = ProduceResponse { throttle_time_ms, ..response };
                 finish_produce(&broker, &context, acks, response, &time)
             }))

@@ -11,6 +11,6 @@ pub mod frame;
 pub mod listener;
 pub mod node_gate;
 pub mod outbox;
-mod rejected_clients;
+pub mod rejected_clients;
 pub mod truststores;
 pub mod zookeeper;

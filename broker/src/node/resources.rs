@@ -21,6 +21,7 @@ use crate::request::ListenerScope;
 use crate::system::descriptors::DescriptorAllocation;
 use crate::system::entropy::{new_uuid, uuid_of};
 use crate::system::environment::{NodeEnvironment, ThreadingMode};
+use crate::system::memory;
 
 /// The id of a new node for which none is configured.
 const DEFAULT_NODE_ID: NodeId = NodeId(1);
@@ -29,6 +30,8 @@ const DEFAULT_NODE_ID: NodeId = NodeId(1);
 pub(super) struct NodeResources {
     pub(super) node_id: NodeId,
     pub(super) cluster_id: String,
+    /// Whether the id comes from the settings or a directory, as it does for Apache Kafka.
+    pub(super) is_id_given: bool,
     pub(super) bound: Vec<BoundListener>,
     pub(super) directories: Vec<Arc<LogDirectory>>,
     /// The directories of `log.dirs` that could not be opened. The node runs without them.
@@ -46,11 +49,9 @@ impl NodeResources {
     ) -> Result<Self, StartError> {
         let node_id = config.node_id.unwrap_or_else(|| known_node_id(config));
         config.settle_node_id(node_id);
-        let cluster_id = config
-            .cluster_id
-            .clone()
-            .or_else(|| known_property(config, "cluster.id"))
-            .unwrap_or_else(|| new_cluster_id(config));
+        let cluster_id = config.cluster_id.clone().or_else(|| known_property(config, "cluster.id"));
+        let is_id_given = cluster_id.is_some();
+        let cluster_id = cluster_id.unwrap_or_else(|| new_cluster_id(config));
         config.cluster_id = Some(cluster_id.clone());
         let (directories, unusable_directories) =
             open_directories(config, node_id, &cluster_id, environment)?;
@@ -63,6 +64,7 @@ impl NodeResources {
         Ok(Self {
             node_id,
             cluster_id,
+            is_id_given,
             bound,
             directories,
             unusable_directories,
@@ -146,6 +148,7 @@ fn open_directories(
         options.cluster_id = Some(cluster_id.to_owned());
         // The number of logs is not known yet, so logs get the most that they may ever have.
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
+        options.writes.buffer_bytes = write_buffer_bytes(config) / count;
         options.runs_threads = environment.threads == ThreadingMode::Own;
         open_directory(path, options, environment)
     };
@@ -170,6 +173,13 @@ fn open_directories(
     Ok((directories, unusable))
 }
 
+/// The size of all write buffers together. Their pages are always dirty, so they must stay well
+/// below the share of memory at which the kernel starts to write back.
+fn write_buffer_bytes(config: &Config) -> usize {
+    let configured = config.get(broker_keys::MILENA_LOG_WRITE_BUFFER_BYTES);
+    usize::try_from(configured).unwrap_or(usize::MAX).min(memory::usable_bytes() / 32)
+}
+
 fn open_directory(
     path: &Path,
     options: DirectoryOptions,
@@ -180,6 +190,13 @@ fn open_directory(
     for name in directory.quarantined() {
         let path = path.display();
         tracing::warn!(%path, name, "ignoring an unknown entry in the data directory");
+    }
+    if directory.has_lost_buffer() {
+        tracing::error!(
+            path = %path.display(),
+            "the write buffer of the previous process is damaged, so the newest records may be \
+             missing, as after a power failure; other replicas restore them"
+        );
     }
     if !directory.is_kernel_known() {
         tracing::warn!(

@@ -356,6 +356,12 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
         lifecycle.controlled_shutdown(epoch, BROKER_HAND_OVER_TIMEOUT).await;
     }
     for directory in broker.replicas.directories() {
+        if let Err(error) = directory.end_fast_writes() {
+            tracing::warn!(
+                %error,
+                "cannot move the newest records to their segments; the next start does that"
+            );
+        }
         if let Err(error) = directory.checkpoint_high_watermarks() {
             tracing::debug!(
                 %error,

@@ -12,7 +12,9 @@ use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::coordinator::placement::with_placement_flag;
-use milena_cluster::metadata::image::{MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL};
+use milena_cluster::metadata::image::{
+    MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL, STORAGE_VERSION,
+};
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
@@ -121,9 +123,9 @@ impl Node {
         warn_of_open_metadata(&resources, driver.controller().image());
         let is_new = driver.controller().image().offset() == Offset::NONE;
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
-            driver.begin_cluster_with(
-                initial_users(&config)?.into_iter().chain(initial_level(&config)).collect(),
-            );
+            let levels =
+                initial_level(&config).into_iter().chain(storage_level(&config, &resources));
+            driver.begin_cluster_with(initial_users(&config)?.into_iter().chain(levels).collect());
         }
         if let Some(files) = &config.secure {
             let on_disk = IdentityFiles(files).ca_state();
@@ -188,6 +190,15 @@ impl Node {
         self.served_http.extend(taken.iter().map(|bound| bound.listener.clone()));
         taken
     }
+}
+
+/// The record with which a new cluster allows the write buffer and the sync journal. A cluster whose
+/// id is given may have nodes of Apache Kafka, which reject the record.
+fn storage_level(config: &Config, resources: &NodeResources) -> Option<MetadataRecord> {
+    let level = FeatureLevelRecord { name: STORAGE_VERSION.into(), feature_level: 1 };
+    let is_wanted =
+        config.get(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE) && !resources.is_id_given;
+    is_wanted.then_some(MetadataRecord::FeatureLevel(level))
 }
 
 /// Warns if the metadata holds credentials and its directory is accessible to other users, as those

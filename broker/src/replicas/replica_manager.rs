@@ -10,7 +10,7 @@ use milena_admin::health::SlowFollower;
 use milena_cluster::balance::ledger;
 use milena_cluster::configs::{ConfigResolver, StaticValues, broker_keys};
 use milena_cluster::metadata::delta::MetadataChanges;
-use milena_cluster::metadata::image::{ConfigResource, MetadataImage, TopicImage};
+use milena_cluster::metadata::image::{ConfigResource, MetadataImage, STORAGE_VERSION, TopicImage};
 use milena_cluster::replica::PartitionEpochState;
 use milena_cluster::replica::quota::QuotaWindows;
 use milena_protocol::error_code::ErrorCode;
@@ -244,7 +244,12 @@ impl ReplicaManager {
     fn apply_image(&self, image: &Arc<MetadataImage>, changes: &MetadataChanges, is_first: bool) {
         let logs = if is_first { OPENED_AT_START } else { usize::MAX };
         let mut unopened = self.unopened.lock();
-        self.image.store(Arc::clone(image));
+        let level = image.feature(STORAGE_VERSION);
+        if self.image.swap(Arc::clone(image)).feature(STORAGE_VERSION) != level {
+            let is_wanted =
+                self.configs.resolver(image).broker(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
+            self.directories().iter().for_each(|it| it.set_fast_writes(is_wanted && level > 0));
+        }
         for (topic_id, name) in &changes.removed_topics {
             for key in unopened.remove_topic(*topic_id) {
                 self.directories.delete_unopened_log(name, key.partition);

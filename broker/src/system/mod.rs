@@ -9,6 +9,7 @@ pub mod entropy;
 pub mod environment;
 pub mod local_hosts;
 pub mod log_suppressor;
+pub mod memory;
 pub mod named_task;
 pub mod private_file;
 pub mod service_manager;

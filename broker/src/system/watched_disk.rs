@@ -29,6 +29,10 @@ impl<D: Disk> Disk for WatchedDisk<D> {
         watched(Work::Open, None, || self.0.open(path, mode))
     }
 
+    fn open_direct(&self, path: &Path) -> io::Result<File> {
+        watched(Work::Open, None, || self.0.open_direct(path))
+    }
+
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
         watched(Work::Write, Some(file), || self.0.write_at(file, bytes, position))
     }

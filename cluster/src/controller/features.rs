@@ -14,7 +14,7 @@ use milena_protocol::metadata_record::{ConfigRecord, FeatureLevelRecord, Metadat
 use super::coordinator_epochs;
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::configs::StaticValues;
-use crate::metadata::image::ConfigResource;
+use crate::metadata::image::{ConfigResource, STORAGE_VERSION};
 
 /// The feature for eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADERS: &str = "eligible.leader.replicas.version";
@@ -59,6 +59,7 @@ pub const SUPPORTED: &[FeatureSupport] = &[
     FeatureSupport { name: GROUP_VERSION, min_level: 0, max_level: 1, initial_level: 1 },
     FeatureSupport { name: KRAFT_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: METADATA_VERSION, min_level: 7, max_level: 33, initial_level: 33 },
+    FeatureSupport { name: STORAGE_VERSION, min_level: 0, max_level: 1, initial_level: 0 },
     FeatureSupport { name: MILENA_VERSION, min_level: 0, max_level: 3, initial_level: 0 },
     FeatureSupport { name: SHARE_VERSION, min_level: 0, max_level: 2, initial_level: 2 },
     FeatureSupport { name: STREAMS_VERSION, min_level: 0, max_level: 1, initial_level: 1 },

@@ -24,6 +24,10 @@ pub const MILENA_VERSION: &str = "milena.version";
 /// files, or that means something else to Apache Kafka and to earlier releases.
 pub const OWN_FORMATS_LEVEL: i16 = 3;
 
+/// The feature that lets brokers keep their newest records in a write buffer and a sync journal.
+/// It can be lowered again, because a broker can move those records to its segments.
+pub const STORAGE_VERSION: &str = "milena.storage.version";
+
 /// The feature that determines which records may be written, and in which versions.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The level of `metadata.version` if no record sets one: 3.3-IV3.

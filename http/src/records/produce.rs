@@ -352,11 +352,7 @@ impl PendingDelivery {
 
 /// Waits for the result of a record that was appended on this broker.
 async fn response_of(outcome: ProduceOutcome) -> Option<ProducePartitionResponse> {
-    let response = match outcome {
-        ProduceOutcome::Done(response) => response,
-        ProduceOutcome::Waiting(waiting) => waiting.acknowledged().await,
-        ProduceOutcome::Requesting(asking) => asking.on_response().await,
-    };
+    let response = outcome.response().await;
     response.responses.into_iter().next()?.partition_responses.into_iter().next()
 }
 

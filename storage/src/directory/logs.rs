@@ -260,6 +260,7 @@ impl LogDirectory {
     ) -> Result<Option<(PathBuf, Duration)>, StorageError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
+        environment.settle(&TopicPartition::new(topic, partition))?;
         if self.known.lock().remove(&TopicPartition::new(topic, partition)).is_none() {
             return Ok(None);
         }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | sync | every second, or when a log's `flush.messages` or `flush.ms` is due | syncs logs with unsynced records; writes the checkpoints every fifth second |
 //! | save | every second, or on a log's request | bounds recovery, releases the resources of idle logs, unlinks |
+//! | write | when a chunk of the write buffer is full | writes it to its segment |
 //! | pages | when a log grows | populates pages and creates the next segment's file ahead of the writer |
 //!
 //! Failures need no handling here: they take the directory offline, and all callers see that.
@@ -32,6 +33,9 @@ use crate::log::tail_checkpoint::SaveScope;
 const CHECKPOINT_TICKS: u32 = 5;
 /// The number of unsynced logs from which one `syncfs` is cheaper than syncing each.
 const SYNC_ALL_LOGS: usize = 32;
+/// The number of unsynced logs up to which each is synced while the write buffer is in use, because
+/// `syncfs` would write the buffer too. With more, the buffer is paused.
+const SYNC_EACH_BUFFERED_LOGS: usize = 256;
 /// Unsaved bytes that are worth saving at a tick.
 const WORTH_SAVING_BYTES: u64 = 256 << 10;
 /// Seconds without an append after which a log is idle, and without a read after which a sealed
@@ -124,7 +128,10 @@ impl LogRegistry {
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
         let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
             awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);
-        let is_synced = dirty.len() > SYNC_ALL_LOGS && self.sync_together(&dirty)?;
+        let buffer = &self.environment.write_buffer;
+        buffer.set_paused(dirty.len() > SYNC_EACH_BUFFERED_LOGS);
+        let most = if buffer.used_bytes() > 0 { SYNC_EACH_BUFFERED_LOGS } else { SYNC_ALL_LOGS };
+        let is_synced = dirty.len() > most && self.sync_together(&dirty)?;
         if is_synced {
             dirty.clear();
         }
@@ -197,6 +204,10 @@ impl LogRegistry {
             }
         }
         let environment = &self.environment;
+        if let Err(error) = environment.write_buffer.write_all() {
+            begun.iter().for_each(|(state, _)| state.end_sync_all(None));
+            return Err(error);
+        }
         let synced = environment.disk.sync_all(&environment.root);
         for (state, end) in begun {
             state.end_sync_all(synced.is_ok().then_some(end));
@@ -332,6 +343,7 @@ impl LogRegistry {
                     ticks = ticks.wrapping_add(1);
                     let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
                     let _ = self.sync(is_ledgers);
+                    let _ = self.environment.sync_journal.tick();
                     if is_ledgers {
                         self.environment.probe();
                         self.keep_reserve();

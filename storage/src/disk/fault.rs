@@ -112,6 +112,15 @@ impl FaultDisk {
         self.state.lock().crashed
     }
 
+    /// Returns the disk as the next process finds it: working, and with what is unsynced still so.
+    #[must_use]
+    pub fn restarted(self) -> Self {
+        let mut state = self.state.lock();
+        (state.crashed, state.fault) = (false, None);
+        drop(state);
+        self
+    }
+
     /// Limits the space available for allocation. `None` uses the real free space.
     pub fn limit_space(&self, usable_bytes: Option<u64>) {
         self.state.lock().usable_bytes = usable_bytes;
@@ -201,6 +210,10 @@ impl Disk for FaultDisk {
             self.state.lock().new_file(file.metadata()?.ino());
         }
         Ok(file)
+    }
+
+    fn open_direct(&self, path: &Path) -> io::Result<File> {
+        RealDisk.open(path, OpenMode::Write)
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {

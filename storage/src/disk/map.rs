@@ -10,12 +10,15 @@
 //!    is never cut below `published` while there is a map of it: truncation of a log waits until
 //!    the last map is dropped, or starts a new file; trimming keeps what is published.
 //! 4. The directory is locked against other processes (`.lock`).
+//! 5. A window may show a slot of the write buffer instead of the file (`buffer`).
 //!
 //! A failing disk, a full copy-on-write file system or a program that ignores the lock can still
 //! take pages away. The map is then permanently marked as faulted, and those pages read as zeros
 //! (`sigbus`). So a result is valid only if the map is still intact after the read or write.
 
+pub(crate) mod buffer;
 mod registry;
+mod residency;
 mod sigbus;
 pub(crate) mod views;
 
@@ -32,6 +35,7 @@ use memmap2::{Advice, MmapOptions, MmapRaw};
 use crate::disk::{Disk, is_unsupported};
 use crate::error::StorageError;
 use registry::Registration;
+use residency::Residency;
 use views::PAGE_BYTES;
 
 /// Bytes that are populated in one call: about half a millisecond of new pages.
@@ -52,6 +56,7 @@ pub(crate) struct SegmentMap {
     sentinel: AtomicUsize,
     /// The device and inode of a segment's file.
     identity: OnceLock<Option<(u64, u64)>>,
+    pub(crate) residency: Residency,
 }
 
 /// The last published byte that is not zero, or the last byte if a whole page of zeros ends the
@@ -94,6 +99,7 @@ impl SegmentMap {
             is_writable,
             sentinel: AtomicUsize::new(Sentinel::NONE.0),
             identity: OnceLock::new(),
+            residency: Residency::default(),
         })
     }
 
@@ -168,6 +174,11 @@ impl SegmentMap {
         // SAFETY: the position is inside the mapping, and a fault on it is handled.
         (position < self.raw.len())
             .then(|| unsafe { self.raw.as_ptr().add(position).read_volatile() })
+    }
+
+    /// Returns the size of the mapping, in bytes.
+    pub(crate) fn capacity(&self) -> usize {
+        self.raw.len()
     }
 
     /// Returns the number of readable bytes.
@@ -439,6 +450,14 @@ impl MapWriter {
         disk.write_parts_at(file, parts, start as u64).map_err(MapError::Io)?;
         self.publish(parts, end);
         Ok(())
+    }
+
+    /// Publishes `parts`, which the caller has written after the published bytes, within the
+    /// allocated ones.
+    pub(crate) fn publish_written(&mut self, parts: [&[u8]; 2]) {
+        let end = self.map.published.load(Ordering::Relaxed) + parts[0].len() + parts[1].len();
+        assert!(end <= self.allocated, "the bytes were not reserved");
+        self.publish(parts, end);
     }
 
     #[inline]

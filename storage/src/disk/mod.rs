@@ -1,6 +1,7 @@
 //! The disk as storage sees it: a trait, the real disk and one that fails on purpose; mapped files,
 //! small files and open descriptors.
 
+pub(crate) mod aligned;
 pub mod checkpoint;
 pub(crate) mod descriptors;
 mod fault;

@@ -67,6 +67,11 @@ impl DiskSpace {
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Opens or creates a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File>;
+    /// Opens an existing file for aligned writes that bypass the page cache. Fails as unsupported
+    /// unless the file system keeps them coherent with its mappings.
+    fn open_direct(&self, _path: &Path) -> io::Result<File> {
+        Err(rustix::io::Errno::OPNOTSUPP.into())
+    }
     /// Writes all of `bytes` at a position.
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()>;
     /// Writes both parts consecutively and in order, starting at a position.

@@ -18,6 +18,9 @@ const FILE_MODE: u32 = 0o660;
 /// The same for directories.
 const DIRECTORY_MODE: u32 = 0o770;
 
+/// The file systems on which direct writes are tested: ext4 and XFS.
+const DIRECT_FILE_SYSTEMS: [u32; 2] = [0xef53, 0x5846_5342];
+
 /// A [`Disk`] backed by system calls, with fallbacks for those that the system lacks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -33,6 +36,14 @@ impl Disk for RealDisk {
             OpenMode::Replace => options.write(true).create(true).truncate(true),
         }
         .open(path)
+    }
+
+    fn open_direct(&self, path: &Path) -> io::Result<File> {
+        // The type of the field differs between targets, and the values have 32 bits.
+        if !DIRECT_FILE_SYSTEMS.contains(&(rustix::fs::statfs(path)?.f_type as u32)) {
+            return Err(Errno::OPNOTSUPP.into());
+        }
+        OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path)
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {

@@ -193,6 +193,11 @@ pub(crate) fn transient_error(operation: &'static str, error: &io::Error) -> Opt
     }
 }
 
+/// Whether the process has run out of descriptors.
+pub(crate) fn is_exhaustion(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
 /// Marks a sync error as data loss, regardless of its code, because the kernel now considers the
 /// unwritten pages clean.
 pub(crate) fn as_data_loss(error: io::Error) -> io::Error {

@@ -17,6 +17,7 @@ use crate::environment::LogNumber;
 use crate::environment::health;
 use crate::error::{AppendError, StorageError};
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin};
+use crate::log::buffering::AppendTarget;
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
@@ -239,6 +240,7 @@ impl LogState {
             Some((segment, writer)) => (segment, Some(writer)),
             None => (self.create_segment(base_offset)?, None),
         };
+        tail.buffering.close(&self.environment);
         old.note_time(tail.largest);
         *old.largest.lock() = Some(tail.largest);
         old.sealed.store(true, Ordering::Release);
@@ -319,7 +321,22 @@ impl LogState {
             let what = format_args!("segment {base} has {position} bytes, its file {published}");
             return Err(self.fail_inconsistent_write("append a batch", what));
         }
-        let result = if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
+        let result = if tail.buffering.is_involved(environment, position, incoming.total_bytes()) {
+            let target = AppendTarget {
+                environment,
+                segment,
+                topic: &self.topic,
+                partition: self.partition,
+                topic_id: self.topic_id,
+                is_durable: self.config.load().flush_messages == 1 || self.topic_id.is_reserved(),
+            };
+            match tail.buffering.append(&target, writer, parts) {
+                Err(error) if health::is_exhaustion(&error) => {
+                    return Err(environment.health.classify_failure("open a segment", &error));
+                }
+                appended => appended.map_err(MapError::Io),
+            }
+        } else if incoming.total_bytes() >= WRITE_FROM_BYTES || writer.avoids_mapped_writes {
             let file = environment.check_io("open a segment", segment.file(environment))?;
             writer.append_by_write(disk, &file, parts)
         } else {

@@ -38,7 +38,7 @@ impl FileView {
 
     /// Sends as much of `rest`, a part of the records, as the socket accepts, and returns the
     /// number of bytes. Returns `None` if the caller must write them instead: they are not in an
-    /// open segment file, or sending has failed.
+    /// open segment file, as in the write buffer, or sending has failed.
     ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if the socket is full.
@@ -49,6 +49,7 @@ impl FileView {
         let source = source.and_then(|segment| {
             let map = segment.current_map().filter(|map| map.is_intact())?;
             let position = map.position_of(rest)?;
+            map.residency.is_in_file(position + rest.len()).then_some(())?;
             let file = state.environment.descriptors.get(segment.file_id)?;
             map.is_of(&file).then_some((segment, file, position as u64))
         });

@@ -3,6 +3,9 @@
 //! One caller at a time syncs everything that was appended before it started. The others wait, and
 //! one whose offset is still not covered syncs next. A failed sync is final: the kernel has marked
 //! the pages clean, so a later success would prove nothing.
+//!
+//! With `flush.messages=1`, a [`FlushHandle`] first tries the sync journal, which serves all logs
+//! with one sync.
 
 use std::io;
 use std::sync::Arc;
@@ -11,9 +14,12 @@ use std::sync::atomic::Ordering;
 use milena_protocol::ids::Offset;
 
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::segment_address::SegmentAddress;
+use crate::environment::sync_journal::JournaledSegment;
 use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
 use crate::log::state::LogState;
+use crate::segment::{Segment, SegmentFileKind};
 
 /// A handle for waiting until a log's records are durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
@@ -32,17 +38,87 @@ impl FlushHandle {
     /// # Errors
     /// Fails if this or an earlier sync failed, which takes the directory offline.
     pub fn flush(&self, upto: Offset) -> Result<(), StorageError> {
-        self.place.with(|state| state.flush(upto))
+        self.place.with(|state| state.commit(upto))
     }
 
     /// Returns the offset below which everything is durable.
     #[must_use]
     pub fn flushed_offset(&self) -> Offset {
-        self.place.load().recovery_point()
+        self.place.load().durable_end()
     }
 }
 
 impl LogState {
+    fn commit(&self, upto: Offset) -> Result<(), StorageError> {
+        let upto = upto.min(self.log_end());
+        if self.durable_end() >= upto || self.commit_to_journal() {
+            return Ok(());
+        }
+        self.flush(upto)
+    }
+
+    /// Makes everything durable through the sync journal, and returns whether that was possible.
+    fn commit_to_journal(&self) -> bool {
+        let mut sync = self.sync.lock();
+        let Some((journaled, from)) = sync.durable.clone() else { return false };
+        sync.journaling += 1;
+        drop(sync);
+        let committed = self.copy_to_journal(&journaled, from);
+        let mut sync = self.sync.lock();
+        sync.journaling -= 1;
+        if let Some((end, size)) = committed {
+            self.raise_journaled_end(end);
+            let durable = sync.durable.as_mut().filter(|it| it.0.file_id == journaled.file_id);
+            durable.into_iter().for_each(|(_, bytes)| *bytes = size.max(*bytes));
+        }
+        drop(sync);
+        self.sync_ended.notify_all();
+        committed.is_some()
+    }
+
+    /// Returns the log end offset and the segment size up to which the journal has the bytes.
+    fn copy_to_journal(
+        &self,
+        journaled: &Arc<JournaledSegment>,
+        from: u64,
+    ) -> Option<(Offset, u64)> {
+        self.ensure_available().ok()?;
+        let (end, active, map) = {
+            let tail = self.tail.lock();
+            (self.log_end(), self.active(), Arc::clone(tail.writer.as_ref()?.map()))
+        };
+        // Later appends may be included, which `end` does not claim.
+        let size = active.size();
+        let bytes = map.bytes(from as usize..size as usize)?;
+        let address = SegmentAddress {
+            directory: SegmentAddress::name_of(&self.directory),
+            topic_id: self.topic_id,
+            base_offset: active.base_offset,
+            position: from,
+        };
+        // Once a segment is sealed, the journal is told to forget it only once.
+        let is_valid = || map.is_intact() && !active.sealed.load(Ordering::Acquire);
+        let is_committed = active.file_id == journaled.file_id
+            && self.environment.sync_journal.commit(journaled, &address, bytes, is_valid);
+        is_committed.then_some((end, size))
+    }
+
+    /// Notes that a sync has covered the log up to a size of `segment`.
+    fn note_synced(&self, segment: &Segment, size: u64) {
+        let is_durable = self.config.load().flush_messages == 1 && !self.topic_id.is_reserved();
+        let mut sync = self.sync.lock();
+        match &mut sync.durable {
+            durable if !is_durable => *durable = None,
+            Some((known, bytes)) if known.file_id == segment.file_id => *bytes = size.max(*bytes),
+            durable => {
+                let (file_id, path) = (segment.file_id, segment.path(SegmentFileKind::Log));
+                let journaled = JournaledSegment { partition: self.key(), file_id, path };
+                *durable = Some((Arc::new(journaled), size));
+            }
+        }
+    }
+
+    /// Syncs the segments up to an offset.
     pub(crate) fn flush(&self, upto: Offset) -> Result<(), StorageError> {
         let upto = upto.min(self.log_end());
         while self.recovery_point() < upto {
@@ -68,7 +144,7 @@ impl LogState {
     /// Runs `work` while no sync runs, for changes that must not happen during one.
     pub(crate) fn without_sync<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut sync = self.sync.lock();
-        while sync.running {
+        while sync.running || sync.journaling > 0 {
             self.sync_ended.wait(&mut sync);
         }
         work()
@@ -78,11 +154,14 @@ impl LogState {
         self.ensure_available()?;
         let environment = &self.environment;
         let from = self.recovery_point();
-        let target = self.log_end();
-        let segments = self.segments.load_full();
+        let (target, segments, active_size) = {
+            let _tail = self.tail.lock();
+            (self.log_end(), self.segments.load_full(), self.active().size())
+        };
         // In the order of offsets, so that a power cut in between leaves no hole.
         for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
             if segment.base_offset < target {
+                environment.write_buffer.write_segment(segment.file_id)?;
                 let file = match segment.file(environment) {
                     // Removed by retention or with its log, so there is nothing to sync.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -95,6 +174,9 @@ impl LogState {
             }
         }
         self.sync_names()?;
+        if let Some(active) = segments.last() {
+            self.note_synced(active, active_size);
+        }
         self.raise_recovery_point(target);
         Ok(())
     }

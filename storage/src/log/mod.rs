@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state`, `current_location` | what its threads share, and how they follow it when it moves |
 //! | `writer`, `admission`, `append` | checking and appending batches |
+//! | `buffering` | which appends go to the write buffer |
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
 //! | `reader` | reading without a lock |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
@@ -16,6 +17,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod append;
+pub(crate) mod buffering;
 pub(crate) mod completeness;
 pub(crate) mod copy_source;
 pub(crate) mod current_location;

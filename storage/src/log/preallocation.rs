@@ -142,6 +142,7 @@ impl LogState {
         }
         if bytes < WRITE_FROM_BYTES
             && !writer.avoids_mapped_writes
+            && !tail.buffering.has_chunk()
             && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, LARGEST_CHUNK)
         {
             let map = Arc::downgrade(writer.map());

@@ -105,6 +105,7 @@ impl LogState {
             let path = self.directory.join(format!("{:020}.log.{suffix}", offset.0));
             files.push(path.clone());
             // A later segment is removed as a whole, so a hard link preserves it without a copy.
+            environment.write_buffer.write_segment(segment.file_id)?;
             let source = segment.path(SegmentFileKind::Log);
             if segment.base_offset > from && std::fs::hard_link(&source, &path).is_ok() {
                 continue;

@@ -166,7 +166,7 @@ impl LogReader {
         LogOffsets {
             log_start_offset: state.log_start(),
             high_watermark: state.high_watermark(),
-            flushed_offset: state.recovery_point(),
+            flushed_offset: state.durable_end(),
             log_end_offset: state.log_end(),
         }
     }
@@ -176,6 +176,14 @@ impl LogReader {
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.place.load().has_failed()
+    }
+
+    /// Returns whether this log is written faster than its disk takes the records. Producers that
+    /// wait until that ends keep the log from overflowing into the page cache.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        let state = self.place.load();
+        state.environment.write_buffer.is_congested() && state.active().is_buffered()
     }
 
     /// Returns the total size of the log's batches, in bytes.

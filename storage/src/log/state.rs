@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::config::LogConfig;
@@ -27,10 +28,12 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::MapWriter;
 use crate::environment::checkpoint_store::LogCheckpoints;
+use crate::environment::sync_journal::JournaledSegment;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::error::{ReadError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
+use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
 use crate::log::evidence::{ReachedOffset, RecoveryEvidence};
 use crate::log::growth_rate::{GrowthPace, NextSegment};
@@ -77,6 +80,7 @@ pub(crate) struct LogState {
     log_end: AtomicI64,
     high_watermark: AtomicI64,
     recovery_point: AtomicI64,
+    journaled_end: AtomicI64,
     sealed_bytes: AtomicU64,
     unsaved_bytes: AtomicU64,
     appended_at: AtomicU32,
@@ -101,6 +105,7 @@ pub(crate) struct LogState {
 #[derive(Debug)]
 pub(crate) struct LogTail {
     pub(crate) writer: Option<MapWriter>,
+    pub(crate) buffering: Buffering,
     /// The active segment's file ends where its batches end.
     pub(crate) is_trimmed: bool,
     pub(crate) producers: ProducerStateManager,
@@ -135,10 +140,15 @@ impl SavedSnapshots {
     }
 }
 
-/// Whether a thread syncs the log.
+/// The syncs of a log.
 #[derive(Debug, Default)]
 pub(crate) struct SyncState {
+    /// Whether a thread syncs the segments.
     pub(crate) running: bool,
+    /// The number of threads that copy bytes to the sync journal.
+    pub(crate) journaling: u32,
+    /// With `flush.messages=1`: a segment before which all is durable, and its durable bytes.
+    pub(crate) durable: Option<(Arc<JournaledSegment>, u64)>,
 }
 
 /// The initial state of a recovered or new log.
@@ -192,6 +202,7 @@ impl LogState {
             log_end: AtomicI64::new(beginning.log_end.0),
             high_watermark: AtomicI64::new(beginning.high_watermark.0),
             recovery_point: AtomicI64::new(beginning.recovery_point.0),
+            journaled_end: AtomicI64::new(beginning.recovery_point.0),
             sealed_bytes: AtomicU64::new(sealed),
             unsaved_bytes: AtomicU64::new(beginning.unsaved_bytes),
             appended_at: AtomicU32::new(environment.seconds()),
@@ -225,7 +236,21 @@ impl LogState {
         Offset(self.high_watermark.load(Ordering::Acquire))
     }
 
-    /// Returns the offset below which everything is durable.
+    /// Returns the offset below which everything is durable, in its segment or in the sync journal.
+    pub(crate) fn durable_end(&self) -> Offset {
+        Offset(self.journaled_end.load(Ordering::Acquire)).max(self.recovery_point())
+    }
+
+    pub(crate) fn raise_journaled_end(&self, offset: Offset) {
+        self.journaled_end.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    /// Returns the log's topic and partition. Allocates.
+    pub(crate) fn key(&self) -> TopicPartition {
+        TopicPartition::new(&*self.topic, self.partition)
+    }
+
+    /// Returns the offset below which everything is durable in its segment.
     pub(crate) fn recovery_point(&self) -> Offset {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
@@ -249,7 +274,7 @@ impl LogState {
         self.truncation_count.fetch_add(1, Ordering::AcqRel);
         self.log_end.store(end.0, Ordering::Release);
         self.log_start.store(start.0, Ordering::Release);
-        for mark in [&self.high_watermark, &self.recovery_point] {
+        for mark in [&self.high_watermark, &self.recovery_point, &self.journaled_end] {
             mark.fetch_min(end.0, Ordering::AcqRel);
             mark.fetch_max(start.0.min(end.0), Ordering::AcqRel);
         }
@@ -364,6 +389,9 @@ impl LogState {
         self.without_sync(|| {
             let _saving = self.saving.lock();
             let _tail = self.tail.lock();
+            // A failure has taken the directory offline, or only leaves entries that the next
+            // process rejects, because the files differ from them.
+            let _ = self.environment.settle(&self.key());
             work()
         })
     }

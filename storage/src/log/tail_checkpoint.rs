@@ -107,6 +107,13 @@ impl LogState {
         }
         let (environment, disk) = (&self.environment, &*self.environment.disk);
         let is_sealed = segment.sealed.load(Ordering::Acquire);
+        // The tail mark and the check of the transaction index describe the file.
+        environment.write_buffer.write_segment(segment.file_id)?;
+        if is_sealed {
+            // Compaction may replace it next.
+            environment.write_buffer.sync_table(&self.key())?;
+            environment.sync_journal.forget(&self.key())?;
+        }
         if is_sealed && let Ok(file) = segment.file(environment) {
             segment.ensure_not_truncated(environment, &file)?;
         }
@@ -278,6 +285,8 @@ impl LogState {
             return Ok(false);
         }
         let active = self.active();
+        environment.write_buffer.release_segment(active.file_id)?;
+        tail.buffering.close(environment);
         self.drop_prepared(&mut tail);
         tail.writer = None;
         if !tail.is_trimmed && !self.config.load().preallocate {

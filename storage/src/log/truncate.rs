@@ -137,6 +137,7 @@ impl LogState {
             let mut saving = self.saving.lock();
             let mut tail = self.tail.lock();
             self.ensure_available()?;
+            self.environment.settle(&self.key())?;
             let segments = self.segments.load_full();
             let keep = Self::segment_index(&segments, end);
             let Some(cut) = segments.get(keep).cloned() else { return Ok(()) };
@@ -224,6 +225,7 @@ impl LogState {
             let mut saving = self.saving.lock();
             let mut tail = self.tail.lock();
             self.ensure_available()?;
+            self.environment.settle(&self.key())?;
             log_start::remove(&self.environment, &self.directory)?;
             self.lower_checkpoints(start, Some(start))?;
             self.update_manifest(|entries| entries.clear())?;

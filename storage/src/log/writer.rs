@@ -118,7 +118,7 @@ impl Log {
     /// Returns the offset below which everything is durable.
     #[must_use]
     pub fn flushed_offset(&self) -> Offset {
-        self.state.recovery_point()
+        self.state.durable_end()
     }
 
     /// Makes sure that `bytes` more can be written without the emergency reserve. Allocates them if

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::partition::TopicPartition;
 
 use super::files::LogFiles;
 use super::indexes::load_sealed;
@@ -17,6 +18,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::error::OpenLogError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
+use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
 use crate::log::derived::leader_epochs::{UnreadLog, read_stored_epochs};
 use crate::log::derived::log_start;
@@ -31,6 +33,8 @@ pub(crate) fn recover(
     environment: &Arc<DirectoryEnvironment>,
     mut target: RecoveryTarget,
 ) -> Result<LogState, OpenLogError> {
+    // This process may have had the log open before.
+    environment.settle(&TopicPartition::new(&*target.topic, target.partition))?;
     let directory = Arc::clone(&target.directory);
     let number = environment.next_log();
     let mut files = LogFiles::default();
@@ -149,6 +153,7 @@ pub(crate) fn recover(
     }
     let tail = LogTail {
         writer: None,
+        buffering: Buffering::default(),
         is_trimmed: recovery.is_trimmed,
         producers: recovery.producers,
         producers_changed: scanned_bytes > 0,

@@ -66,8 +66,9 @@ impl SegmentRewrite {
 
     /// Opens the source for reading.
     pub(super) fn read_source(&self) -> Result<FileWindow, StorageError> {
-        let path = self.source.path(SegmentFileKind::Log);
-        let window = FileWindow::open(&path, self.source.size(), ReadSource::Cache);
+        let (path, size) = (self.source.path(SegmentFileKind::Log), self.source.size());
+        self.state.environment.write_buffer.write_segment(self.source.file_id)?;
+        let window = FileWindow::open(&path, size, ReadSource::Cache);
         self.state.environment.check_io("open a segment", window)
     }
 

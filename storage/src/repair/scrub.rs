@@ -58,6 +58,7 @@ impl SegmentScrub {
             let _tail = state.tail.lock();
             (segment.size(), state.batch_rules(segment), segment.sealed.load(Ordering::Acquire))
         };
+        state.environment.write_buffer.write_segment(segment.file_id)?;
         let scan = FileScan::open(&segment.path(SegmentFileKind::Log), size, rules, source);
         let scan = state.environment.check_io("open a segment", scan)?;
         let (state, segment) = (Arc::clone(state), Arc::clone(segment));

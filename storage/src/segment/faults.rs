@@ -133,6 +133,7 @@ impl Segment {
         environment: &DirectoryEnvironment,
         capacity: usize,
     ) -> Result<MapWriter, StorageError> {
+        environment.write_buffer.release_segment(self.file_id)?;
         if let Some(map) = self.map.load_full().filter(|map| map.fault_position().is_some()) {
             self.discard_map(environment, &map)?;
         }

@@ -9,6 +9,7 @@ mod crash;
 mod deletion;
 mod derived_files;
 mod disk_calls;
+mod fast_writes;
 mod file_views;
 mod flush;
 mod full_disk;

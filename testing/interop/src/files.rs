@@ -100,10 +100,13 @@ fn from_kafka(
     )
 }
 
+/// Keeps a new cluster at level 0 of `milena.storage.version`, where Kafka can follow a kill.
+const SEGMENTS_ONLY: &str = "milena.log.fast.writes.enable=false";
+
 /// After a kill, Apache Kafka opens a partition of Milena, and then its whole data directory.
 fn to_kafka(place: &TestEnvironment, tools: &KafkaTools, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("files-to-kafka")?;
-    let broker = MilenaNode::start(place, &scratch.path().join("milena"), 0, &[])?;
+    let broker = MilenaNode::start(place, &scratch.path().join("milena"), 0, &[SEGMENTS_ONLY])?;
     create(tools, &broker.address, "moved")?;
     fill(tools, &broker.address, "moved")?;
     let written = read(&broker.address, "moved")?;

@@ -10,6 +10,14 @@ use super::super::reasons::{INTERNAL, THREADS, UNUSED};
 use super::super::values::{CleanupPolicy, CompressionType};
 
 keys! { LOGS_KEYS =>
+    /// Uses the write buffer and the sync journal while `milena.storage.version` is 1. A new
+    /// cluster starts at that level if this is true and `cluster.id` is not set.
+    MILENA_LOG_FAST_WRITES_ENABLE: bool = boolean("milena.log.fast.writes.enable")
+        .default("true").unlisted();
+    /// The maximum size of a node's write buffers, which never exceed a 32nd of its memory. Each
+    /// data directory needs at least 32 MiB to have one.
+    MILENA_LOG_WRITE_BUFFER_BYTES: u64 = long("milena.log.write.buffer.bytes")
+        .default("268435456").at_least(0).unlisted();
     /// The rate at which the scrubber reads a node's logs to detect corruption; 0 disables it.
     MILENA_LOG_SCRUB_BYTES_PER_SECOND: u64 = long("milena.log.scrub.bytes.per.second")
         .default("4194304").at_least(0).at_run_time().unlisted();

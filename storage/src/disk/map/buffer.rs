@@ -1,0 +1,289 @@
+//! The mapped slots of the write buffer, each of which can stand in for a window of a segment.
+//!
+//! A slot is attached by mapping its pages over the window, and detached by mapping the segment's
+//! file there again. Both replace the pages atomically, and the file is written first, so readers
+//! of the [`SegmentMap`] see the same bytes throughout. Ownership keeps a slot from being reused
+//! while it is visible: a [`FreeSlot`] becomes a [`SlotWriter`] and a [`SlotReader`], and only
+//! detaching both returns it.
+//!
+//! Each slot has an entry in a table file: an atomic word with the slot's length and checksum, or
+//! 0, and then a description. The word is stored after the bytes that it covers.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::AsRawFd as _;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use memmap2::{Advice, MmapOptions, MmapRaw};
+
+use super::registry::Registration;
+use super::views::PAGE_BYTES;
+use super::{SegmentMap, sigbus};
+
+/// The size of a slot's entry in the table.
+pub(crate) const ENTRY_BYTES: usize = 512;
+/// The size of the word with which an entry begins.
+pub(crate) const WORD_BYTES: usize = 8;
+
+#[derive(Debug)]
+struct Mapping {
+    /// Declared before `raw`: the addresses must be unregistered before they can be reused.
+    registration: Registration,
+    raw: MmapRaw,
+}
+
+impl Mapping {
+    fn new(file: &File, len: usize) -> io::Result<Self> {
+        let raw = MmapOptions::new().len(len).map_raw(file)?;
+        Ok(Self { registration: Registration::new(raw.as_ptr().addr(), raw.len()), raw })
+    }
+}
+
+#[derive(Debug)]
+struct BufferMap {
+    file: Arc<File>,
+    slots: Mapping,
+    table: Mapping,
+    slot_bytes: usize,
+    filled: Vec<AtomicUsize>,
+}
+
+/// A slot that no segment map shows.
+#[derive(Debug)]
+pub(crate) struct FreeSlot(Slot);
+
+#[derive(Debug)]
+struct Slot {
+    map: Arc<BufferMap>,
+    index: usize,
+}
+
+/// The only writer of an attached slot.
+#[derive(Debug)]
+pub(crate) struct SlotWriter {
+    slot: Slot,
+    checksum: u32,
+}
+
+/// The bytes of an attached slot, and the window that shows them.
+#[derive(Debug)]
+pub(crate) struct SlotReader {
+    slot: Slot,
+    segment: Weak<SegmentMap>,
+    position: usize,
+}
+
+/// Maps `count` slots of `slot_bytes` each, and their table. A slot needs blocks in `file` before
+/// it is used; the table must have its blocks already.
+pub(crate) fn map_slots(
+    file: &Arc<File>,
+    table: &File,
+    slot_bytes: usize,
+    count: usize,
+) -> io::Result<Vec<FreeSlot>> {
+    // SAFETY: no preconditions.
+    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
+    // With larger pages, one folio of the page cache could span two windows.
+    if usize::try_from(page_bytes) != Ok(PAGE_BYTES) || !slot_bytes.is_multiple_of(PAGE_BYTES) {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    sigbus::install();
+    let map = Arc::new(BufferMap {
+        file: Arc::clone(file),
+        slots: Mapping::new(file, slot_bytes * count)?,
+        table: Mapping::new(table, ENTRY_BYTES * count)?,
+        slot_bytes,
+        filled: (0..count).map(|_| AtomicUsize::new(0)).collect(),
+    });
+    // Huge pages make attaching and direct writes cheaper, where the kernel has them.
+    let _ = map.slots.raw.advise(Advice::HugePage);
+    let _ = map.slots.raw.advise(Advice::Random);
+    Ok((0..count).map(|index| FreeSlot(Slot { map: Arc::clone(&map), index })).collect())
+}
+
+/// Splits an entry's word into the slot's length and checksum.
+pub(crate) fn decode_word(word: [u8; WORD_BYTES]) -> (usize, u32) {
+    let word = u64::from_le_bytes(word);
+    ((word >> 32) as usize, word as u32)
+}
+
+impl Slot {
+    fn start(&self) -> usize {
+        self.index * self.map.slot_bytes
+    }
+
+    fn filled(&self) -> &AtomicUsize {
+        self.map.filled.get(self.index).expect("every slot has a length")
+    }
+
+    fn entry(&self) -> *mut u8 {
+        self.map.table.raw.as_mut_ptr().wrapping_add(self.index * ENTRY_BYTES)
+    }
+
+    fn store_word(&self, word: u64) {
+        // SAFETY: the entry is aligned and inside the table's mapping, and its word is only ever
+        // accessed atomically.
+        let target = unsafe { AtomicU64::from_ptr(self.entry().cast()) };
+        target.store(word.to_le(), Ordering::Release);
+    }
+
+    fn ensure_intact(&self) -> io::Result<()> {
+        std::sync::atomic::fence(Ordering::AcqRel);
+        let BufferMap { slots, table, .. } = &*self.map;
+        match slots.registration.fault_position().or(table.registration.fault_position()) {
+            None => Ok(()),
+            Some(_) => Err(io::Error::other(
+                "the write buffer is not accessible: I/O error, or another program truncated it",
+            )),
+        }
+    }
+}
+
+impl FreeSlot {
+    /// The slot's bytes in the buffer's file.
+    pub(crate) fn range(&self) -> Range<usize> {
+        self.0.start()..self.0.start() + self.0.map.slot_bytes
+    }
+
+    /// Makes the slot's pages present and writable. Blocks; best effort.
+    pub(crate) fn populate(&self) {
+        let range = self.range();
+        let _ = self.0.map.slots.raw.advise_range(Advice::PopulateWrite, range.start, range.len());
+    }
+
+    /// Shows the slot in place of the window of `segment` at `position`, and stores `description`
+    /// in its entry. Returns the slot if the window is not wholly unpublished and inside the map,
+    /// or cannot be mapped.
+    pub(crate) fn attach(
+        self,
+        segment: &Arc<SegmentMap>,
+        position: usize,
+        description: &[u8],
+    ) -> Result<(SlotWriter, SlotReader), Self> {
+        let (map, index) = (Arc::clone(&self.0.map), self.0.index);
+        let window = position..position + map.slot_bytes;
+        if position < segment.published()
+            || description.len() > ENTRY_BYTES - WORD_BYTES
+            || remap(segment, &window, &map.file, self.0.start(), libc::PROT_READ).is_err()
+        {
+            return Err(self);
+        }
+        segment.residency.attach(position);
+        let slot = self.0;
+        slot.filled().store(0, Ordering::Release);
+        // SAFETY: the description fits into the entry, which belongs to this slot alone.
+        unsafe {
+            let target = slot.entry().add(WORD_BYTES);
+            std::ptr::copy_nonoverlapping(description.as_ptr(), target, description.len());
+        }
+        let segment = Arc::downgrade(segment);
+        let reader = SlotReader { slot: Slot { map, index }, segment, position };
+        Ok((SlotWriter { slot, checksum: crc32fast::hash(description) }, reader))
+    }
+}
+
+impl SlotWriter {
+    /// The number of bytes that still fit.
+    pub(crate) fn room(&self) -> usize {
+        self.slot.map.slot_bytes - self.slot.filled().load(Ordering::Relaxed)
+    }
+
+    /// Appends `parts`, which survive the process from then on.
+    pub(crate) fn append(&mut self, parts: [&[u8]; 2]) -> io::Result<()> {
+        if parts[0].len() + parts[1].len() > self.room() {
+            return Err(io::Error::other("the bytes do not fit into the slot"));
+        }
+        let mut filled = self.slot.filled().load(Ordering::Relaxed);
+        let mut hasher = crc32fast::Hasher::new_with_initial(self.checksum);
+        for part in parts {
+            hasher.update(part);
+            // SAFETY: the range is inside the slot and beyond `filled`, so neither the slot's
+            // reader nor the segment's map has given out a reference to it.
+            unsafe {
+                let target = self.slot.map.slots.raw.as_mut_ptr().add(self.slot.start() + filled);
+                std::ptr::copy_nonoverlapping(part.as_ptr(), target, part.len());
+            }
+            filled += part.len();
+        }
+        self.checksum = hasher.finalize();
+        self.slot.store_word((filled as u64) << 32 | u64::from(self.checksum));
+        self.slot.ensure_intact()?;
+        self.slot.filled().store(filled, Ordering::Release);
+        Ok(())
+    }
+}
+
+impl SlotReader {
+    /// The bytes that were appended so far. They are page-aligned.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        let filled = self.slot.filled().load(Ordering::Acquire);
+        let start = self.slot.map.slots.raw.as_ptr().wrapping_add(self.slot.start());
+        // SAFETY: bytes below `filled` are inside the slot and do not change until it is detached,
+        // which consumes `self`.
+        unsafe { std::slice::from_raw_parts(start, filled) }
+    }
+
+    /// Fails if something that was read from [`bytes`](Self::bytes) may not have been its content.
+    pub(crate) fn ensure_intact(&self) -> io::Result<()> {
+        self.slot.ensure_intact()
+    }
+
+    /// Removes the slot's entry, once the segment's file has all its bytes and no more follow.
+    pub(crate) fn clear_entry(&self) {
+        self.slot.store_word(0);
+    }
+
+    /// Marks the segment's map as faulted, because its file cannot get the slot's bytes.
+    pub(crate) fn mark_lost(&self) {
+        if let Some(segment) = self.segment.upgrade() {
+            segment.registration.mark_faulted(self.position);
+        }
+    }
+
+    /// Shows the segment's `file` in the window again, and frees the slot. `is_cached` is whether
+    /// the bytes are in the page cache. Returns both halves if the file cannot be mapped.
+    pub(crate) fn detach(
+        self,
+        writer: SlotWriter,
+        file: &File,
+        is_cached: bool,
+    ) -> Result<FreeSlot, (Self, SlotWriter)> {
+        assert!(
+            Arc::ptr_eq(&self.slot.map, &writer.slot.map) && self.slot.index == writer.slot.index,
+            "the writer belongs to another slot"
+        );
+        if let Some(segment) = self.segment.upgrade() {
+            let window = self.position..self.position + self.slot.map.slot_bytes;
+            let protection = libc::PROT_READ | libc::PROT_WRITE;
+            if remap(&segment, &window, file, self.position, protection).is_err() {
+                return Err((self, writer));
+            }
+            segment.residency.detach((!is_cached).then_some(window.end));
+        }
+        self.clear_entry();
+        Ok(FreeSlot(self.slot))
+    }
+}
+
+/// Replaces the pages of a window by those of `file` from `offset` on.
+fn remap(
+    segment: &SegmentMap,
+    window: &Range<usize>,
+    file: &File,
+    offset: usize,
+    protection: libc::c_int,
+) -> io::Result<()> {
+    let offset = libc::off_t::try_from(offset).map_err(io::Error::other)?;
+    if window.end > segment.raw.len() || !window.start.is_multiple_of(PAGE_BYTES) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    let address = segment.raw.as_mut_ptr().wrapping_add(window.start).cast();
+    let flags = libc::MAP_SHARED | libc::MAP_FIXED;
+    // SAFETY: the window is page-aligned and inside the segment's mapping, whose owner unmaps the
+    // whole range. Its published bytes are the same before and after (module docs).
+    let mapped =
+        unsafe { libc::mmap(address, window.len(), protection, flags, file.as_raw_fd(), offset) };
+    if mapped == libc::MAP_FAILED { Err(io::Error::last_os_error()) } else { Ok(()) }
+}

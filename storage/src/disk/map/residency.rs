@@ -1,0 +1,57 @@
+//! Which bytes of a segment's map are in the write buffer, and which have left memory with it.
+
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+/// Hints for readers that must not block. A stale answer costs time, never correctness.
+#[derive(Debug, Default)]
+pub(crate) struct Residency {
+    attached: AtomicUsize,
+    buffered_from: AtomicUsize,
+    uncached_end: AtomicUsize,
+    was_missed: AtomicBool,
+}
+
+impl Residency {
+    pub(super) fn attach(&self, position: usize) {
+        if self.attached.load(Acquire) == 0 {
+            self.buffered_from.store(position, Release);
+        }
+        self.attached.fetch_add(1, Release);
+    }
+
+    /// Notes that a slot is gone, and the end of its window if that bypassed the page cache.
+    pub(super) fn detach(&self, uncached_end: Option<usize>) {
+        self.uncached_end.fetch_max(uncached_end.unwrap_or(0), Release);
+        self.attached.fetch_sub(1, Release);
+    }
+
+    /// The position from which the bytes are in memory, if any are in the write buffer.
+    #[inline]
+    pub(crate) fn buffered_from(&self) -> Option<usize> {
+        let from = || self.buffered_from.load(Acquire).max(self.uncached_end());
+        (self.attached.load(Acquire) > 0).then(from)
+    }
+
+    /// Whether the file has the published bytes below `end`. Unlike the hints, never true wrongly.
+    #[inline]
+    pub(crate) fn is_in_file(&self, end: usize) -> bool {
+        self.attached.load(Acquire) == 0 || end <= self.buffered_from.load(Acquire)
+    }
+
+    /// The end of the last window that bypassed the page cache and has left the write buffer.
+    #[inline]
+    pub(crate) fn uncached_end(&self) -> usize {
+        self.uncached_end.load(Acquire)
+    }
+
+    /// Notes that a reader had to go to the disk for recent bytes.
+    pub(crate) fn note_miss(&self) {
+        self.was_missed.store(true, Relaxed);
+    }
+
+    /// Whether there was a miss since the last call.
+    pub(crate) fn take_miss(&self) -> bool {
+        self.was_missed.swap(false, Relaxed)
+    }
+}

@@ -1,0 +1,297 @@
+//! Collects the bytes of concurrent callers into groups, and retires generations.
+//!
+//! One caller at a time writes all that has collected. A generation is retired by syncing the
+//! segments that it has bytes of. The file exists only while syncs are frequent.
+//!
+//! Order of locks: `retiring` → `journal`. `queue` is never held together with another.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use milena_protocol::partition::TopicPartition;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::file::{self, JournalFile};
+use crate::disk::descriptors::FileId;
+use crate::disk::{Disk, OpenMode, is_unsupported};
+use crate::environment::health::DirectoryHealth;
+use crate::environment::segment_address::SegmentAddress;
+use crate::environment::write_options::WriteOptions;
+use crate::error::StorageError;
+
+/// The largest entry, in bytes. Writing more twice would cost more than syncing the segment.
+const MAX_ENTRY_BYTES: usize = 128 << 10;
+/// The size from which a group takes no more entries, in bytes.
+const MAX_GROUP_BYTES: usize = 2 << 20;
+/// The number of ticks with few syncs after which the file is removed.
+const IDLE_TICKS: u32 = 30;
+/// The journal is created only if the disk has this many times its size free.
+const SHARE_OF_SPACE: u64 = 16;
+const OPERATION: &str = "write the sync journal";
+
+/// A segment that has bytes in the journal.
+#[derive(Debug)]
+pub(crate) struct JournaledSegment {
+    pub(crate) partition: TopicPartition,
+    pub(crate) file_id: FileId,
+    pub(crate) path: PathBuf,
+}
+
+type JournaledSegments = HashMap<FileId, Arc<JournaledSegment>>;
+
+#[derive(Debug)]
+pub(crate) struct SyncJournal {
+    disk: Arc<dyn Disk>,
+    health: Arc<DirectoryHealth>,
+    root: PathBuf,
+    options: WriteOptions,
+    is_allowed: AtomicBool,
+    is_supported: AtomicBool,
+    is_open: AtomicBool,
+    /// The number of calls since the last tick.
+    demand: AtomicU32,
+    idle_ticks: AtomicU32,
+    queue: Mutex<Queue>,
+    written: Condvar,
+    journal: Mutex<Option<OpenJournal>>,
+    retiring: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    group: Group,
+    is_writing: bool,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    entries: Vec<u8>,
+    segments: Vec<Arc<JournaledSegment>>,
+    is_durable: Arc<OnceLock<bool>>,
+}
+
+#[derive(Debug)]
+struct OpenJournal {
+    file: JournalFile,
+    current: JournaledSegments,
+    previous: JournaledSegments,
+}
+
+impl OpenJournal {
+    /// Begins a generation if the other half is free.
+    fn advance(&mut self) {
+        if !self.file.has_previous() && !self.current.is_empty() {
+            self.file.begin_generation();
+            self.previous = std::mem::take(&mut self.current);
+        }
+    }
+}
+
+impl SyncJournal {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        health: Arc<DirectoryHealth>,
+        root: PathBuf,
+        options: WriteOptions,
+    ) -> Self {
+        Self {
+            disk,
+            health,
+            root,
+            options,
+            is_allowed: AtomicBool::new(false),
+            is_supported: AtomicBool::new(true),
+            is_open: AtomicBool::new(false),
+            demand: AtomicU32::new(0),
+            idle_ticks: AtomicU32::new(0),
+            queue: Mutex::default(),
+            written: Condvar::new(),
+            journal: Mutex::default(),
+            retiring: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_allowed(&self, is_allowed: bool) {
+        self.is_allowed.store(is_allowed, Ordering::SeqCst);
+    }
+
+    /// Whether the file exists and takes entries.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::SeqCst)
+    }
+
+    /// Makes `bytes` durable as the content of a segment at `address`. Blocks. Returns false if the
+    /// caller must sync the segment instead, also if `is_valid` denies it after the copy.
+    pub(crate) fn commit(
+        &self,
+        segment: &Arc<JournaledSegment>,
+        address: &SegmentAddress<'_>,
+        bytes: &[u8],
+        is_valid: impl FnOnce() -> bool,
+    ) -> bool {
+        if bytes.len() > MAX_ENTRY_BYTES {
+            return false;
+        }
+        self.demand.fetch_add(1, Ordering::Relaxed);
+        let mut queue = self.queue.lock();
+        let before = queue.group.entries.len();
+        if !self.is_open() || before >= MAX_GROUP_BYTES {
+            return false;
+        }
+        file::encode_entry(&mut queue.group.entries, address, bytes);
+        if !is_valid() {
+            queue.group.entries.truncate(before);
+            return false;
+        }
+        queue.group.segments.push(Arc::clone(segment));
+        self.finish_group(queue)
+    }
+
+    /// Waits until the group that is collecting now is written, and returns whether it is durable.
+    fn finish_group(&self, mut queue: MutexGuard<'_, Queue>) -> bool {
+        let is_durable = Arc::clone(&queue.group.is_durable);
+        loop {
+            if let Some(is_durable) = is_durable.get() {
+                return *is_durable;
+            }
+            if queue.is_writing {
+                self.written.wait(&mut queue);
+                continue;
+            }
+            queue.is_writing = true;
+            let group = std::mem::take(&mut queue.group);
+            let outcome = MutexGuard::unlocked(&mut queue, || self.write(&group));
+            group.is_durable.get_or_init(|| outcome);
+            queue.is_writing = false;
+            self.written.notify_all();
+        }
+    }
+
+    fn write(&self, group: &Group) -> bool {
+        let mut journal = self.journal.lock();
+        let is_needed = !group.entries.is_empty() && !self.health.is_offline();
+        let Some(journal) = journal.as_mut().filter(|_| is_needed) else { return false };
+        if !journal.file.fits(&group.entries) {
+            journal.advance();
+        }
+        if !journal.file.fits(&group.entries) {
+            return false;
+        }
+        for segment in &group.segments {
+            journal.current.entry(segment.file_id).or_insert_with(|| Arc::clone(segment));
+        }
+        let appended = journal.file.append(&*self.disk, &group.entries);
+        appended.map_err(|error| self.health.take_offline(OPERATION, &error)).is_ok()
+    }
+
+    /// Makes sure that the journal has no bytes of a log, except those committed from now on.
+    /// Blocks.
+    pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        if self.is_open() {
+            self.finish_group(self.queue.lock());
+        }
+        let _retiring = self.retiring.lock();
+        let is_journaled = self.journal.lock().as_ref().is_some_and(|journal| {
+            let mut segments = journal.current.values().chain(journal.previous.values());
+            segments.any(|segment| segment.partition == *partition)
+        });
+        if is_journaled { self.retire_all() } else { Ok(()) }
+    }
+
+    /// Retires every entry that is in the file now. The caller holds `retiring`.
+    fn retire_all(&self) -> Result<(), StorageError> {
+        self.retire()?;
+        self.retire()
+    }
+
+    /// Retires the older generation, or the current one if it is the only one. The caller holds
+    /// `retiring`.
+    fn retire(&self) -> Result<(), StorageError> {
+        self.health.ensure_online()?;
+        let segments = self.journal.lock().as_mut().map(|journal| {
+            journal.advance();
+            journal.previous.clone()
+        });
+        let Some(segments) = segments.filter(|it| !it.is_empty()) else { return Ok(()) };
+        for segment in segments.values() {
+            let file = match self.disk.open(&segment.path, OpenMode::Write) {
+                // Retention has removed it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => {
+                    opened.map_err(|error| self.health.classify_failure(OPERATION, &error))?
+                }
+            };
+            let synced = self.disk.sync_data(&file);
+            synced.map_err(|error| self.health.take_offline("fdatasync", &error))?;
+        }
+        let mut journal = self.journal.lock();
+        let Some(journal) = journal.as_mut() else { return Ok(()) };
+        let retired = journal.file.retire_previous(&*self.disk);
+        retired.map_err(|error| self.health.take_offline(OPERATION, &error))?;
+        journal.previous.clear();
+        Ok(())
+    }
+
+    /// Creates, empties or removes the file, as the last second's syncs require. Blocks. Call it
+    /// after the segments were synced, when retiring is cheapest.
+    pub(crate) fn tick(&self) -> Result<(), StorageError> {
+        let is_busy = self.demand.swap(0, Ordering::Relaxed) >= self.options.journal_from_syncs;
+        let idle_ticks = if is_busy { 0 } else { self.idle_ticks.load(Ordering::Relaxed) + 1 };
+        self.idle_ticks.store(idle_ticks.min(IDLE_TICKS), Ordering::Relaxed);
+        let retiring = self.retiring.lock();
+        let is_allowed = self.is_allowed.load(Ordering::SeqCst);
+        let observe = |it: &OpenJournal| {
+            (it.file.is_unlinked(), it.file.has_previous() || it.file.is_filling())
+        };
+        let observed = self.journal.lock().as_ref().map(observe);
+        match observed {
+            None if is_allowed && is_busy => self.create(),
+            None => {}
+            Some((is_unlinked, _)) if is_unlinked || !is_allowed || idle_ticks >= IDLE_TICKS => {
+                drop(retiring);
+                return self.shut_down();
+            }
+            Some((_, true)) => self.retire_all()?,
+            Some((_, false)) => {}
+        }
+        Ok(())
+    }
+
+    /// A failure only leaves the logs to sync their segments. The caller holds `retiring`.
+    fn create(&self) {
+        let needed = self.options.journal_bytes as u64 * SHARE_OF_SPACE;
+        let space = self.disk.space(&self.root);
+        let has_room = space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= needed));
+        if !has_room || !self.is_supported.load(Ordering::Relaxed) || self.health.is_offline() {
+            return;
+        }
+        match JournalFile::create(&*self.disk, &self.root, self.options.journal_bytes) {
+            Ok(file) => {
+                let (current, previous) = Default::default();
+                *self.journal.lock() = Some(OpenJournal { file, current, previous });
+                self.is_open.store(true, Ordering::SeqCst);
+            }
+            Err(error) => {
+                self.is_supported.store(!is_unsupported(&error), Ordering::Relaxed);
+                let _ = file::remove(&*self.disk, &self.root);
+            }
+        }
+    }
+
+    /// Syncs the journaled segments, and removes the file. Blocks.
+    pub(crate) fn shut_down(&self) -> Result<(), StorageError> {
+        let _retiring = self.retiring.lock();
+        if self.journal.lock().is_none() {
+            return Ok(());
+        }
+        self.is_open.store(false, Ordering::SeqCst);
+        self.finish_group(self.queue.lock());
+        self.retire_all()?;
+        *self.journal.lock() = None;
+        let removed = file::remove(&*self.disk, &self.root);
+        removed.map_err(|error| self.health.classify_failure("remove a file", &error))
+    }
+}

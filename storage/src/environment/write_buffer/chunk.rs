@@ -1,0 +1,202 @@
+//! A chunk: a slot of the write buffer while it holds one window of a segment.
+//!
+//! | status | meaning |
+//! |---|---|
+//! | open | the log appends to it |
+//! | closed | it is full, or its segment is sealed |
+//! | written | the segment's file has its bytes; it stays for readers |
+//! | released | the slot is free again |
+
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Instant;
+
+use milena_protocol::partition::TopicPartition;
+use parking_lot::Mutex;
+
+use crate::disk::Disk;
+use crate::disk::aligned::{BLOCK_BYTES, Block};
+use crate::disk::descriptors::FileId;
+use crate::disk::map::buffer::{FreeSlot, SlotReader, SlotWriter};
+use crate::environment::health::DirectoryHealth;
+use crate::error::StorageError;
+
+pub(super) const OPEN: u8 = 0;
+pub(super) const CLOSED: u8 = 1;
+pub(super) const WRITTEN: u8 = 2;
+const RELEASED: u8 = 3;
+
+const OPERATION: &str = "write buffered records";
+
+/// The segment to which consecutive chunks belong.
+#[derive(Debug)]
+pub(crate) struct BufferedSegment {
+    pub(crate) partition: TopicPartition,
+    /// The log's number, for its health.
+    pub(crate) log: u64,
+    pub(crate) file_id: FileId,
+    pub(crate) path: PathBuf,
+    /// The file, for writes through the page cache.
+    pub(crate) cached: Arc<File>,
+    /// The same file, for direct writes.
+    pub(crate) direct: File,
+}
+
+/// Order of locks: `output` → `writer`.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    pub(crate) segment: Arc<BufferedSegment>,
+    position: usize,
+    pub(super) opened_at: Instant,
+    status: AtomicU8,
+    /// Held while the file is written, so that an older last block never lands after a newer one.
+    output: Mutex<Option<ChunkOutput>>,
+    /// Contended only while the chunk is released.
+    writer: Mutex<Option<SlotWriter>>,
+}
+
+#[derive(Debug)]
+struct ChunkOutput {
+    slot: SlotReader,
+    /// The number of bytes that the file has.
+    written: usize,
+}
+
+impl Chunk {
+    pub(super) fn new(
+        segment: Arc<BufferedSegment>,
+        position: usize,
+        (writer, slot): (SlotWriter, SlotReader),
+    ) -> Self {
+        Self {
+            segment,
+            position,
+            opened_at: Instant::now(),
+            status: AtomicU8::new(OPEN),
+            output: Mutex::new(Some(ChunkOutput { slot, written: 0 })),
+            writer: Mutex::new(Some(writer)),
+        }
+    }
+
+    pub(super) fn status(&self) -> u8 {
+        self.status.load(Ordering::Acquire)
+    }
+
+    /// Appends bytes that fit into the window. Returns false if the chunk was released: the
+    /// segment's file then has all earlier bytes, and takes these too.
+    pub(crate) fn append(&self, disk: &dyn Disk, parts: [&[u8]; 2]) -> io::Result<bool> {
+        let mut writer = self.writer.lock();
+        let Some(writer) = writer.as_mut() else { return Ok(false) };
+        let len = parts[0].len() + parts[1].len();
+        if disk.admit_mapped_write(len) < len {
+            return Err(io::Error::other("the copy is incomplete"));
+        }
+        writer.append(parts).map(|()| true)
+    }
+
+    /// Ends the appends.
+    pub(super) fn close(&self) {
+        let _ = self.status.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire);
+    }
+
+    /// Writes the bytes that the file lacks, past the page cache. Blocks.
+    pub(super) fn write_out(
+        &self,
+        disk: &dyn Disk,
+        health: &DirectoryHealth,
+    ) -> Result<(), StorageError> {
+        match self.output.lock().as_mut() {
+            Some(output) => self.write_direct(output, disk, health),
+            None => Ok(()),
+        }
+    }
+
+    fn write_direct(
+        &self,
+        output: &mut ChunkOutput,
+        disk: &dyn Disk,
+        health: &DirectoryHealth,
+    ) -> Result<(), StorageError> {
+        // Read before the length, which is final only once the chunk is closed.
+        let is_closed = self.status() == CLOSED;
+        if output.written < output.slot.bytes().len() {
+            let from = output.written - output.written % BLOCK_BYTES;
+            output.written = self.write(&output.slot, from, &self.segment.direct, disk, health)?;
+        }
+        if is_closed {
+            output.slot.clear_entry();
+            self.status.store(WRITTEN, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Writes the slot's bytes from a block boundary on, and returns their end.
+    fn write(
+        &self,
+        slot: &SlotReader,
+        from: usize,
+        file: &File,
+        disk: &dyn Disk,
+        health: &DirectoryHealth,
+    ) -> Result<usize, StorageError> {
+        health.ensure_online()?;
+        let failed = |error| health.take_offline(OPERATION, &error);
+        let bytes = slot.bytes();
+        let (end, len) = (self.position + bytes.len(), file.metadata().map_err(failed)?.len());
+        if len < end as u64 {
+            // A write would extend the file, and leave zeros in place of the lost records.
+            let BufferedSegment { log, path, .. } = &*self.segment;
+            let cause = format!("the file was truncated to {len} bytes by another program");
+            slot.mark_lost();
+            health.take_log_offline(*log, path.clone(), OPERATION, cause);
+            return Ok(bytes.len());
+        }
+        let (whole, rest) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
+        // The rest of the slot's last page has the bytes of its previous use.
+        let mut last = Block([0; BLOCK_BYTES]);
+        last.0.split_at_mut(rest.len()).0.copy_from_slice(rest);
+        let last = last.0.split_at(rest.len().next_multiple_of(BLOCK_BYTES)).0;
+        let parts = [whole.split_at(from).1, last];
+        slot.ensure_intact()
+            .and_then(|()| disk.write_parts_at(file, parts, (self.position + from) as u64))
+            .map_err(failed)?;
+        Ok(bytes.len())
+    }
+
+    /// Writes the chunk and frees its slot; `None` if that was done before. Blocks unless the chunk
+    /// is written.
+    ///
+    /// An open chunk goes through the page cache, where the next append and its readers need it.
+    pub(super) fn release(
+        &self,
+        disk: &dyn Disk,
+        health: &DirectoryHealth,
+    ) -> Result<Option<FreeSlot>, StorageError> {
+        let mut output = self.output.lock();
+        let Some(attached) = output.as_mut() else { return Ok(None) };
+        let mut writer = self.writer.lock();
+        let is_open = self.status() == OPEN;
+        if is_open {
+            self.write(&attached.slot, 0, &self.segment.cached, disk, health)?;
+        } else {
+            self.write_direct(attached, disk, health)?;
+        }
+        let Some((ChunkOutput { slot, written }, half)) = output.take().zip(writer.take()) else {
+            return Ok(None);
+        };
+        match slot.detach(half, &self.segment.cached, is_open) {
+            Ok(free) => {
+                self.status.store(RELEASED, Ordering::Release);
+                Ok(Some(free))
+            }
+            Err((slot, half)) => {
+                (*output, *writer) = (Some(ChunkOutput { slot, written }), Some(half));
+                let reason = "the process has too many memory mappings".to_owned();
+                Err(StorageError::Exhausted { operation: OPERATION, reason })
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The files of the write buffer. `docs/storage-format.md` has their layout.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::disk::map::buffer::{self, ENTRY_BYTES, FreeSlot, WORD_BYTES};
+use crate::disk::{Disk, OpenMode};
+use crate::environment::segment_address::SegmentAddress;
+use crate::environment::write_options::WriteOptions;
+
+const CHUNKS: &str = "write-buffer";
+const TABLE: &str = "write-buffer-table";
+/// The version of an entry's layout.
+const VERSION: u8 = 1;
+/// The largest table that is read, in bytes.
+const MAX_TABLE_BYTES: u64 = 16 << 20;
+
+/// The open files of a buffer.
+#[derive(Debug)]
+pub(super) struct BufferFiles {
+    pub(super) chunks: Arc<File>,
+    pub(super) table: File,
+}
+
+impl BufferFiles {
+    /// Creates the files, and returns them with their slots, which have no blocks yet.
+    pub(super) fn create(
+        disk: &dyn Disk,
+        root: &Path,
+        options: &WriteOptions,
+    ) -> io::Result<(Self, Vec<FreeSlot>)> {
+        let count = options.buffer_bytes / options.chunk_bytes;
+        let chunks = Arc::new(disk.open(&root.join(CHUNKS), OpenMode::Replace)?);
+        disk.open_direct(&root.join(CHUNKS))?;
+        let table = disk.open(&root.join(TABLE), OpenMode::Replace)?;
+        disk.write_at(&table, &vec![0; count * ENTRY_BYTES], 0)?;
+        let slots = buffer::map_slots(&chunks, &table, options.chunk_bytes, count)?;
+        Ok((Self { chunks, table }, slots))
+    }
+
+    /// Whether another program has removed one of the files, so that a crash would lose them.
+    pub(super) fn is_unlinked(&self) -> bool {
+        [&*self.chunks, &self.table].iter().any(|it| it.metadata().is_ok_and(|it| it.nlink() == 0))
+    }
+}
+
+/// Whether a directory has the files of a buffer.
+pub(crate) fn exists(root: &Path) -> bool {
+    [TABLE, CHUNKS].iter().any(|name| root.join(name).exists())
+}
+
+/// Removes the files durably.
+pub(crate) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    disk.remove_if_present(&root.join(TABLE))?;
+    disk.remove_if_present(&root.join(CHUNKS))?;
+    disk.sync_directory(root)
+}
+
+/// Describes a slot that begins at `start` of the buffer and holds the bytes at `address`.
+pub(super) fn describe(start: usize, address: &SegmentAddress<'_>) -> Vec<u8> {
+    let mut description = vec![VERSION];
+    description.extend_from_slice(&(start as u64).to_be_bytes());
+    address.encode(&mut description);
+    description
+}
+
+/// Calls `visit` with every chunk that a previous process had not finished writing, in the order of
+/// their addresses. Returns the number of those that are damaged.
+pub(crate) fn read_unwritten(
+    root: &Path,
+    mut visit: impl FnMut(SegmentAddress<'_>, &[u8]) -> io::Result<()>,
+) -> io::Result<usize> {
+    let Some(table) = open_if_present(&root.join(TABLE))? else { return Ok(0) };
+    let chunks = open_if_present(&root.join(CHUNKS))?;
+    let chunks_len = chunks.as_ref().map(File::metadata).transpose()?.map_or(0, |it| it.len());
+    let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
+    table.read_exact_at(&mut entries, 0)?;
+    let is_used = |entry: &&[u8]| entry.iter().take(WORD_BYTES).any(|byte| *byte != 0);
+    let used = || entries.chunks(ENTRY_BYTES).filter(is_used);
+    let mut decoded: Vec<_> = used().filter_map(Entry::decode).collect();
+    decoded.sort_by_key(|entry| entry.address);
+    let (mut intact, mut bytes) = (0, Vec::new());
+    for entry in decoded {
+        let is_inside =
+            entry.start.checked_add(entry.len as u64).is_some_and(|it| it <= chunks_len);
+        let Some(chunks) = chunks.as_ref().filter(|_| is_inside) else { continue };
+        bytes.resize(entry.len, 0);
+        chunks.read_exact_at(&mut bytes, entry.start)?;
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(entry.description);
+        hasher.update(&bytes);
+        if hasher.finalize() == entry.checksum {
+            intact += 1;
+            visit(entry.address, &bytes)?;
+        }
+    }
+    Ok(used().count() - intact)
+}
+
+fn open_if_present(path: &Path) -> io::Result<Option<File>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+struct Entry<'a> {
+    len: usize,
+    checksum: u32,
+    start: u64,
+    address: SegmentAddress<'a>,
+    description: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    fn decode(entry: &'a [u8]) -> Option<Self> {
+        let (word, described) = entry.split_first_chunk()?;
+        let (len, checksum) = buffer::decode_word(*word);
+        let (start, rest) = described.strip_prefix(&[VERSION])?.split_first_chunk()?;
+        let (address, rest) = SegmentAddress::decode(rest)?;
+        let description = described.get(..described.len() - rest.len())?;
+        Some(Self { len, checksum, start: u64::from_be_bytes(*start), address, description })
+    }
+}

@@ -1,0 +1,384 @@
+//! The chunks of a data directory: who gets one, and when they are written and reused.
+//!
+//! An append never waits here. If no slot is free it uses the page cache, and before that
+//! [`WriteBuffer::is_congested`] lets the broker slow the producers down. The files exist only
+//! while a log is busy.
+
+use std::collections::{HashSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use milena_protocol::partition::TopicPartition;
+use parking_lot::{Condvar, Mutex};
+
+use super::chunk::{BufferedSegment, CLOSED, Chunk, OPEN, WRITTEN};
+use super::files::{self, BufferFiles};
+use crate::disk::descriptors::FileId;
+use crate::disk::map::SegmentMap;
+use crate::disk::map::buffer::FreeSlot;
+use crate::disk::{Disk, is_unsupported};
+use crate::environment::health::DirectoryHealth;
+use crate::environment::segment_address::SegmentAddress;
+use crate::environment::write_options::WriteOptions;
+use crate::error::StorageError;
+
+/// The smallest useful buffer.
+const MIN_CHUNKS: usize = 16;
+/// Free slots that are kept ready, besides one for each open chunk.
+const SPARE_SLOTS: usize = 4;
+/// A chunk is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
+/// buffer's own file back too, so a slow load should use little of it.
+const LIFETIME_FACTOR: u32 = 3;
+/// The time without a chunk after which the files are removed.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+/// The interval at which old chunks are released.
+const TICK: Duration = Duration::from_secs(1);
+/// The buffer grows only while the disk has this many times its maximum size free.
+const SHARE_OF_SPACE: u64 = 4;
+
+#[derive(Debug)]
+pub(crate) struct WriteBuffer {
+    disk: Arc<dyn Disk>,
+    health: Arc<DirectoryHealth>,
+    root: PathBuf,
+    pub(crate) options: WriteOptions,
+    is_allowed: AtomicBool,
+    is_supported: AtomicBool,
+    is_paused: AtomicBool,
+    has_files: AtomicBool,
+    is_congested: AtomicBool,
+    pool: Mutex<Pool>,
+    changed: Condvar,
+    /// Held while the files are created, grown or removed. Comes before `pool`.
+    resizing: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    files: Option<Arc<BufferFiles>>,
+    /// Slots without blocks, the next one last.
+    unallocated: Vec<FreeSlot>,
+    /// The most recently used one last.
+    free: Vec<FreeSlot>,
+    /// The oldest first.
+    chunks: VecDeque<Arc<Chunk>>,
+    /// The logs that the table on the medium may have entries of.
+    partitions: HashSet<TopicPartition>,
+    /// When a log last asked for a chunk, unless the files were removed since.
+    wanted_at: Option<Instant>,
+    /// Whether a log asked for a chunk since the buffer last had enough free slots.
+    should_grow: bool,
+    is_stopping: bool,
+}
+
+impl Pool {
+    fn count(&self, status: u8) -> usize {
+        self.chunks.iter().filter(|chunk| chunk.status() == status).count()
+    }
+
+    fn oldest(&self, status: u8) -> Option<Arc<Chunk>> {
+        self.chunks.iter().find(|chunk| chunk.status() == status).cloned()
+    }
+
+    fn capacity(&self) -> usize {
+        self.unallocated.len() + self.free.len() + self.chunks.len()
+    }
+}
+
+impl WriteBuffer {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        health: Arc<DirectoryHealth>,
+        root: PathBuf,
+        options: WriteOptions,
+    ) -> Self {
+        Self {
+            disk,
+            health,
+            root,
+            options,
+            is_allowed: AtomicBool::new(false),
+            is_supported: AtomicBool::new(options.buffer_bytes >= MIN_CHUNKS * options.chunk_bytes),
+            is_paused: AtomicBool::new(false),
+            has_files: AtomicBool::new(false),
+            is_congested: AtomicBool::new(false),
+            pool: Mutex::default(),
+            changed: Condvar::new(),
+            resizing: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_allowed(&self, is_allowed: bool) {
+        self.is_allowed.store(is_allowed, Ordering::SeqCst);
+    }
+
+    /// Stops or resumes giving out chunks.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// Whether a busy log should ask for a chunk.
+    #[inline]
+    pub(crate) fn is_available(&self) -> bool {
+        self.is_allowed.load(Ordering::SeqCst)
+            && self.is_supported.load(Ordering::Relaxed)
+            && !self.is_paused.load(Ordering::Relaxed)
+    }
+
+    /// Whether the disk has fallen so far behind that the slots are about to run out.
+    #[inline]
+    pub(crate) fn is_congested(&self) -> bool {
+        self.is_congested.load(Ordering::Relaxed)
+    }
+
+    /// The number of bytes in chunks, written or not.
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.pool.lock().chunks.len() * self.options.chunk_bytes
+    }
+
+    /// Opens a chunk for the window of `map` at `address`, if a slot is ready. Does not block.
+    pub(crate) fn open_chunk(
+        &self,
+        segment: &Arc<BufferedSegment>,
+        map: &Arc<SegmentMap>,
+        address: &SegmentAddress<'_>,
+    ) -> Option<Arc<Chunk>> {
+        let mut pool = self.pool.lock();
+        (pool.wanted_at, pool.should_grow) = (Some(Instant::now()), true);
+        self.changed.notify_one();
+        // The other slots are for what waits for the disk, and for readers.
+        if pool.count(OPEN) >= pool.capacity() * 3 / 8 {
+            return None;
+        }
+        if pool.free.is_empty() {
+            let oldest = pool.oldest(WRITTEN)?;
+            drop(pool);
+            self.release(&oldest).ok()?;
+            pool = self.pool.lock();
+        }
+        // Checked under the lock, so that `shut_down` sees every chunk.
+        let slot = self.is_available().then(|| pool.free.pop())??;
+        let position = address.position as usize;
+        let description = files::describe(slot.range().start, address);
+        match slot.attach(map, position, &description) {
+            Ok(halves) => {
+                let chunk = Arc::new(Chunk::new(Arc::clone(segment), position, halves));
+                pool.chunks.push_back(Arc::clone(&chunk));
+                pool.partitions.insert(segment.partition.clone());
+                Some(chunk)
+            }
+            Err(slot) => {
+                pool.free.push(slot);
+                None
+            }
+        }
+    }
+
+    /// Ends the appends to a chunk, and has it written.
+    pub(crate) fn close(&self, chunk: &Chunk) {
+        chunk.close();
+        self.update_congestion(&self.pool.lock());
+        self.changed.notify_one();
+    }
+
+    fn update_congestion(&self, pool: &Pool) {
+        let is_congested = pool.count(CLOSED) > pool.capacity() / 4;
+        self.is_congested.store(is_congested, Ordering::Relaxed);
+    }
+
+    fn select(&self, is_wanted: impl Fn(&Chunk) -> bool) -> Vec<Arc<Chunk>> {
+        if !self.has_files.load(Ordering::Acquire) {
+            return Vec::new();
+        }
+        self.pool.lock().chunks.iter().filter(|chunk| is_wanted(chunk)).cloned().collect()
+    }
+
+    /// Makes a segment's file hold every byte that was appended so far. Blocks.
+    pub(crate) fn write_segment(&self, file_id: FileId) -> Result<(), StorageError> {
+        self.write_out(&self.select(|chunk| chunk.segment.file_id == file_id))
+    }
+
+    /// As [`Self::write_segment`], for all segments.
+    pub(crate) fn write_all(&self) -> Result<(), StorageError> {
+        self.write_out(&self.select(|_| true))
+    }
+
+    fn write_out(&self, chunks: &[Arc<Chunk>]) -> Result<(), StorageError> {
+        chunks.iter().try_for_each(|chunk| {
+            let written = chunk.write_out(&*self.disk, &self.health);
+            self.update_congestion(&self.pool.lock());
+            written
+        })
+    }
+
+    fn release(&self, chunk: &Chunk) -> Result<(), StorageError> {
+        let Some(slot) = chunk.release(&*self.disk, &self.health)? else { return Ok(()) };
+        let mut pool = self.pool.lock();
+        pool.chunks.retain(|other| !std::ptr::eq(&**other, chunk));
+        if pool.files.is_some() {
+            pool.free.push(slot);
+        }
+        self.update_congestion(&pool);
+        Ok(())
+    }
+
+    fn release_each(&self, is_wanted: impl Fn(&Chunk) -> bool) -> Result<(), StorageError> {
+        self.select(is_wanted).iter().try_for_each(|chunk| self.release(chunk))
+    }
+
+    /// Returns a segment to the page cache: its maps show only its file afterwards. Blocks.
+    pub(crate) fn release_segment(&self, file_id: FileId) -> Result<(), StorageError> {
+        self.release_each(|chunk| chunk.segment.file_id == file_id)
+    }
+
+    /// Releases a log's chunks, and makes sure that no power loss brings one back. Blocks.
+    pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        self.release_each(|chunk| chunk.segment.partition == *partition)?;
+        self.sync_table(partition)?;
+        self.pool.lock().partitions.remove(partition);
+        Ok(())
+    }
+
+    /// Makes sure that no power loss brings back a chunk of the log that is written. Blocks.
+    pub(crate) fn sync_table(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        let _resizing = self.has_files.load(Ordering::Acquire).then(|| self.resizing.lock());
+        let files = {
+            let pool = self.pool.lock();
+            pool.files.clone().filter(|_| pool.partitions.contains(partition))
+        };
+        let synced = files.map_or(Ok(()), |files| self.disk.sync_data(&files.table));
+        synced.map_err(|error| self.health.take_offline("sync the write buffer", &error))
+    }
+
+    /// Writes everything, and removes the files. Blocks. The buffer is created again on demand
+    /// while it is allowed.
+    pub(crate) fn shut_down(&self) -> Result<(), StorageError> {
+        self.release_each(|_| true)?;
+        let _resizing = self.resizing.lock();
+        let mut pool = self.pool.lock();
+        if !pool.chunks.is_empty() {
+            return Ok(());
+        }
+        let old = std::mem::take(&mut *pool);
+        pool.is_stopping = old.is_stopping;
+        drop(pool);
+        if old.files.is_some() {
+            let removed = files::remove(&*self.disk, &self.root);
+            removed.map_err(|error| self.health.classify_failure("remove a file", &error))?;
+        }
+        self.has_files.store(false, Ordering::Release);
+        Ok(())
+    }
+
+    /// Prepares one more slot if that is needed, and returns whether it did. A failure only keeps
+    /// the buffer small.
+    fn grow(&self) -> bool {
+        let _resizing = self.resizing.lock();
+        let mut pool = self.pool.lock();
+        let is_complete = pool.files.is_some() && pool.unallocated.is_empty();
+        pool.should_grow &= !is_complete && pool.free.len() < pool.count(OPEN) + SPARE_SLOTS;
+        if !std::mem::take(&mut pool.should_grow) || !self.is_available() {
+            return false;
+        }
+        let next = pool.files.clone().zip(pool.unallocated.pop());
+        drop(pool);
+        let needed = self.options.buffer_bytes as u64 * SHARE_OF_SPACE;
+        let space = self.disk.space(&self.root);
+        let has_room = space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= needed));
+        let has_grown = match next {
+            None => has_room && self.create(),
+            Some((files, slot)) => {
+                let (start, end) = (slot.range().start as u64, slot.range().end as u64);
+                let is_allocated =
+                    has_room && self.disk.allocate(&files.chunks, start, end).is_ok();
+                if is_allocated {
+                    slot.populate();
+                    self.pool.lock().free.insert(0, slot);
+                } else {
+                    self.pool.lock().unallocated.clear();
+                }
+                is_allocated
+            }
+        };
+        self.pool.lock().should_grow |= has_grown;
+        has_grown
+    }
+
+    fn create(&self) -> bool {
+        match BufferFiles::create(&*self.disk, &self.root, &self.options) {
+            Ok((files, mut slots)) => {
+                slots.reverse();
+                self.has_files.store(true, Ordering::Release);
+                let mut pool = self.pool.lock();
+                (pool.files, pool.unallocated) = (Some(Arc::new(files)), slots);
+                true
+            }
+            Err(error) => {
+                self.is_supported.store(!is_unsupported(&error), Ordering::Relaxed);
+                let _ = files::remove(&*self.disk, &self.root);
+                false
+            }
+        }
+    }
+
+    /// Does one piece of the thread's work, and returns whether there was any.
+    fn step(&self) -> Result<bool, StorageError> {
+        self.health.ensure_online()?;
+        let has_grown = self.grow();
+        let closed = self.pool.lock().oldest(CLOSED);
+        self.write_out(closed.as_slice())?;
+        Ok(has_grown || closed.is_some())
+    }
+
+    /// Releases old chunks, and removes the files if they are not needed.
+    fn tick(&self) -> Result<(), StorageError> {
+        let (files, wanted_at) = {
+            let pool = self.pool.lock();
+            (pool.files.clone(), pool.wanted_at)
+        };
+        let is_unlinked = files.is_some_and(|files| files.is_unlinked());
+        let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME);
+        if is_unlinked || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
+            // Without free slots, no chunk is opened while the others are released.
+            self.pool.lock().free.clear();
+            return self.shut_down();
+        }
+        let lifetime = self.options.chunk_time.saturating_mul(LIFETIME_FACTOR);
+        self.release_each(|chunk| chunk.opened_at.elapsed() >= lifetime)
+    }
+
+    /// Does all that the thread would do now.
+    pub(crate) fn maintain(&self) -> Result<(), StorageError> {
+        while self.step()? {}
+        self.tick()
+    }
+
+    /// Runs the thread until [`Self::stop`]. Failures take the directory offline.
+    pub(crate) fn run(&self) {
+        let mut tick_at = Instant::now() + TICK;
+        loop {
+            let stepped = self.step();
+            if Instant::now() >= tick_at {
+                let _ = self.tick();
+                tick_at = Instant::now() + TICK;
+            }
+            let mut pool = self.pool.lock();
+            if pool.is_stopping {
+                return;
+            }
+            let has_work = stepped.is_ok() && (pool.should_grow || pool.count(CLOSED) > 0);
+            match pool.wanted_at {
+                _ if has_work => {}
+                Some(_) => _ = self.changed.wait_until(&mut pool, tick_at),
+                None => self.changed.wait(&mut pool),
+            }
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        self.pool.lock().is_stopping = true;
+        self.changed.notify_all();
+    }
+}

@@ -1,0 +1,32 @@
+//! Settings of the write buffer and the sync journal.
+
+use std::time::Duration;
+
+/// The sizes and thresholds of a directory's write buffer and sync journal. Both stay unused until
+/// [`LogDirectory::set_fast_writes`](crate::LogDirectory::set_fast_writes) allows them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteOptions {
+    /// The maximum size of the write buffer, in bytes. Below 16 chunks there is no buffer.
+    pub buffer_bytes: usize,
+    /// The size of a chunk of the buffer, in bytes: a multiple of 2 MiB on a real disk, because
+    /// the page cache and direct writes must not share a folio.
+    pub chunk_bytes: usize,
+    /// A log uses the buffer while it grows by a chunk within this time.
+    pub chunk_time: Duration,
+    /// The size of the sync journal, in bytes: a multiple of 8 KiB.
+    pub journal_bytes: usize,
+    /// The number of syncs within a second from which the journal is used.
+    pub journal_from_syncs: u32,
+}
+
+impl Default for WriteOptions {
+    fn default() -> Self {
+        Self {
+            buffer_bytes: 256 << 20,
+            chunk_bytes: 2 << 20,
+            chunk_time: Duration::from_secs(2),
+            journal_bytes: 64 << 20,
+            journal_from_syncs: 100,
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Decides for each window of the active segment whether it goes to the write buffer.
+//!
+//! A log gets a chunk if it filled its last window quickly, and none of its readers lags so far
+//! that it would need the page cache.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicPartition;
+
+use crate::disk::map::{MapWriter, SegmentMap};
+use crate::environment::DirectoryEnvironment;
+use crate::environment::segment_address::SegmentAddress;
+use crate::environment::write_buffer::{BufferedSegment, Chunk};
+use crate::segment::{Segment, SegmentFileKind};
+
+/// How long a log uses the page cache after a reader had to go to the disk for recent records.
+const LAGGING_READER_PAUSE: Duration = Duration::from_secs(30);
+/// How long it does so after the buffer ran full. Mixing both kinds of writes makes each wait.
+const OVERFLOW_PAUSE: Duration = Duration::from_secs(1);
+
+/// A log's use of the write buffer.
+#[derive(Debug, Default)]
+pub(crate) struct Buffering {
+    /// The chunk of the current window.
+    chunk: Option<Arc<Chunk>>,
+    window_started_at: Option<Instant>,
+    paused_until: Option<Instant>,
+}
+
+/// The segment that an append goes to.
+pub(crate) struct AppendTarget<'a> {
+    pub(crate) environment: &'a DirectoryEnvironment,
+    pub(crate) segment: &'a Segment,
+    pub(crate) topic: &'a str,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) topic_id: Uuid,
+    /// Whether every append is synced, which the page cache does better.
+    pub(crate) is_durable: bool,
+}
+
+impl Buffering {
+    /// Whether the current window is in the buffer, as far as the last append knew.
+    pub(crate) fn has_chunk(&self) -> bool {
+        self.chunk.is_some()
+    }
+
+    /// Whether `bytes` at `position` must go through [`Self::append`].
+    #[inline]
+    pub(crate) fn is_involved(
+        &self,
+        environment: &DirectoryEnvironment,
+        position: usize,
+        bytes: usize,
+    ) -> bool {
+        let buffer = &environment.write_buffer;
+        let begins_window =
+            || position.next_multiple_of(buffer.options.chunk_bytes) < position + bytes;
+        self.has_chunk() || buffer.is_available() && begins_window()
+    }
+
+    /// Ends the current chunk, because its segment is sealed.
+    pub(crate) fn close(&mut self, environment: &DirectoryEnvironment) {
+        if let Some(chunk) = self.chunk.take() {
+            environment.write_buffer.close(&chunk);
+        }
+    }
+
+    /// Writes a batch window by window, in order, and publishes it. An error is transient only if
+    /// no part of the batch is in the buffer.
+    pub(crate) fn append(
+        &mut self,
+        target: &AppendTarget<'_>,
+        writer: &mut MapWriter,
+        batch: [&[u8]; 2],
+    ) -> io::Result<()> {
+        let (environment, disk) = (target.environment, &*target.environment.disk);
+        let chunk_bytes = environment.write_buffer.options.chunk_bytes;
+        let (mut position, mut rest) = (writer.map().published(), batch);
+        // Opened first, because running out of descriptors in the middle could not be undone.
+        let file = match self.chunk.as_ref().map(|chunk| &chunk.segment) {
+            Some(known) if known.file_id == target.segment.file_id => Arc::clone(&known.cached),
+            _ => target.segment.file(environment)?,
+        };
+        let mut has_buffered = false;
+        while rest.iter().any(|part| !part.is_empty()) {
+            if position.is_multiple_of(chunk_bytes) {
+                self.begin_window(target, writer.map(), position);
+            }
+            let room = chunk_bytes - position % chunk_bytes;
+            let (head, head_rest) = rest[0].split_at(rest[0].len().min(room));
+            let (body, body_rest) = rest[1].split_at(rest[1].len().min(room - head.len()));
+            if let Some(chunk) = &self.chunk
+                && chunk.append(disk, [head, body])?
+            {
+                has_buffered = true;
+            } else {
+                self.chunk = None;
+                match disk.write_parts_at(&file, [head, body], position as u64) {
+                    Err(error) if has_buffered => return Err(io::Error::other(error.to_string())),
+                    written => written?,
+                }
+            }
+            position += head.len() + body.len();
+            rest = [head_rest, body_rest];
+            if let Some(chunk) = self.chunk.as_ref().filter(|_| head.len() + body.len() == room) {
+                environment.write_buffer.close(chunk);
+            }
+        }
+        writer.publish_written(batch);
+        Ok(())
+    }
+
+    fn begin_window(&mut self, target: &AppendTarget<'_>, map: &Arc<SegmentMap>, position: usize) {
+        let buffer = &target.environment.write_buffer;
+        let (previous, now) = (self.chunk.take(), Instant::now());
+        let started_at = self.window_started_at.replace(now);
+        if map.residency.take_miss() {
+            self.paused_until = Some(now + LAGGING_READER_PAUSE);
+        }
+        let is_busy = started_at.is_some_and(|at| now - at < buffer.options.chunk_time);
+        let is_paused = self.paused_until.is_some_and(|until| now < until);
+        let fits = position + buffer.options.chunk_bytes <= map.capacity();
+        if !is_busy || is_paused || !fits || target.is_durable || !buffer.is_available() {
+            return;
+        }
+        let known = previous.map(|chunk| Arc::clone(&chunk.segment));
+        let known = known.filter(|it| it.file_id == target.segment.file_id);
+        let Some(segment) = known.or_else(|| open_segment(target).ok()) else { return };
+        let address = SegmentAddress {
+            directory: SegmentAddress::name_of(&target.segment.directory),
+            topic_id: target.topic_id,
+            base_offset: target.segment.base_offset,
+            position: position as u64,
+        };
+        self.chunk = buffer.open_chunk(&segment, map, &address);
+        if self.chunk.is_none() && buffer.is_congested() {
+            self.paused_until = Some(now + OVERFLOW_PAUSE);
+        }
+    }
+}
+
+fn open_segment(target: &AppendTarget<'_>) -> io::Result<Arc<BufferedSegment>> {
+    let AppendTarget { environment, segment, topic, partition, .. } = *target;
+    let path = segment.path(SegmentFileKind::Log);
+    Ok(Arc::new(BufferedSegment {
+        partition: TopicPartition::new(topic, partition),
+        log: segment.log.0,
+        file_id: segment.file_id,
+        direct: environment.disk.open_direct(&path)?,
+        cached: segment.file(environment)?,
+        path,
+    }))
+}

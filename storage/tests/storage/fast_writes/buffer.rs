@@ -1,0 +1,181 @@
+//! Records in the write buffer.
+
+use std::fs::{self, OpenOptions};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::record::run::Batches;
+use milena_storage::disk::FaultDisk;
+use milena_storage::{DirectoryOptions, FileView, LogConfig, LogDirectory, ReadLimit, RealDisk};
+
+use super::fixture::{
+    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, values,
+};
+use crate::support::{NOW, open_directory, open_log};
+
+#[test]
+fn buffered_records_survive_a_kill() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let expected = fill_buffer(&directory, &mut log);
+    assert_eq!(values(&log), expected, "readers see the buffer");
+    drop((log, directory));
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+    assert!(directory.is_lossless_restart());
+    assert!(!root.path().join("write-buffer").exists());
+}
+
+#[test]
+fn a_damaged_buffer_counts_as_a_power_loss() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let expected = fill_buffer(&directory, &mut log);
+    drop((log, directory));
+    let path = root.path().join("write-buffer");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes.iter_mut().step_by(CHUNK_BYTES).for_each(|byte| *byte ^= 1);
+    fs::write(&path, bytes).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let found = values(&open_log(&directory, LogConfig::default()));
+    assert!(found.len() < expected.len() && expected.starts_with(&found));
+    assert!(directory.has_lost_buffer() && !directory.is_lossless_restart());
+}
+
+/// Apache Kafka and earlier releases read only the segments.
+#[test]
+fn ending_fast_writes_leaves_everything_in_the_segments() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    directory.end_fast_writes().unwrap();
+    expected.extend((0..20).map(|_| append_numbered(&mut log, 1000)));
+    directory.maintain().unwrap();
+    assert!(expected.iter().all(|value| file_has(root.path(), value)));
+    assert!(!root.path().join("write-buffer").exists());
+    assert_eq!(values(&log), expected);
+}
+
+#[test]
+fn a_view_keeps_its_bytes_when_its_chunk_is_reused() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    fill_buffer(&directory, &mut log);
+    let view = log.reader().read(Offset(30), ReadLimit::new(Offset(40), 1 << 20)).unwrap().records;
+    let copy = view.to_vec();
+    for _ in 0..40 {
+        append_numbered(&mut log, CHUNK_BYTES);
+        directory.maintain().unwrap();
+    }
+    assert_eq!(view, copy);
+}
+
+/// `sendfile` would send the zeros that the file still has.
+#[test]
+fn buffered_records_are_not_sent_from_the_file() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    fill_buffer(&directory, &mut log);
+    let records = log.reader().read(Offset(39), ReadLimit::new(Offset(40), 1)).unwrap().records;
+    let view = FileView::new(log.reader(), Offset(39), records.clone());
+    let (sender, _receiver) = UnixStream::pair().unwrap();
+    assert_eq!(view.send(&records, sender.as_fd()).unwrap(), None);
+}
+
+/// The table is on the disk with its entries when the log is truncated, as after a writeback.
+#[test]
+fn a_power_cut_does_not_undo_a_truncation() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    log.flush().unwrap();
+    directory.disk().sync_all(root.path()).unwrap();
+    log.truncate_to(Offset(39), NOW).unwrap();
+    expected.truncate(39);
+    drop((log, directory));
+    disk.cut_power(root.path()).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+}
+
+#[test]
+fn a_segment_that_another_program_truncated_is_not_extended() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    fill_buffer(&directory, &mut log);
+    OpenOptions::new().write(true).open(first_segment(root.path())).unwrap().set_len(100).unwrap();
+    let _ = directory.maintain();
+    assert!(log.reader().has_failed());
+    assert_eq!(fs::metadata(first_segment(root.path())).unwrap().len(), 100);
+}
+
+#[test]
+fn a_log_whose_chunks_are_not_written_is_congested_and_loses_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    assert!(!log.reader().is_congested());
+    expected.extend((0..40).map(|_| append_numbered(&mut log, CHUNK_BYTES)));
+    assert!(log.reader().is_congested());
+    directory.maintain().unwrap();
+    assert!(!log.reader().is_congested());
+    assert_eq!(values(&log), expected);
+}
+
+/// With the real sizes, threads and direct writes, where the file system has them.
+#[test]
+fn readers_at_the_end_and_behind_it_see_intact_batches() {
+    let root = tempfile::tempdir().unwrap();
+    let mut options = DirectoryOptions::new(NodeId(1));
+    options.writes.buffer_bytes = 32 << 20;
+    let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+    directory.set_fast_writes(true);
+    let config = LogConfig { segment_bytes: 45 << 20, ..LogConfig::default() };
+    let mut log = open_log(&directory, config.clone());
+    let (reader, is_done) = (log.reader(), AtomicBool::new(false));
+    let read_to_end = |mut at: Offset| {
+        loop {
+            let end = reader.offsets().log_end_offset;
+            let slice = reader.read_blocking(at, ReadLimit::new(end, 1 << 20)).unwrap();
+            for batch in Batches::new(&slice.records) {
+                assert_eq!((batch.base_offset(), batch.verify_crc().is_ok()), (at, true));
+                at = batch.next_offset();
+            }
+            if at == end {
+                return at;
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut at = Offset(0);
+            while !is_done.load(Ordering::Acquire) {
+                at = read_to_end(at);
+                std::thread::yield_now();
+            }
+        });
+        let batch = crate::support::batch(&[vec![7; 300_001]]);
+        for _ in 0..400 {
+            log.append_as_leader(&batch, crate::support::context(0)).unwrap();
+        }
+        is_done.store(true, Ordering::Release);
+    });
+    assert_eq!(read_to_end(Offset(0)), Offset(400));
+    drop((reader, log, directory));
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert_eq!(values(&open_log(&directory, config)).len(), 400);
+}

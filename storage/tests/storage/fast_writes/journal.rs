@@ -1,0 +1,103 @@
+//! Records that are durable in the sync journal.
+
+use std::sync::Arc;
+
+use milena_protocol::ids::Offset;
+use milena_storage::disk::FaultDisk;
+use milena_storage::{Log, LogDirectory};
+
+use super::fixture::{append_numbered, durable, open, values};
+use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
+
+fn commit(log: &mut Log) -> Vec<u8> {
+    let value = append_numbered(log, 100);
+    log.flush_handle().flush(log.log_end_offset()).unwrap();
+    assert_eq!(log.flushed_offset(), log.log_end_offset());
+    value
+}
+
+/// Commits one record to the segment, and five to the journal.
+fn fill_journal(directory: &LogDirectory, log: &mut Log) -> Vec<Vec<u8>> {
+    let first = commit(log);
+    directory.maintain().unwrap();
+    std::iter::once(first).chain((0..5).map(|_| commit(log))).collect()
+}
+
+/// Cuts the power after `work`, and returns what it expects and what is left.
+fn after_power_cut(
+    work: impl FnOnce(&LogDirectory, Log, &mut Vec<Vec<u8>>),
+) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, durable());
+    let mut expected = fill_journal(&directory, &mut log);
+    work(&directory, log, &mut expected);
+    drop(directory);
+    disk.cut_power(root.path()).unwrap();
+    let directory = open_directory(root.path(), Arc::new(disk));
+    (expected, values(&open_log(&directory, durable())))
+}
+
+#[test]
+fn committed_records_survive_a_power_cut() {
+    let (expected, found) = after_power_cut(|_, _, _| ());
+    assert_eq!(found, expected);
+}
+
+/// Otherwise the other tests would pass without a journal.
+#[test]
+fn the_segment_alone_lacks_them() {
+    let (expected, found) = after_power_cut(|directory, _, _| {
+        std::fs::remove_file(directory.path().join("sync-journal")).unwrap();
+        directory.disk().sync_directory(directory.path()).unwrap();
+    });
+    assert_eq!(found, expected[..1]);
+}
+
+#[test]
+fn a_full_journal_loses_nothing() {
+    let (expected, found) = after_power_cut(|_, mut log, expected| {
+        expected.extend((0..100).map(|_| commit(&mut log)));
+    });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn truncated_records_do_not_return() {
+    let (expected, found) = after_power_cut(|_, mut log, expected| {
+        log.truncate_to(Offset(3), NOW).unwrap();
+        expected.truncate(3);
+    });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_recreated_log_gets_no_records_of_the_deleted_one() {
+    let (expected, found) = after_power_cut(|directory, log, expected| {
+        directory.delete_log(TOPIC, PARTITION).unwrap();
+        drop(log);
+        *expected = vec![commit(&mut open_log(directory, durable()))];
+    });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn ending_fast_writes_keeps_the_records_durable() {
+    let (expected, found) = after_power_cut(|directory, _, _| {
+        directory.end_fast_writes().unwrap();
+        assert!(!directory.path().join("sync-journal").exists());
+    });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_kill_and_then_a_power_cut_lose_nothing() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let expected = fill_journal(&directory, &mut open_log(&directory, durable()));
+    drop(directory);
+    drop(open_directory(root.path(), Arc::new(disk.clone())));
+    disk.cut_power(root.path()).unwrap();
+    let directory = open_directory(root.path(), Arc::new(disk));
+    assert_eq!(values(&open_log(&directory, durable())), expected);
+}

@@ -1,0 +1,6 @@
+//! The write buffer and the sync journal, under crashes, power cuts and damage.
+
+mod buffer;
+mod fixture;
+mod journal;
+mod model;

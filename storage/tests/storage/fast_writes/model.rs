@@ -1,0 +1,108 @@
+//! Random appends, syncs, truncations and writebacks on two logs, ended by a crash at a random
+//! step of the disk and perhaps a power cut.
+
+use std::sync::Arc;
+
+use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_seeds::{Rng, quick_or_long};
+use milena_storage::disk::{FaultDisk, InjectedFault};
+use milena_storage::{Log, LogConfig, LogDirectory};
+
+use super::fixture::{CHUNK_BYTES, numbered, open, values};
+use crate::support::{NOW, TOPIC, TOPIC_ID, append, seeds};
+
+/// What a log must hold.
+#[derive(Default)]
+struct Expected {
+    /// The records that it may have.
+    values: Vec<Vec<u8>>,
+    /// The number of them that survive a kill.
+    appended: usize,
+    /// The number of them that survive a power cut.
+    durable: usize,
+}
+
+/// Partition 1 syncs every write, so it uses the journal. Partition 0 uses the buffer.
+fn open_logs(directory: &LogDirectory) -> [Log; 2] {
+    [u64::MAX, 1].map(|flush_messages| {
+        let config = LogConfig { flush_messages, segment_bytes: 100_000, ..LogConfig::default() };
+        let index = PartitionIndex(i32::from(flush_messages == 1));
+        directory.open_log(TOPIC, TOPIC_ID, index, config).unwrap()
+    })
+}
+
+/// Returns `None` at the crash.
+fn step(
+    random: &mut Rng,
+    directory: &LogDirectory,
+    log: &mut Log,
+    expected: &mut Expected,
+) -> Option<()> {
+    match random.below(40) {
+        0 => {
+            let end = expected.appended.saturating_sub(random.below(6) as usize);
+            (expected.appended, expected.durable) = (end, expected.durable.min(end));
+            log.truncate_to(Offset(end as i64), NOW).ok()?;
+            expected.values.truncate(end);
+        }
+        1 => directory.disk().sync_all(directory.path()).ok()?,
+        2..=4 => directory.maintain().ok()?,
+        5..=14 => {
+            log.flush_handle().flush(log.log_end_offset()).ok()?;
+            expected.durable = expected.appended;
+        }
+        kind => {
+            let most = if kind == 15 { 3 * CHUNK_BYTES } else { 3000 };
+            let value = numbered(random.draw(), 1 + random.below(most as u64) as usize);
+            expected.values.push(value.clone());
+            append(log, &[value]).ok()?;
+            expected.appended += 1;
+        }
+    }
+    Some(())
+}
+
+#[test]
+fn a_crash_or_power_cut_keeps_what_was_promised() {
+    let (mut buffered, mut journaled) = (0, 0);
+    for seed in seeds(&(0..quick_or_long(12, 600)).collect::<Vec<_>>()) {
+        let (root, mut disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let mut random = Rng::new(seed);
+        let mut expected = [Expected::default(), Expected::default()];
+        let mut was_power_cut = false;
+        for round in 0..4 {
+            let directory = open(root.path(), Arc::new(disk.clone()));
+            assert!(was_power_cut || !directory.has_lost_buffer(), "SEED={seed}");
+            let mut logs = open_logs(&directory);
+            for (log, expected) in logs.iter().zip(&mut expected) {
+                let found = values(log);
+                let least = if was_power_cut { expected.durable } else { expected.appended };
+                let (count, at) = (found.len(), format!("SEED={seed}, round {round}"));
+                assert!(count >= least, "{at}: {count} records instead of {least}");
+                assert!(expected.values.starts_with(&found), "{at}: wrong records");
+                (expected.values, expected.appended) = (found, count);
+            }
+            let fault = [InjectedFault::Crash, InjectedFault::Torn][random.below(2) as usize];
+            disk.fail_in(1 + random.below(900), fault);
+            while !disk.has_crashed() {
+                let index = random.below(2) as usize;
+                let done = step(&mut random, &directory, &mut logs[index], &mut expected[index]);
+                assert!(
+                    done.is_some() || disk.has_crashed(),
+                    "SEED={seed}: failed without a fault"
+                );
+            }
+            buffered += usize::from(directory.buffered_bytes() > 0);
+            journaled += usize::from(root.path().join("sync-journal").exists());
+            drop((logs, directory));
+            was_power_cut = random.below(2) == 0;
+            if was_power_cut {
+                disk.cut_power(root.path()).unwrap();
+                // A test cannot reboot, so remove the file that another kernel would ignore.
+                let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
+            }
+            disk = disk.restarted();
+        }
+    }
+    assert!(buffered > 0 && journaled > 0, "the buffer or the journal was never used");
+}
