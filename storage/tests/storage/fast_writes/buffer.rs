@@ -128,6 +128,10 @@ fn a_log_whose_chunks_are_not_written_is_congested_and_loses_nothing() {
     let directory = open(root.path(), Arc::new(FaultDisk::new()));
     let mut log = open_log(&directory, LogConfig::default());
     let mut expected = fill_buffer(&directory, &mut log);
+    while directory.buffered_bytes() < 12 * CHUNK_BYTES {
+        expected.push(append_numbered(&mut log, CHUNK_BYTES));
+        directory.maintain().unwrap();
+    }
     assert!(!log.reader().is_congested());
     expected.extend((0..40).map(|_| append_numbered(&mut log, CHUNK_BYTES)));
     assert!(log.reader().is_congested());
