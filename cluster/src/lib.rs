@@ -37,6 +37,7 @@ pub mod replica;
 pub mod request_limits;
 pub mod share;
 pub mod sorted_map;
+pub mod tier;
 pub mod time;
 pub mod transaction;
 pub mod trust;

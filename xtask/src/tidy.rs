@@ -22,6 +22,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("auth", &[]),
     ("schemas", &[]),
     ("zookeeper", &[]),
+    ("tier", &["milena-auth", "milena-protocol", "milena-cluster"]),
     ("client", &["milena-auth", "milena-protocol"]),
     ("admin", &["milena-protocol", "milena-storage", "milena-cluster", "milena-client"]),
     (
@@ -34,6 +35,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-client",
             "milena-admin",
             "milena-zookeeper",
+            "milena-tier",
         ],
     ),
     (
@@ -46,6 +48,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-client",
             "milena-admin",
             "milena-zookeeper",
+            "milena-tier",
             "milena-schemas",
             "milena-broker",
         ],
@@ -60,6 +63,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "milena-client",
             "milena-admin",
             "milena-zookeeper",
+            "milena-tier",
             "milena-schemas",
             "milena-broker",
             "milena-http",

@@ -12,6 +12,7 @@ use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_cluster::metadata::image::ConfigResource;
+use milena_cluster::tier::RESTORE_TOPIC_KEY;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfigResult, CreateTopicsRequest, CreateTopicsResponse, CreateTopicsTopic,
     CreateTopicsTopicResult,
@@ -50,8 +51,13 @@ async fn decide(
         let resource = AclResource::Topic(name);
         broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
-    let (allowed, rejected): (Vec<_>, Vec<_>) =
-        request.topics.into_iter().partition(|topic| may_create(&topic.name));
+    // Permission to create a name must not reveal the records of its previous owner.
+    let may_restore =
+        || broker.security.authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster);
+    let (allowed, rejected): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|topic| {
+        let restores = topic.configs.iter().any(|config| config.name == RESTORE_TOPIC_KEY);
+        may_create(&topic.name) && (!restores || may_restore())
+    });
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);

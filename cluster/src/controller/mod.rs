@@ -26,6 +26,7 @@ pub mod quotas;
 pub mod reassign;
 pub mod scram;
 pub mod sessions;
+mod tier;
 pub mod tokens;
 pub mod topics;
 

@@ -1,5 +1,7 @@
 //! Creation and deletion of topics, and adding partitions.
 
+mod restore;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::codec::Text;
@@ -17,6 +19,7 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
+use crate::tier::{DeletedTopic, RESTORE_TOPIC_KEY};
 
 /// Upper bound on the partitions that one request creates.
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
@@ -214,6 +217,7 @@ impl Controller {
                 quota.spend(topic.partitions().len())?;
                 let record = RemoveTopicRecord { topic_id: topic.id() };
                 records.push(MetadataRecord::RemoveTopic(record));
+                records.extend(self.note_deleted_topic(topic));
                 Ok((topic.name().clone(), topic.id()))
             })
             .collect();
@@ -446,6 +450,11 @@ impl TopicCreation<'_> {
             );
             return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
+        if let Some((_, id)) = topic.configs.iter().find(|(key, _)| key == RESTORE_TOPIC_KEY) {
+            let restored = self.restore(&topic.name, id.as_deref().unwrap_or_default())?;
+            self.taken.extend(metric_name.map(|name| (name, topic.name.clone())));
+            return Ok(restored);
+        }
         let configs = self.controller.topic_overrides(&topic.configs)?;
         let assignments =
             if topic.assignments.is_empty() { self.place(topic)? } else { self.given(topic)? };
@@ -463,6 +472,19 @@ impl TopicCreation<'_> {
             self.records.extend(ledger::assignment_record(&self.controller.image, topic.id));
         }
         Ok(created)
+    }
+
+    fn restore(&mut self, name: &str, id: &str) -> Result<CreatedTopic, ControllerError> {
+        let saved = self.controller.find_deleted(name, id)?;
+        let records = self.controller.restored_topic(&saved)?;
+        self.quota.spend(saved.partition_count)?;
+        self.records.extend(records);
+        self.records.push(DeletedTopic::removal(saved.id));
+        Ok(CreatedTopic {
+            id: saved.id,
+            partitions: saved.partition_count as i32,
+            replication_factor: saved.replication_factor as i16,
+        })
     }
 
     fn collision(&self, metric_name: &str) -> Option<&Text> {

@@ -21,4 +21,5 @@ pub mod election;
 pub mod log;
 pub mod replication;
 pub mod runs;
+pub mod tier;
 pub mod transaction;

@@ -9,6 +9,7 @@ use crate::election::{
     ElectionAction, ElectionDesign, ElectionModel, ElectionScope, QuorumMessage,
 };
 use crate::replication::{self, ReplicationModel};
+use crate::tier::{TierDesign, TierModel, TierScope};
 use crate::transaction::{self, TransactionModel};
 
 /// The size of the scopes for the correct designs.
@@ -38,6 +39,7 @@ pub fn run(
     explore(right.into_iter().chain(wrong), threads, only, &mut each);
     let (right, wrong) = (transactions(size), wrong_transactions());
     explore(right.into_iter().chain(wrong), threads, only, &mut each);
+    explore(tiers(size).into_iter().chain(wrong_tiers()), threads, only, &mut each);
 }
 
 fn explore<M>(
@@ -364,4 +366,41 @@ pub fn wrong_consensuses() -> Vec<ConsensusModel> {
 
 fn three_voters() -> consensus::ConsensusScope {
     consensus::ConsensusScope { voters: 3, faults: 1, rounds: 2 }
+}
+
+/// Returns the models of tiered storage with the correct rules.
+#[must_use]
+pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
+    let two = two_tiered_leaders();
+    let mut scopes = vec![two];
+    if size != ExplorationSize::Quick {
+        scopes.push(TierScope { uploads: 4, commits: 6, is_compacted: true, ..two });
+    }
+    if size == ExplorationSize::Large {
+        scopes.push(TierScope { epochs: 3, uploads: 3, commits: 6, ..two });
+    }
+    scopes.into_iter().map(|scope| TierModel { design: TierDesign::Correct, scope }).collect()
+}
+
+/// Returns the faulty models of tiered storage.
+#[must_use]
+pub fn wrong_tiers() -> Vec<TierModel> {
+    let two = two_tiered_leaders();
+    let compacted = TierScope { epochs: 1, is_compacted: true, ..two };
+    [
+        (TierDesign::UnconditionalCommit, two),
+        (TierDesign::LocalDeletionBeforeCommit, two),
+        (TierDesign::UnstableUpload, two),
+        (TierDesign::ObjectDeletedBeforeEntry, two),
+        (TierDesign::OwnGenerationSwept, two),
+        (TierDesign::BucketIgnored, two),
+        (TierDesign::ReadWithoutClaim, two),
+        (TierDesign::TombstoneDroppedLocally, compacted),
+    ]
+    .map(|(design, scope)| TierModel { design, scope })
+    .to_vec()
+}
+
+fn two_tiered_leaders() -> TierScope {
+    TierScope { records: 2, epochs: 2, uploads: 2, commits: 4, is_compacted: false }
 }

@@ -130,4 +130,8 @@ keys! { REMOTE_KEYS =>
     /// Lets topics keep old records in a remote tier.
     REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = boolean("remote.log.storage.system.enable")
         .default("false").without_effect(TIERED);
+    /// How long the objects of a deleted tiered topic stay in the bucket. Until then `milena topic
+    /// restore` can bring it back.
+    MILENA_TIER_DELETED_TOPIC_RETENTION_MS: i64 = long("milena.tier.deleted.topic.retention.ms")
+        .default("86400000").at_least(0).at_run_time().unlisted();
 }

@@ -3,4 +3,5 @@
 mod consensus;
 mod election;
 mod replication;
+mod tier;
 mod transaction;

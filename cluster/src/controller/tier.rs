@@ -1,0 +1,81 @@
+//! The controller's part in tiered storage: it notes deleted topics until their objects are gone,
+//! and takes over the metadata of a restored cluster.
+
+use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::metadata_record::MetadataRecord;
+
+use super::machine::{Controller, ControllerDecision};
+use crate::configs::broker_keys;
+use crate::metadata::image::TopicImage;
+use crate::tier::{self, BucketOwner, DeletedTopic, SavedTopic};
+
+/// Keeps the batch of one maintenance step small.
+const MAX_RECORDS: usize = 100;
+
+impl Controller {
+    /// The record that goes into the batch that deletes a topic, so that no crash can orphan its
+    /// objects; none in a cluster that has never had a bucket.
+    pub(super) fn note_deleted_topic(&self, topic: &TopicImage) -> Option<MetadataRecord> {
+        let topic = SavedTopic::of(topic, &self.resolver());
+        // A topic that is not tiered may have been, and then still has manifests.
+        let may_have_objects = topic.is_tiered() || BucketOwner::of(&self.image).is_some();
+        let is_purging = !topic.is_tiered();
+        may_have_objects.then(|| DeletedTopic { topic, deleted_at: None, is_purging }.record())
+    }
+
+    /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,
+    /// starts and ends the grace periods of deleted topics, and forgets the `purged` topics and the
+    /// replication factors that have been regained.
+    #[must_use]
+    pub fn maintain_tier(
+        &self,
+        now: Timestamp,
+        fresh_id: Uuid,
+        purged: &[Uuid],
+    ) -> ControllerDecision<()> {
+        let mut records = Vec::new();
+        if BucketOwner::of(&self.image).is_none() {
+            records.push(BucketOwner { incarnation: 0, id: fresh_id }.record());
+        }
+        let grace_ms = self.resolver().broker(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+        for deleted in DeletedTopic::all(&self.image) {
+            let id = deleted.topic.id;
+            records.extend(match deleted.deleted_at {
+                _ if deleted.is_purging => purged.contains(&id).then(|| DeletedTopic::removal(id)),
+                None => Some(DeletedTopic { deleted_at: Some(now), ..deleted }.record()),
+                Some(at) if now.0.saturating_sub(at.0) >= grace_ms => {
+                    Some(DeletedTopic { is_purging: true, ..deleted }.record())
+                }
+                Some(_) => None,
+            });
+        }
+        for (id, factor) in tier::missing_replicas(&self.image) {
+            let mut partitions =
+                self.image.topic_by_id(id).into_iter().flat_map(|it| it.partitions());
+            if partitions.all(|(_, it)| !it.is_reassigning() && it.replicas.len() >= factor) {
+                records.push(tier::replicas_record(id, None));
+            }
+        }
+        records.truncate(MAX_RECORDS);
+        ControllerDecision { records, response: () }
+    }
+
+    /// Takes over an identity and records of [`tier::SavedMetadata`]. Users that the new cluster
+    /// has already, such as its administrator, keep their passwords.
+    #[must_use]
+    pub fn restore_records(
+        &self,
+        owner: BucketOwner,
+        saved: Vec<MetadataRecord>,
+    ) -> ControllerDecision<()> {
+        let is_wanted = |record: &MetadataRecord| match record {
+            MetadataRecord::UserScramCredential(it) => {
+                self.image.credential(it.mechanism, &it.name).is_none()
+            }
+            MetadataRecord::ProducerIds(it) => it.next_producer_id > self.image.next_producer_id(),
+            _ => true,
+        };
+        let records = [owner.record()].into_iter().chain(saved.into_iter().filter(is_wanted));
+        ControllerDecision { records: records.collect(), response: () }
+    }
+}

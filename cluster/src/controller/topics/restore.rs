@@ -1,0 +1,91 @@
+//! Creates topics again around their records in the bucket.
+//!
+//! Such a topic keeps its id, which names its objects. Its logs start empty, in a leader epoch
+//! above all that it has had, and each leader continues at the end of its manifest.
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Uuid};
+use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord, TopicRecord};
+
+use crate::configs;
+use crate::controller::machine::{Controller, ControllerDecision, ControllerError};
+use crate::metadata::image::ConfigResource;
+use crate::tier::{self, DeletedTopic, SavedTopic};
+
+impl Controller {
+    /// Creates those of the topics that do not exist, with as many of their replicas as there are
+    /// brokers.
+    #[must_use]
+    pub fn restore_topics(
+        &self,
+        topics: &[SavedTopic],
+    ) -> ControllerDecision<Result<(), ControllerError>> {
+        let missing = topics.iter().filter(|topic| self.image.topic(&topic.name).is_none());
+        match missing.map(|topic| self.restored_topic(topic)).collect::<Result<Vec<_>, _>>() {
+            Ok(records) => ControllerDecision { records: records.concat(), response: Ok(()) },
+            Err(error) => ControllerDecision { records: Vec::new(), response: Err(error) },
+        }
+    }
+
+    /// Finds the deleted topic that has this name and, unless `id` is empty, this id.
+    pub(super) fn find_deleted(&self, name: &str, id: &str) -> Result<SavedTopic, ControllerError> {
+        let mut found: Vec<DeletedTopic> = DeletedTopic::all(&self.image)
+            .filter(|it| !it.is_purging && it.topic.name == name)
+            .filter(|it| id.is_empty() || Uuid::parse(id) == Some(it.topic.id))
+            .collect();
+        if found.len() > 1 {
+            found.sort_by_key(|it| it.deleted_at.map_or(i64::MAX, |at| at.0));
+            let ids: Vec<String> = found.iter().map(|it| it.topic.id.to_string()).collect();
+            let message = format!(
+                "Several deleted topics are named '{name}'. Specify one of these ids, which are in \
+                 the order of deletion: {}.",
+                ids.join(", ")
+            );
+            return Err(ControllerError::new(ErrorCode::INVALID_REQUEST, message));
+        }
+        found.pop().map(|it| it.topic).ok_or_else(|| {
+            let message = format!(
+                "No such deleted topic '{name}' is in the bucket. Only tiered topics can be \
+                 restored, within milena.tier.deleted.topic.retention.ms of their deletion."
+            );
+            ControllerError::new(ErrorCode::INVALID_REQUEST, message)
+        })
+    }
+
+    /// The records that create a topic, in Kafka's order, and those of the tier registry.
+    pub(super) fn restored_topic(
+        &self,
+        topic: &SavedTopic,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
+        let brokers = self.image.brokers().filter(|broker| broker.takes_new_replicas()).count();
+        let factor = topic.replication_factor.min(brokers).max(1);
+        let assignments = self.place(topic.partition_count, factor, usize::from(topic.id.0[15]))?;
+        let record = TopicRecord { name: topic.name.clone(), topic_id: topic.id };
+        let mut records = vec![MetadataRecord::Topic(record)];
+        let resolver = self.resolver();
+        let pinned = topic.inherited.iter().filter(|(key, value)| {
+            let default = configs::topic(key).and_then(|key| resolver.inherited(key));
+            default.as_deref() != Some(value.as_str())
+        });
+        records.extend(topic.overrides.iter().chain(pinned).map(|(key, value)| {
+            MetadataRecord::Config(ConfigRecord {
+                resource_type: ConfigResource::TOPIC,
+                resource_name: topic.name.clone(),
+                name: key.clone(),
+                value: Some(value.clone()),
+            })
+        }));
+        for (index, replicas) in assignments.into_iter().enumerate() {
+            let mut record =
+                self.partition_record(topic.id, PartitionIndex(index as i32), replicas);
+            if let MetadataRecord::Partition(partition) = &mut record {
+                partition.leader_epoch = LeaderEpoch(topic.leader_epoch.0.saturating_add(1));
+            }
+            records.push(record);
+        }
+        if factor < topic.replication_factor {
+            records.push(tier::replicas_record(topic.id, Some(topic.replication_factor)));
+        }
+        Ok(records)
+    }
+}

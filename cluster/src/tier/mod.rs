@@ -1,0 +1,27 @@
+//! The rules of tiered storage: what a partition's manifest says, who may change it and how, and
+//! how a local log relates to it. The crate `tier` stores manifests and objects.
+//!
+//! A leader claims the [`Manifest`] ([`Change::Claim`]), compares its log with it ([`reconcile`]),
+//! and then commits one [`Change`] after the other. Each commit replaces the stored manifest only
+//! if that is unchanged, so all manifests of a partition form one sequence.
+//!
+//! The bucket also holds the [`SavedCluster`], from which a lost cluster is restored.
+
+mod change;
+mod lineage;
+mod manifest;
+mod registry;
+mod saved_cluster;
+mod saved_topic;
+#[cfg(test)]
+mod tests;
+
+pub use change::{Change, ChangeError, Writer};
+pub use lineage::{LocalLog, Reconciliation, reconcile, uploaded_end};
+pub use manifest::{
+    AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
+};
+pub(crate) use registry::replicas_record;
+pub use registry::{BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, incarnation, missing_replicas};
+pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
+pub use saved_topic::SavedTopic;

@@ -1,0 +1,131 @@
+//! What the cluster's metadata holds about the bucket.
+//!
+//! It is the configuration of one resource of type [`RESOURCE_TYPE`], which no API can read or
+//! change, and which earlier releases keep without reading it.
+//!
+//! | key | value |
+//! |---|---|
+//! | `owner` | the [`BucketOwner`], as `incarnation:id` |
+//! | `deleted.<topic id>` | a [`DeletedTopic`] whose objects still exist, as JSON |
+//! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
+
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use serde_json::{Value, json};
+
+use super::saved_topic::SavedTopic;
+use crate::metadata::image::{ConfigResource, MetadataImage};
+
+/// As a setting in CreateTopics, it restores the deleted topic of that name. Its value is that
+/// topic's id, or empty.
+pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
+
+pub(super) const RESOURCE_TYPE: i8 = 120;
+pub(super) const DELETED: &str = "deleted.";
+const OWNER: &str = "owner";
+const REPLICAS: &str = "replicas.";
+/// The limit of a string in a metadata record.
+const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+
+/// Identifies the cluster that saves its metadata in a bucket. The cluster id cannot: a cluster
+/// that has lost its disks often starts again with the same one, and must not replace the backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BucketOwner {
+    /// How often a cluster has been restored from the bucket.
+    pub incarnation: u32,
+    /// Random.
+    pub id: Uuid,
+}
+
+impl BucketOwner {
+    /// This cluster, once it has used a bucket.
+    #[must_use]
+    pub fn of(image: &MetadataImage) -> Option<Self> {
+        let (incarnation, id) = image.config_entry(RESOURCE_TYPE, "", OWNER)?.split_once(':')?;
+        Some(Self { incarnation: incarnation.parse().ok()?, id: Uuid::parse(id)? })
+    }
+
+    pub(crate) fn record(self) -> MetadataRecord {
+        entry(OWNER.to_owned(), Some(format!("{}:{}", self.incarnation, self.id)))
+    }
+}
+
+/// The incarnation in this cluster's [`super::Fence`].
+#[must_use]
+pub fn incarnation(image: &MetadataImage) -> u32 {
+    BucketOwner::of(image).map_or(0, |owner| owner.incarnation)
+}
+
+/// A deleted topic whose objects may still exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedTopic {
+    pub topic: SavedTopic,
+    /// When the active controller first saw the deletion.
+    pub deleted_at: Option<Timestamp>,
+    /// Whether its objects are being deleted. It can be restored until then.
+    pub is_purging: bool,
+}
+
+impl DeletedTopic {
+    /// All of them, in the order of their ids.
+    pub fn all(image: &MetadataImage) -> impl Iterator<Item = Self> {
+        entries(image, DELETED).filter_map(|(_, value)| {
+            let json: Value = serde_json::from_str(value).ok()?;
+            Some(Self {
+                topic: SavedTopic::from_json(&json)?,
+                deleted_at: json["deleted_at"].as_i64().map(Timestamp),
+                is_purging: json["purging"].as_bool()?,
+            })
+        })
+    }
+
+    pub(crate) fn record(&self) -> MetadataRecord {
+        let encode = |topic: &SavedTopic| {
+            let mut json = topic.to_json();
+            json["deleted_at"] = json!(self.deleted_at.map(|at| at.0));
+            json["purging"] = json!(self.is_purging);
+            json.to_string()
+        };
+        let mut text = encode(&self.topic);
+        if text.len() > MAX_VALUE_BYTES {
+            // The deletion must succeed. Only padding makes a valid setting this long.
+            let mut topic = self.topic.clone();
+            topic.overrides.retain(|_, value| value.len() <= 100);
+            text = encode(&topic);
+        }
+        entry(format!("{DELETED}{}", self.topic.id), Some(text))
+    }
+
+    pub(crate) fn removal(topic_id: Uuid) -> MetadataRecord {
+        entry(format!("{DELETED}{topic_id}"), None)
+    }
+}
+
+/// The restored topics that had more replicas than there were brokers, with that number.
+pub fn missing_replicas(image: &MetadataImage) -> impl Iterator<Item = (Uuid, usize)> {
+    entries(image, REPLICAS).filter_map(|(id, value)| Some((Uuid::parse(id)?, value.parse().ok()?)))
+}
+
+/// Sets or removes a topic's entry in [`missing_replicas`].
+pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> MetadataRecord {
+    entry(format!("{REPLICAS}{topic_id}"), factor.map(|factor| factor.to_string()))
+}
+
+fn entries<'a>(
+    image: &'a MetadataImage,
+    prefix: &'static str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let all = image.config(&ConfigResource { kind: RESOURCE_TYPE, name: Text::default() });
+    let all = all.into_iter().flat_map(|entries| entries.iter());
+    all.filter_map(move |(key, value)| Some((key.as_str().strip_prefix(prefix)?, value.as_str())))
+}
+
+fn entry(key: String, value: Option<String>) -> MetadataRecord {
+    MetadataRecord::Config(ConfigRecord {
+        resource_type: RESOURCE_TYPE,
+        resource_name: Text::default(),
+        name: key.into(),
+        value: value.map(Text::from),
+    })
+}

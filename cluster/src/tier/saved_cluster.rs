@@ -1,0 +1,106 @@
+//! The part of the metadata that is saved in the bucket: everything that does not name a node, and
+//! no secret other than password hashes.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+
+use super::registry::{self, BucketOwner};
+use super::saved_topic::SavedTopic;
+use crate::configs::{self, ConfigResolver};
+use crate::metadata::image::ConfigResource;
+use crate::metadata::snapshot::image_records;
+
+/// The metadata from which a cluster can be restored.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SavedMetadata {
+    /// All but the internal ones.
+    pub topics: Vec<SavedTopic>,
+    /// ACLs, users, quotas, the settings of groups and of the cluster, deleted topics, and the next
+    /// producer id.
+    pub records: Vec<MetadataRecord>,
+    /// The names of the settings that are left out because they are secret or belong to one broker.
+    pub omitted_settings: Vec<Text>,
+}
+
+/// [`SavedMetadata`] with its origin.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SavedCluster {
+    pub owner: BucketOwner,
+    pub cluster_id: Text,
+    /// The offset of the image in the owner's metadata log.
+    pub metadata_offset: Offset,
+    pub saved_at: Timestamp,
+    pub metadata: SavedMetadata,
+}
+
+/// An offset that a consumer group has committed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SavedOffset {
+    pub group: Text,
+    pub topic_id: Uuid,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    /// The text that the consumer committed with it.
+    pub metadata: Text,
+}
+
+impl SavedMetadata {
+    /// Saves the resolver's image.
+    #[must_use]
+    pub fn of(resolver: &ConfigResolver<'_>) -> Self {
+        let image = resolver.image;
+        let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect();
+        let mut saved = Self::default();
+        for topic in image.topics().filter(|topic| !topic.is_internal()) {
+            let mut topic = SavedTopic::of(topic, resolver);
+            let wanted = missing.get(&topic.id).copied().unwrap_or(0);
+            topic.replication_factor = topic.replication_factor.max(wanted);
+            saved.topics.push(topic);
+        }
+        for record in image_records(image) {
+            match record {
+                MetadataRecord::Config(config) => saved.add_setting(config),
+                MetadataRecord::AccessControlEntry(_)
+                | MetadataRecord::UserScramCredential(_)
+                | MetadataRecord::ClientQuota(_)
+                | MetadataRecord::ProducerIds(_) => saved.records.push(record),
+                _ => {}
+            }
+        }
+        saved
+    }
+
+    /// The ids of the deleted topics whose objects may still exist.
+    pub fn deleted_topic_ids(&self) -> impl Iterator<Item = Uuid> {
+        self.records.iter().filter_map(|record| match record {
+            MetadataRecord::Config(it) if it.resource_type == registry::RESOURCE_TYPE => {
+                Uuid::parse(it.name.strip_prefix(registry::DELETED)?)
+            }
+            _ => None,
+        })
+    }
+
+    fn add_setting(&mut self, config: ConfigRecord) {
+        let is_saved = match config.resource_type {
+            ConfigResource::GROUP | ConfigResource::CLIENT_METRICS => true,
+            registry::RESOURCE_TYPE => config.name.starts_with(registry::DELETED),
+            // A negative id holds entries that a new cluster creates for itself.
+            ConfigResource::BROKER if !config.resource_name.starts_with('-') => {
+                let is_public =
+                    configs::broker(&config.name).is_some_and(|key| !key.is_sensitive());
+                let is_saved = is_public && config.resource_name.is_empty();
+                if !is_saved && !self.omitted_settings.contains(&config.name) {
+                    self.omitted_settings.push(config.name.clone());
+                }
+                is_saved
+            }
+            _ => false,
+        };
+        if is_saved {
+            self.records.push(config.into());
+        }
+    }
+}

@@ -1,0 +1,118 @@
+use milena_protocol::ids::{LeaderEpoch, Offset};
+
+use super::*;
+
+fn writer(incarnation: u32, epoch: i32) -> Writer {
+    Writer { fence: Fence { incarnation, leader_epoch: LeaderEpoch(epoch) }, id: 7 }
+}
+
+fn claim() -> Change {
+    Change::Claim { topic: "orders".to_owned() }
+}
+
+fn history(entries: &[(i32, i64)]) -> Vec<EpochStart> {
+    let entry =
+        |&(epoch, start)| EpochStart { epoch: LeaderEpoch(epoch), start_offset: Offset(start) };
+    entries.iter().map(entry).collect()
+}
+
+fn object(generation: u64, base: i64, end: i64) -> TierObject {
+    TierObject {
+        id: ObjectId { generation, nonce: (base * 1000 + end) as u64 },
+        base_offset: Offset(base),
+        end_offset: Offset(end),
+        producers_bytes: 10,
+        ..TierObject::default()
+    }
+}
+
+fn append(objects: &[TierObject]) -> Change {
+    Change::Append { objects: objects.to_vec(), epochs: history(&[(1, 0), (2, 15), (3, 15)]) }
+}
+
+fn commit(manifest: &Manifest, change: &Change) -> Manifest {
+    manifest.apply(writer(0, 3), change).unwrap().unwrap()
+}
+
+/// Offsets 0 to 20 in two objects; epoch 3 starts at 15.
+fn uploaded() -> Manifest {
+    commit(&commit(&Manifest::default(), &claim()), &append(&[object(1, 0, 10), object(1, 10, 20)]))
+}
+
+#[test]
+fn a_claim_fences_earlier_leaders_and_clusters() {
+    let restored = uploaded().apply(writer(1, 0), &claim()).unwrap().unwrap();
+    let fenced = Err(ChangeError::Fenced(writer(1, 0).fence));
+    assert_eq!(restored.apply(writer(0, 3), &append(&[object(1, 20, 30)])), fenced);
+    assert_eq!(restored.apply(writer(0, 9), &claim()), fenced);
+}
+
+#[test]
+fn a_repeated_change_has_no_effect() {
+    let old = vec![object(1, 0, 10).id, object(1, 10, 20).id];
+    for change in [
+        append(&[object(1, 20, 30)]),
+        Change::Expire { log_start: Offset(12) },
+        Change::Replace { old, new: vec![object(1, 0, 20)], compacted_end: Offset(20) },
+        Change::Cut { end_offset: Offset(15) },
+        Change::Clear { log_start: Offset(5) },
+        Change::EndGeneration { generation: 1 },
+    ] {
+        assert_eq!(
+            commit(&uploaded(), &change).apply(writer(0, 3), &change),
+            Ok(None),
+            "{change:?}"
+        );
+    }
+}
+
+#[test]
+fn an_object_that_a_sweep_may_delete_cannot_be_committed() {
+    let pending = object(1, 20, 30);
+    let found = vec![object(1, 0, 10).id, pending.id];
+    assert_eq!(uploaded().garbage(found.clone()), []);
+    let next = commit(&uploaded(), &Change::EndGeneration { generation: 1 });
+    assert_eq!(next.garbage(found), [pending.id]);
+    assert_eq!(next.apply(writer(0, 3), &append(&[pending])), Err(ChangeError::Outdated));
+}
+
+#[test]
+fn objects_of_another_lineage_are_rejected() {
+    let epochs = history(&[(1, 0), (4, 17)]);
+    let change = Change::Append { objects: vec![object(1, 20, 30)], epochs };
+    assert_eq!(uploaded().apply(writer(0, 3), &change), Err(ChangeError::Diverged(Offset(15))));
+}
+
+#[test]
+fn expiry_keeps_the_object_and_the_epoch_of_the_log_start() {
+    let next = commit(&uploaded(), &Change::Expire { log_start: Offset(16) });
+    assert_eq!((next.objects, next.epochs), (vec![object(1, 10, 20)], history(&[(3, 15)])));
+}
+
+#[test]
+fn a_cut_keeps_the_first_records_of_an_object_but_not_its_producer_state() {
+    let next = commit(&uploaded(), &Change::Cut { end_offset: Offset(15) });
+    assert_eq!(next.objects[1].end_offset, Offset(15));
+    assert_eq!(next.newest_with_producers(), Some(&object(1, 0, 10)));
+}
+
+#[test]
+fn logs_are_compared_by_their_epochs() {
+    let decide = |log_start, local_start, end, epochs: &[(i32, i64)]| {
+        let log = LocalLog {
+            log_start: Offset(log_start),
+            local_start: Offset(local_start),
+            end_offset: Offset(end),
+            epochs: &history(epochs),
+        };
+        reconcile(&uploaded(), &log)
+    };
+    let same = [(1, 0), (3, 15)];
+    assert_eq!(decide(0, 20, 25, &same), Reconciliation::Continue);
+    assert_eq!(decide(30, 30, 30, &[]), Reconciliation::Continue);
+    assert_eq!(decide(0, 0, 18, &same), Reconciliation::Diverged(Offset(18)));
+    assert_eq!(decide(0, 0, 25, &[(1, 0)]), Reconciliation::Diverged(Offset(15)));
+    assert_eq!(decide(0, 0, 0, &[]), Reconciliation::Diverged(Offset(0)));
+    let missing = Reconciliation::Missing { base_offset: Offset(20), end_offset: Offset(22) };
+    assert_eq!(decide(0, 22, 25, &same), missing);
+}

@@ -1,0 +1,93 @@
+//! Saves and loads the offsets of consumer groups: one object for each group coordinator, in a
+//! folder for each owner of the bucket.
+
+use std::collections::BTreeMap;
+
+use milena_cluster::tier::{BucketOwner, SavedOffset};
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
+
+use crate::error::{StoreErrorKind, TierError};
+use crate::format::backup;
+use crate::layout::{OFFSETS, offsets_folder};
+use crate::store::{Condition, Store};
+
+/// The offsets that a restore has taken over, until the new cluster has saved its own.
+const INHERITED: &str = "inherited";
+
+/// Replaces the offsets of a coordinator, unless a later leader of its partition has saved some.
+///
+/// # Errors
+/// If a request fails.
+pub async fn save_offsets(
+    store: &dyn Store,
+    owner: BucketOwner,
+    coordinator: PartitionIndex,
+    epoch: LeaderEpoch,
+    offsets: &[SavedOffset],
+) -> Result<(), TierError> {
+    let key = format!("{}/{coordinator}", offsets_folder(owner));
+    let condition = match store.get(&key).await {
+        Ok((bytes, version)) => match backup::decode_offsets(&key, &bytes) {
+            Ok((stored, _)) if stored > epoch => return Ok(()),
+            _ => Condition::Unchanged(version),
+        },
+        Err(error) if error.kind != StoreErrorKind::NotFound => return Err(error.into()),
+        Err(_) if offsets.is_empty() => return Ok(()),
+        Err(_) => Condition::Absent,
+    };
+    store.put(&key, vec![backup::encode_offsets(epoch, offsets)], condition).await?;
+    Ok(())
+}
+
+/// Deletes the offsets of earlier owners. Call it when `owner` has saved all of its own.
+///
+/// # Errors
+/// If a request fails.
+pub async fn delete_stale_offsets(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
+    let mut keys = vec![format!("{}/{INHERITED}", offsets_folder(owner))];
+    for name in store.list(OFFSETS).await?.folders {
+        let incarnation = name.split_once('-').and_then(|(number, _)| number.parse::<u32>().ok());
+        if incarnation.is_some_and(|incarnation| incarnation < owner.incarnation) {
+            let folder = format!("{OFFSETS}/{name}");
+            let objects = store.list(&folder).await?.objects;
+            keys.extend(objects.iter().map(|(name, _)| format!("{folder}/{name}")));
+        }
+    }
+    Ok(store.delete(&keys).await?)
+}
+
+pub(super) async fn save_inherited(
+    store: &dyn Store,
+    owner: BucketOwner,
+    offsets: &[SavedOffset],
+) -> Result<(), TierError> {
+    let key = format!("{}/{INHERITED}", offsets_folder(owner));
+    let parts = vec![backup::encode_offsets(LeaderEpoch::NONE, offsets)];
+    store.put(&key, parts, Condition::Always).await?;
+    Ok(())
+}
+
+/// Reads all offsets of an owner. Damaged objects are skipped and added to `missing`.
+pub(super) async fn load_offsets(
+    store: &dyn Store,
+    owner: BucketOwner,
+    missing: &mut Vec<String>,
+) -> Result<Vec<SavedOffset>, TierError> {
+    let folder = offsets_folder(owner);
+    let mut objects = store.list(&folder).await?.objects;
+    objects.sort_by_key(|(name, _)| name != INHERITED);
+    let mut latest = BTreeMap::new();
+    for (name, _) in objects {
+        let key = format!("{folder}/{name}");
+        match backup::decode_offsets(&key, &store.get(&key).await?.0) {
+            Ok((_, offsets)) => latest.extend(
+                offsets.into_iter().map(|it| ((it.group.clone(), it.topic_id, it.partition), it)),
+            ),
+            Err(error @ TierError::Damaged { .. }) => {
+                missing.push(format!("the offsets of some groups: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(latest.into_values().collect())
+}

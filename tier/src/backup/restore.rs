@@ -1,0 +1,245 @@
+//! Prepares a new cluster from the bucket alone. It downloads no records.
+//!
+//! The order matters. The saved metadata gets a new owner first, so that the old controller deletes
+//! no more topics. Then every manifest is claimed, after which its end no longer moves, and group
+//! offsets can be lowered to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_cluster::tier::{
+    BucketOwner, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
+use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
+
+use super::verify::{self, PartitionCheck, VerifyDepth};
+use super::{metadata, offsets};
+use crate::error::TierError;
+use crate::format::backup;
+use crate::store::Store;
+use crate::writer::TierWriter;
+
+const CONCURRENT_REQUESTS: usize = 64;
+/// The old cluster may have used leader epochs and producer ids since it last saved its metadata,
+/// and clients remember them.
+const EPOCH_MARGIN: i32 = 10_000;
+const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
+
+/// Whether [`prepare_restore`] changes the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreMode {
+    DryRun,
+    /// Takes the bucket from the old cluster. The id must be random.
+    Fence(Uuid),
+}
+
+/// What a node needs to start as the restored cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RestorePlan {
+    pub cluster: SavedCluster,
+    /// Ordered by group, topic and partition.
+    pub offsets: Vec<SavedOffset>,
+}
+
+impl RestorePlan {
+    /// The file in the directory of the metadata log that holds the plan until it is carried out.
+    pub const FILE_NAME: &str = "restore-plan";
+
+    /// The content of the file.
+    ///
+    /// # Errors
+    /// If a record cannot be encoded.
+    pub fn encode(&self) -> Result<Bytes, TierError> {
+        backup::encode_plan(&self.cluster, &self.offsets)
+    }
+
+    /// Reads the content of the file.
+    ///
+    /// # Errors
+    /// If it is damaged or from a later release.
+    pub fn decode(bytes: &Bytes) -> Result<Self, TierError> {
+        let (cluster, offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
+        Ok(Self { cluster, offsets })
+    }
+}
+
+/// What the bucket holds of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredTopic {
+    pub name: Text,
+    pub partition_count: usize,
+    pub is_tiered: bool,
+    /// The number of offsets that its partitions span.
+    pub offset_count: i64,
+    pub records_bytes: u64,
+    /// The largest timestamp of its records; −1 without any.
+    pub max_timestamp: Timestamp,
+}
+
+/// What a restore recovers, and what it cannot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoreReport {
+    pub topics: Vec<RestoredTopic>,
+    /// The number of group offsets that were beyond the restored end of their partition.
+    pub lowered_offset_count: usize,
+    /// What the old cluster had and the new one will not, in words.
+    pub missing: Vec<String>,
+}
+
+/// Reads the bucket, and returns the plan for a new cluster. It can be repeated after a failure.
+///
+/// # Errors
+/// If the bucket has no usable metadata, or a request fails.
+pub async fn prepare_restore(
+    store: &Arc<dyn Store>,
+    mode: RestoreMode,
+) -> Result<(RestorePlan, RestoreReport), TierError> {
+    let mut report = RestoreReport::default();
+    let (saved, condition) = metadata::load_for_update(&**store).await?;
+    let mut cluster = saved.ok_or_else(|| {
+        let reason = "no cluster has saved its metadata there; check the URL and its prefix";
+        TierError::Configuration(reason.to_owned())
+    })?;
+    let mut offsets = offsets::load_offsets(&**store, cluster.owner, &mut report.missing).await?;
+    let mut writer = None;
+    if let RestoreMode::Fence(id) = mode {
+        cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
+        cluster.metadata_offset = Offset::NONE;
+        offsets::save_inherited(&**store, cluster.owner, &offsets).await?;
+        metadata::replace(&**store, &cluster, condition).await?;
+        let incarnation = cluster.owner.incarnation;
+        let id = u128::from_be_bytes(id.0) as u64;
+        writer = Some(Writer { fence: Fence { incarnation, leader_epoch: LeaderEpoch::NONE }, id });
+    }
+    let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
+    count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
+    let checks = check_partitions(store, &cluster.metadata.topics, writer).await?;
+    for topic in &mut cluster.metadata.topics {
+        report.add_topic(topic, &checks);
+    }
+    report.add_unsaved(&cluster, stored);
+    let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
+    offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
+    for saved in &mut offsets {
+        let check = checks.get(&TierPartition { topic_id: saved.topic_id, index: saved.partition });
+        let end = match check.map(|check| (&check.manifest, check.damage.is_empty())) {
+            Some((Some(manifest), _)) => manifest.end_offset,
+            // The end is unknown until the manifest has been repaired.
+            Some((None, false)) => continue,
+            _ => Offset::ZERO,
+        };
+        report.lowered_offset_count += usize::from(saved.offset > end);
+        saved.offset = saved.offset.min(end);
+    }
+    skip_producer_ids(&mut cluster);
+    Ok((RestorePlan { cluster, offsets }, report))
+}
+
+/// Counts the partitions that were added after the metadata was saved.
+async fn count_added_partitions(
+    store: &dyn Store,
+    stored: &BTreeSet<Uuid>,
+    topics: &mut [SavedTopic],
+) -> Result<(), TierError> {
+    let counts =
+        topics.iter_mut().filter(|topic| stored.contains(&topic.id)).map(|topic| async move {
+            let found = verify::stored_partitions(store, topic.id).await?;
+            let count = found.last().map_or(0, |last| last.index.0 as usize + 1);
+            topic.partition_count = topic.partition_count.max(count);
+            Ok::<(), TierError>(())
+        });
+    stream::iter(counts).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+}
+
+/// Checks the partitions of all tiered topics, after claiming them for `writer`.
+async fn check_partitions(
+    store: &Arc<dyn Store>,
+    topics: &[SavedTopic],
+    writer: Option<Writer>,
+) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
+    let tiered = topics.iter().filter(|topic| topic.is_tiered());
+    let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
+    let checks = partitions.map(|(topic, partition)| async move {
+        if let Some(writer) = writer {
+            match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {
+                Err(error) if !verify::is_damage(&error) => return Err(error),
+                _ => {}
+            }
+        }
+        let check = verify::verify_partition(store, partition, VerifyDepth::Sizes).await?;
+        Ok::<_, TierError>((partition, check))
+    });
+    stream::iter(checks).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+}
+
+fn partitions_of(topic: &SavedTopic) -> impl Iterator<Item = TierPartition> + use<> {
+    let topic_id = topic.id;
+    (0..topic.partition_count as i32)
+        .map(move |it| TierPartition { topic_id, index: PartitionIndex(it) })
+}
+
+fn skip_producer_ids(cluster: &mut SavedCluster) {
+    let mut next = 0;
+    cluster.metadata.records.retain(|record| {
+        let MetadataRecord::ProducerIds(ids) = record else { return true };
+        next = ids.next_producer_id.0;
+        false
+    });
+    let margin = PRODUCER_ID_MARGIN.saturating_mul(cluster.owner.incarnation.into());
+    let next_producer_id = ProducerId(next.saturating_add(margin));
+    cluster
+        .metadata
+        .records
+        .push(ProducerIdsRecord { next_producer_id, ..Default::default() }.into());
+}
+
+impl RestoreReport {
+    /// Adds a topic, and raises its leader epoch above those of its records.
+    fn add_topic(
+        &mut self,
+        topic: &mut SavedTopic,
+        checks: &BTreeMap<TierPartition, PartitionCheck>,
+    ) {
+        let mut restored = RestoredTopic {
+            name: topic.name.clone(),
+            partition_count: topic.partition_count,
+            is_tiered: topic.is_tiered(),
+            offset_count: 0,
+            records_bytes: 0,
+            max_timestamp: Timestamp::NONE,
+        };
+        if !restored.is_tiered {
+            self.missing.push(format!("the records of {}, which is not tiered", topic.name));
+        }
+        for partition in partitions_of(topic) {
+            let Some(check) = checks.get(&partition) else { continue };
+            let name = format!("{}-{}", topic.name, partition.index);
+            self.missing.extend(check.damage.iter().map(|damage| format!("{name}: {damage}")));
+            let Some(manifest) = &check.manifest else { continue };
+            topic.leader_epoch = topic.leader_epoch.max(manifest.epoch_at(manifest.end_offset));
+            restored.offset_count += manifest.end_offset.0 - manifest.log_start.0;
+            restored.records_bytes += manifest.records_bytes();
+            let timestamps = manifest.objects.iter().map(|object| object.max_timestamp);
+            restored.max_timestamp = timestamps.fold(restored.max_timestamp, Timestamp::max);
+        }
+        topic.leader_epoch = LeaderEpoch(topic.leader_epoch.0.saturating_add(EPOCH_MARGIN));
+        self.topics.push(restored);
+    }
+
+    fn add_unsaved(&mut self, cluster: &SavedCluster, mut stored: BTreeSet<Uuid>) {
+        let live = cluster.metadata.topics.iter().map(|topic| topic.id);
+        for id in live.chain(cluster.metadata.deleted_topic_ids()) {
+            stored.remove(&id);
+        }
+        let unknown =
+            |id| format!("the topic with id {id}, which the saved metadata does not have");
+        self.missing.extend(stored.iter().map(unknown));
+        let omitted =
+            |name| format!("the setting {name}, which is secret or belongs to one broker");
+        self.missing.extend(cluster.metadata.omitted_settings.iter().map(omitted));
+    }
+}

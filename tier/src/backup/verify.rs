@@ -1,0 +1,130 @@
+//! Checks that the bucket holds what its manifests list. It changes nothing, and may run while the
+//! cluster does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_cluster::tier::{Manifest, ObjectId, TierObject, TierPartition};
+use milena_protocol::ids::{PartitionIndex, Uuid};
+
+use crate::error::TierError;
+use crate::layout;
+use crate::manifests::load_manifest;
+use crate::read::TierReader;
+use crate::store::Store;
+
+/// How much of each object is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerifyDepth {
+    /// That it exists and is large enough. This takes two requests for each partition.
+    Sizes,
+    /// Also every checksum. This downloads it.
+    Checksums,
+}
+
+/// The result of [`verify_partition`].
+#[derive(Clone, Debug, Default)]
+pub struct PartitionCheck {
+    /// `None` if it has none, or if that is damaged.
+    pub manifest: Option<Manifest>,
+    /// What is damaged or missing. Each text names its object.
+    pub damage: Vec<String>,
+    /// The number of objects that the manifest does not list: running uploads, or garbage that the
+    /// leader has yet to delete.
+    pub unlisted_count: usize,
+}
+
+/// The ids of the topics that have a folder, in order.
+///
+/// # Errors
+/// If the request fails.
+pub async fn stored_topics(store: &dyn Store) -> Result<Vec<Uuid>, TierError> {
+    let folders = store.list(layout::TOPICS).await?.folders;
+    let mut ids: Vec<Uuid> = folders.iter().filter_map(|name| Uuid::parse(name)).collect();
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+/// The partitions of a topic that have a folder, in order.
+///
+/// # Errors
+/// If the request fails.
+pub async fn stored_partitions(
+    store: &dyn Store,
+    topic_id: Uuid,
+) -> Result<Vec<TierPartition>, TierError> {
+    let folders = store.list(&layout::topic_folder(topic_id)).await?.folders;
+    let indexes = folders.iter().filter_map(|name| name.parse().ok()).filter(|index| *index >= 0);
+    let mut partitions: Vec<TierPartition> =
+        indexes.map(|index| TierPartition { topic_id, index: PartitionIndex(index) }).collect();
+    partitions.sort_unstable();
+    Ok(partitions)
+}
+
+/// Checks a partition.
+///
+/// # Errors
+/// If a request fails, or an object is from a later release. Damage is no error.
+pub async fn verify_partition(
+    store: &Arc<dyn Store>,
+    partition: TierPartition,
+    depth: VerifyDepth,
+) -> Result<PartitionCheck, TierError> {
+    let mut check = PartitionCheck::default();
+    let manifest = match load_manifest(&**store, partition, None).await {
+        Err(error) if is_damage(&error) => {
+            check.damage.push(error.to_string());
+            return Ok(check);
+        }
+        result => result?,
+    };
+    let listing = store.list(&layout::partition_folder(partition)).await?.objects;
+    let mut sizes: BTreeMap<ObjectId, u64> = listing
+        .iter()
+        .filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes)))
+        .collect();
+    let Some(manifest) = manifest else {
+        if !sizes.is_empty() && load_manifest(&**store, partition, None).await?.is_none() {
+            check.damage.push(format!("{} is missing", layout::manifest_key(partition)));
+        }
+        return Ok(check);
+    };
+    let reader = TierReader::new(Arc::clone(store), 0);
+    let mut suspects: Vec<(TierObject, String)> = Vec::new();
+    for object in &manifest.objects {
+        let key = layout::object_key(partition, object.id);
+        let fault = match sizes.remove(&object.id) {
+            None => format!("{key} is missing"),
+            Some(bytes) if bytes < object.total_bytes() => format!("{key} is truncated"),
+            Some(_) if depth == VerifyDepth::Sizes => continue,
+            Some(_) => match reader.verify(partition, object).await {
+                Ok(()) => continue,
+                Err(error) if is_damage(&error) => error.to_string(),
+                Err(error) => return Err(error),
+            },
+        };
+        suspects.push((*object, fault));
+    }
+    if !suspects.is_empty() {
+        // The leader may have expired or replaced objects meanwhile.
+        let current =
+            load_manifest(&**store, partition, Some(&manifest)).await?.unwrap_or_default();
+        for (object, fault) in suspects {
+            if current.objects_from(object.base_offset).first().is_some_and(|it| it.id == object.id)
+            {
+                let last_offset = object.end_offset.plus(-1);
+                check
+                    .damage
+                    .push(format!("offsets {} to {last_offset}: {fault}", object.base_offset));
+            }
+        }
+    }
+    sizes.retain(|id, _| manifest.pages.iter().all(|page| page.id != *id));
+    check.unlisted_count = sizes.len();
+    check.manifest = Some(manifest);
+    Ok(check)
+}
+
+pub(super) fn is_damage(error: &TierError) -> bool {
+    error.is_not_found() || matches!(error, TierError::Damaged { .. })
+}

@@ -1,0 +1,112 @@
+//! The bytes of the saved metadata and group offsets. The fields are in the order in which they are
+//! written.
+
+use bytes::{BufMut as _, Bytes};
+use milena_cluster::metadata::batch::encode_records_at;
+use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset, SavedTopic};
+use milena_protocol::codec::Text;
+use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::metadata_record::MetadataRecord;
+
+use super::envelope::{self, Fields, Magic, put_bytes, put_list};
+use crate::error::TierError;
+
+const CLUSTER: Magic = *b"MLTC";
+const OFFSETS: Magic = *b"MLTO";
+const PLAN: Magic = *b"MLTR";
+
+pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError> {
+    let SavedMetadata { topics, records, omitted_settings } = &cluster.metadata;
+    let records = encode_records_at(records, i16::MAX)
+        .map_err(|error| TierError::BadRecords(error.to_string()))?;
+    Ok(envelope::seal(CLUSTER, |out| {
+        out.put_u32(cluster.owner.incarnation);
+        out.put_slice(&cluster.owner.id.0);
+        put_text(out, &cluster.cluster_id);
+        out.put_i64(cluster.metadata_offset.0);
+        out.put_i64(cluster.saved_at.0);
+        put_list(out, topics, |out, topic| put_bytes(out, topic.to_json().to_string().as_bytes()));
+        put_list(out, &records, |out, record| put_bytes(out, record));
+        put_list(out, omitted_settings, put_text);
+    }))
+}
+
+pub(crate) fn decode_cluster(key: &str, bytes: &Bytes) -> Result<SavedCluster, TierError> {
+    envelope::decode(CLUSTER, key, bytes, |fields| {
+        Some(SavedCluster {
+            owner: BucketOwner { incarnation: fields.u32()?, id: Uuid(fields.array()?) },
+            cluster_id: read_text(fields)?,
+            metadata_offset: fields.offset()?,
+            saved_at: Timestamp(fields.i64()?),
+            metadata: SavedMetadata {
+                topics: fields
+                    .list(|fields| SavedTopic::from_json(&fields.string()?.parse().ok()?))?,
+                records: fields.list(|fields| {
+                    MetadataRecord::decode(Bytes::copy_from_slice(fields.bytes()?)).ok()
+                })?,
+                omitted_settings: fields.list(read_text)?,
+            },
+        })
+    })
+}
+
+pub(crate) fn encode_offsets(epoch: LeaderEpoch, offsets: &[SavedOffset]) -> Bytes {
+    envelope::seal(OFFSETS, |out| {
+        out.put_i32(epoch.0);
+        put_list(out, offsets, |out, saved| {
+            put_text(out, &saved.group);
+            out.put_slice(&saved.topic_id.0);
+            out.put_i32(saved.partition.0);
+            out.put_i64(saved.offset.0);
+            put_text(out, &saved.metadata);
+        });
+    })
+}
+
+pub(crate) fn decode_offsets(
+    key: &str,
+    bytes: &Bytes,
+) -> Result<(LeaderEpoch, Vec<SavedOffset>), TierError> {
+    envelope::decode(OFFSETS, key, bytes, |fields| {
+        let epoch = LeaderEpoch(fields.i32()?);
+        let offsets = fields.list(|fields| {
+            Some(SavedOffset {
+                group: read_text(fields)?,
+                topic_id: Uuid(fields.array()?),
+                partition: PartitionIndex(fields.i32()?),
+                offset: fields.offset()?,
+                metadata: read_text(fields)?,
+            })
+        })?;
+        Some((epoch, offsets))
+    })
+}
+
+pub(crate) fn encode_plan(
+    cluster: &SavedCluster,
+    offsets: &[SavedOffset],
+) -> Result<Bytes, TierError> {
+    let cluster = encode_cluster(cluster)?;
+    Ok(envelope::seal(PLAN, |out| {
+        put_bytes(out, &cluster);
+        put_bytes(out, &encode_offsets(LeaderEpoch::NONE, offsets));
+    }))
+}
+
+pub(crate) fn decode_plan(
+    name: &str,
+    bytes: &Bytes,
+) -> Result<(SavedCluster, Vec<SavedOffset>), TierError> {
+    let (cluster, offsets) = envelope::decode(PLAN, name, bytes, |fields| {
+        Some((bytes.slice_ref(fields.bytes()?), bytes.slice_ref(fields.bytes()?)))
+    })?;
+    Ok((decode_cluster(name, &cluster)?, decode_offsets(name, &offsets)?.1))
+}
+
+fn put_text(out: &mut Vec<u8>, text: &Text) {
+    put_bytes(out, text.as_str().as_bytes());
+}
+
+fn read_text(fields: &mut Fields<'_>) -> Option<Text> {
+    fields.string().map(Text::from)
+}

@@ -1,0 +1,116 @@
+//! The frame around every structure in the bucket, and a reader for its fields.
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 4 | magic, which names the structure |
+//! | 2 | format version, 1 |
+//! | n | body |
+//! | 4 | CRC-32C of everything before |
+//!
+//! All numbers are big-endian. A list or string starts with its length in 4 bytes.
+
+use bytes::{BufMut as _, Bytes};
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::crc32c;
+
+use crate::error::TierError;
+
+const VERSION: u16 = 1;
+const HEAD_BYTES: usize = 6;
+
+pub(crate) type Magic = [u8; 4];
+
+/// Frames the body that `write` appends.
+pub(crate) fn seal(magic: Magic, write: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+    let mut bytes = magic.to_vec();
+    bytes.put_u16(VERSION);
+    write(&mut bytes);
+    bytes.put_u32(crc32c(&bytes));
+    bytes.into()
+}
+
+/// Verifies the frame, and returns the body.
+pub(crate) fn unseal(magic: Magic, key: &str, bytes: &Bytes) -> Result<Bytes, TierError> {
+    let framed = bytes.split_last_chunk::<4>().filter(|(checked, _)| checked.len() >= HEAD_BYTES);
+    let (checked, crc) = framed.ok_or_else(|| TierError::damaged(key, "it is truncated"))?;
+    if crc32c(checked) != u32::from_be_bytes(*crc) {
+        return Err(TierError::damaged(key, "its checksum is wrong"));
+    }
+    if !checked.starts_with(&magic) {
+        return Err(TierError::damaged(key, "it holds another kind of object"));
+    }
+    match u16::from_be_bytes([checked[4], checked[5]]) {
+        VERSION => Ok(bytes.slice(HEAD_BYTES..checked.len())),
+        version => Err(TierError::NewerFormat { key: key.to_owned(), version }),
+    }
+}
+
+/// Verifies the frame, and decodes the whole body with `read`.
+pub(crate) fn decode<T>(
+    magic: Magic,
+    key: &str,
+    bytes: &Bytes,
+    read: impl FnOnce(&mut Fields<'_>) -> Option<T>,
+) -> Result<T, TierError> {
+    let body = unseal(magic, key, bytes)?;
+    let mut fields = Fields(&body);
+    let value = read(&mut fields).filter(|_| fields.0.is_empty());
+    value.ok_or_else(|| TierError::damaged(key, "its fields are malformed"))
+}
+
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.put_u32(bytes.len() as u32);
+    out.put_slice(bytes);
+}
+
+pub(crate) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: fn(&mut Vec<u8>, &T)) {
+    out.put_u32(items.len() as u32);
+    items.iter().for_each(|item| put(out, item));
+}
+
+/// The unread part of a body. Every method returns `None` if it is too short.
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (field, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(*field)
+    }
+
+    pub(crate) fn u32(&mut self) -> Option<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    pub(crate) fn i32(&mut self) -> Option<i32> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    pub(crate) fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    pub(crate) fn i64(&mut self) -> Option<i64> {
+        self.array().map(i64::from_be_bytes)
+    }
+
+    pub(crate) fn offset(&mut self) -> Option<Offset> {
+        self.i64().map(Offset)
+    }
+
+    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length = self.u32()? as usize;
+        let (field, rest) = self.0.split_at_checked(length)?;
+        self.0 = rest;
+        Some(field)
+    }
+
+    pub(crate) fn string(&mut self) -> Option<String> {
+        String::from_utf8(self.bytes()?.to_vec()).ok()
+    }
+
+    /// Memory grows with the items that are present, not with the declared count.
+    pub(crate) fn list<T>(&mut self, read: fn(&mut Fields<'_>) -> Option<T>) -> Option<Vec<T>> {
+        (0..self.u32()?).map(|_| read(self)).collect()
+    }
+}

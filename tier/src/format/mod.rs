@@ -1,0 +1,6 @@
+//! The bytes of everything in the bucket. `docs/storage-format.md` describes them.
+
+pub(crate) mod backup;
+pub(crate) mod envelope;
+pub(crate) mod manifest;
+pub(crate) mod object;

@@ -1,0 +1,57 @@
+//! The keys of objects, below the store's URL.
+//!
+//! | key | content |
+//! |---|---|
+//! | `topics/<topic id>/<partition>/manifest` | the partition's manifest |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
+//! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
+//! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
+//! | `probes/<node id>` | exists only while a node checks the store |
+
+use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
+use milena_protocol::ids::Uuid;
+
+/// The folder of all topics.
+pub const TOPICS: &str = "topics";
+
+/// The key of the saved metadata.
+pub const METADATA: &str = "cluster/metadata";
+pub(crate) const OFFSETS: &str = "cluster/offsets";
+
+pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
+    format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)
+}
+
+/// The folder of a topic.
+#[must_use]
+pub fn topic_folder(topic_id: Uuid) -> String {
+    format!("{TOPICS}/{topic_id}")
+}
+
+/// The folder of a partition.
+#[must_use]
+pub fn partition_folder(partition: TierPartition) -> String {
+    format!("{TOPICS}/{}/{}", partition.topic_id, partition.index)
+}
+
+/// The key of a partition's manifest.
+#[must_use]
+pub fn manifest_key(partition: TierPartition) -> String {
+    format!("{}/manifest", partition_folder(partition))
+}
+
+/// The key of an object with records, or of a page.
+#[must_use]
+pub fn object_key(partition: TierPartition, id: ObjectId) -> String {
+    format!("{}/{:08}-{:016x}", partition_folder(partition), id.generation, id.nonce)
+}
+
+/// Parses the last part of an [`object_key`].
+#[must_use]
+pub fn parse_object_name(name: &str) -> Option<ObjectId> {
+    let (generation, nonce) = name.split_once('-')?;
+    Some(ObjectId {
+        generation: generation.parse().ok()?,
+        nonce: u64::from_str_radix(nonce, 16).ok()?,
+    })
+}

@@ -1,0 +1,32 @@
+//! Partitions in an object store. `cluster::tier` has the rules; this crate has the bytes and the
+//! requests.
+//!
+//! | module | what |
+//! |---|---|
+//! | `error` | failures, which name their object and never contain a secret |
+//! | [`store`] | S3, Google Cloud Storage, Azure Blob Storage, a directory, and memory with faults |
+//! | [`layout`] | the keys of objects |
+//! | `format` | the bytes of manifests and objects |
+//! | `manifests` | loads a manifest |
+//! | `writer` | a leader's uploads, commits and deletions |
+//! | `read` | reads records, with read-ahead, within a memory budget |
+//! | [`backup`] | the cluster's metadata and group offsets; restoring, verifying and purging |
+
+#![forbid(unsafe_code)]
+
+pub mod backup;
+mod error;
+mod format;
+pub mod layout;
+mod manifests;
+mod read;
+pub mod store;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use error::{StoreError, StoreErrorKind, TierError};
+pub use format::object::{MAX_OBJECT_BYTES, ObjectContent};
+pub use manifests::load_manifest;
+pub use read::{RemoteSlice, TierReader};
+pub use writer::TierWriter;

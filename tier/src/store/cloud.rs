@@ -1,0 +1,295 @@
+//! S3, Google Cloud Storage and Azure Blob Storage, through `object_store`.
+//!
+//! The library's error messages are never passed on: they quote the server's response, in which S3
+//! repeats the request's session token.
+
+use std::error::Error;
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::path::Path;
+use object_store::{
+    BackoffConfig, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig, UpdateVersion,
+};
+
+use super::contract::{Condition, Listing, Store, StoreFuture, Version};
+use super::location::{Bucket, Credentials, Provider, parse_endpoint};
+use super::transport::{Transport, TransportError};
+use crate::error::{StoreError, StoreErrorKind, TierError};
+
+/// Bridges a 503 or a closed connection. Longer outages are the caller's to wait out and report.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(2),
+        base: 2.0,
+    },
+    max_retries: 3,
+    retry_timeout: Duration::from_secs(10),
+};
+/// The largest object that is read whole. A metadata snapshot is the largest of them.
+const MAX_WHOLE_BYTES: u64 = 1 << 30;
+
+pub(super) struct CloudStore {
+    client: Box<dyn ObjectStore>,
+    bucket: Bucket,
+}
+
+impl fmt::Debug for CloudStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.bucket.fmt(f)
+    }
+}
+
+impl CloudStore {
+    pub(super) fn open(bucket: &Bucket, credentials: &Credentials) -> Result<Self, TierError> {
+        let client = match bucket.provider {
+            Provider::S3 => open_s3(bucket, credentials),
+            Provider::Google => open_google(bucket, credentials),
+            Provider::Azure => open_azure(bucket, credentials),
+        };
+        Ok(Self { client: client.map_err(TierError::Configuration)?, bucket: bucket.clone() })
+    }
+
+    fn path(&self, key: &str) -> Path {
+        self.bucket.prefix.split('/').chain(key.split('/')).filter(|it| !it.is_empty()).collect()
+    }
+}
+
+fn open_s3(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+    use AmazonS3ConfigKey as Key;
+    // A session token in the environment belongs to the keys in the environment.
+    let mut builder = match keys.secret {
+        Some(_) => AmazonS3Builder::new(),
+        None => AmazonS3Builder::from_env(),
+    };
+    for (key, value) in [
+        (Key::AccessKeyId, &keys.key_id),
+        (Key::SecretAccessKey, &keys.secret),
+        (Key::Region, &bucket.region),
+        (Key::S3Endpoint, &bucket.endpoint),
+    ] {
+        if let Some(value) = value {
+            builder = builder.with_config(key, value);
+        }
+    }
+    let value = |key| builder.get_config_value(&key);
+    let in_headers = [Key::AccessKeyId, Key::Token, Key::Region].map(value);
+    if !in_headers.iter().flatten().all(|text| text.bytes().all(|it| it.is_ascii_graphic())) {
+        return Err("the access key id, token or region contains a space or line break".to_owned());
+    }
+    let endpoint = value(Key::S3Endpoint).or(value(Key::Endpoint));
+    let has_keys = value(Key::AccessKeyId).or(value(Key::WebIdentityTokenFile)).is_some();
+    check_endpoint(bucket, endpoint, has_keys, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
+    let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
+    // Hashing a payload would cost more than the rest of an upload. Readers verify checksums.
+    let builder = builder.with_unsigned_payload(true).with_http_connector(Transport::default());
+    let store = builder.build().map_err(|_| "S3 needs both an access key id and its secret")?;
+    Ok(Box::new(store))
+}
+
+fn open_google(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+    use GoogleConfigKey as Key;
+    let mut builder = match &keys.secret {
+        Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
+        None => GoogleCloudStorageBuilder::from_env(),
+    };
+    if let Some(endpoint) = &bucket.endpoint {
+        builder = builder.with_base_url(endpoint);
+    }
+    let has_keys = [Key::ServiceAccount, Key::ServiceAccountKey, Key::ApplicationCredentials]
+        .iter()
+        .any(|key| builder.get_config_value(key).is_some());
+    check_endpoint(bucket, bucket.endpoint.clone(), has_keys, "GOOGLE_APPLICATION_CREDENTIALS")?;
+    let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
+    let store = builder.with_http_connector(Transport::default()).build();
+    Ok(Box::new(store.map_err(|_| "the Google credentials cannot be read, or are no JSON key")?))
+}
+
+fn open_azure(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+    use AzureConfigKey as Key;
+    let mut builder = match keys.secret {
+        Some(_) => MicrosoftAzureBuilder::new(),
+        None => MicrosoftAzureBuilder::from_env(),
+    };
+    for (key, value) in [
+        (Key::AccountName, &keys.key_id),
+        (Key::AccessKey, &keys.secret),
+        (Key::Endpoint, &bucket.endpoint),
+    ] {
+        if let Some(value) = value {
+            builder = builder.with_config(key, value);
+        }
+    }
+    let value = |key| builder.get_config_value(&key);
+    if !value(Key::AccountName)
+        .is_some_and(|name| name.bytes().all(|it| it.is_ascii_alphanumeric()))
+    {
+        return Err("Azure needs an account name of letters and digits".to_owned());
+    }
+    let sources = [Key::AccessKey, Key::SasKey, Key::ClientSecret, Key::FederatedTokenFile];
+    let has_keys = sources.into_iter().any(|key| value(key).is_some());
+    check_endpoint(bucket, value(Key::Endpoint), has_keys, "AZURE_STORAGE_ACCOUNT_KEY")?;
+    let builder = builder.with_container_name(&bucket.name).with_retry(RETRIES);
+    let store = builder.with_http_connector(Transport::default()).build();
+    Ok(Box::new(store.map_err(|_| "the Azure account key or SAS token is malformed")?))
+}
+
+/// Without keys, the library requests the machine's credentials from the cloud's metadata service.
+/// For a custom endpoint that is almost always a mistake, and would send them to another party.
+fn check_endpoint(
+    bucket: &Bucket,
+    endpoint: Option<String>,
+    has_keys: bool,
+    variables: &str,
+) -> Result<(), String> {
+    let Some(endpoint) = endpoint else { return Ok(()) };
+    parse_endpoint(&endpoint)?;
+    match has_keys || bucket.uses_instance_credentials {
+        true => Ok(()),
+        false => Err(format!(
+            "a store with a custom endpoint needs credentials: set {variables}, or add \
+             credentials=instance to the URL to use those of this machine"
+        )),
+    }
+}
+
+impl Store for CloudStore {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
+        Box::pin(async move {
+            let found = self.client.get_opts(&self.path(key), GetOptions::default()).await;
+            let found = found.map_err(|error| convert_error(key, &error))?;
+            if found.meta.size > MAX_WHOLE_BYTES {
+                return Err(StoreError::new(StoreErrorKind::Unavailable, key, "larger than 1 GiB"));
+            }
+            let version = version(found.meta.e_tag.clone(), found.meta.version.clone());
+            Ok((found.bytes().await.map_err(|error| convert_error(key, &error))?, version))
+        })
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        Box::pin(async move {
+            let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+            match self.client.get_opts(&self.path(key), options).await {
+                Ok(found) => found.bytes().await.map_err(|error| convert_error(key, &error)),
+                Err(error) if status(&error.to_string()) == Some(416) => Ok(Bytes::new()),
+                Err(error) => Err(convert_error(key, &error)),
+            }
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        condition: Condition,
+    ) -> StoreFuture<'a, Version> {
+        let mode = match condition {
+            Condition::Always => PutMode::Overwrite,
+            Condition::Absent => PutMode::Create,
+            Condition::Unchanged(Version { tag, generation }) => PutMode::Update(UpdateVersion {
+                e_tag: String::from_utf8(tag.into()).ok(),
+                version: generation,
+            }),
+        };
+        Box::pin(async move {
+            let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
+            let written = self.client.put_opts(&self.path(key), payload, mode.into()).await;
+            let written = written.map_err(|error| convert_error(key, &error))?;
+            Ok(version(written.e_tag, written.version))
+        })
+    }
+
+    fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(first) = keys.first() else { return Ok(()) };
+            let paths: Vec<object_store::Result<Path>> =
+                keys.iter().map(|key| Ok(self.path(key))).collect();
+            let mut results = self.client.delete_stream(stream::iter(paths).boxed());
+            while let Some(result) = results.next().await {
+                match result.map_err(|error| convert_error(first, &error)) {
+                    Err(error) if error.kind != StoreErrorKind::NotFound => return Err(error),
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Listing> {
+        Box::pin(async move {
+            let found = self.client.list_with_delimiter(Some(&self.path(folder))).await;
+            let found = found.map_err(|error| convert_error(folder, &error))?;
+            let name = |path: &Path| path.filename().unwrap_or_default().to_owned();
+            Ok(Listing {
+                objects: found.objects.iter().map(|it| (name(&it.location), it.size)).collect(),
+                folders: found.common_prefixes.iter().map(name).collect(),
+            })
+        })
+    }
+
+    fn write_interval(&self) -> Duration {
+        match self.bucket.provider {
+            Provider::Google => Duration::from_secs(1),
+            Provider::S3 | Provider::Azure => Duration::ZERO,
+        }
+    }
+}
+
+fn version(tag: Option<String>, generation: Option<String>) -> Version {
+    Version { tag: tag.unwrap_or_default().into(), generation }
+}
+
+fn convert_error(key: &str, error: &object_store::Error) -> StoreError {
+    use object_store::Error as Library;
+    let text = error.to_string();
+    let code = error_code(&text);
+    if matches!(code, Some("NoSuchBucket" | "ContainerNotFound")) {
+        let reason = "the bucket does not exist; create it, or correct the URL";
+        return StoreError::new(StoreErrorKind::Unavailable, key, reason);
+    }
+    match error {
+        Library::NotFound { .. } => return StoreError::not_found(key),
+        Library::AlreadyExists { .. } | Library::Precondition { .. } => {
+            return StoreError::conflict(key);
+        }
+        _ => {}
+    }
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    if let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<TransportError>()) {
+        return StoreError::new(StoreErrorKind::Unavailable, key, cause.to_string());
+    }
+    let status = status(&text);
+    let mut reason = match status {
+        Some(status) => format!("the store responded with status {status}"),
+        None => "the store's response is not a valid result".to_owned(),
+    };
+    if let Some(code) = code {
+        reason += &format!(" ({code})");
+    }
+    if matches!(status, Some(401 | 403)) || matches!(code, Some("ExpiredToken" | "InvalidToken")) {
+        reason += "; check the credentials and their permissions";
+        return StoreError::new(StoreErrorKind::Denied, key, reason);
+    }
+    if status == Some(301) || text.contains("redirect") {
+        reason += "; set the bucket's region with ?region=NAME in the URL";
+    }
+    StoreError::new(StoreErrorKind::Unavailable, key, reason)
+}
+
+/// The library keeps the status in a private type, so it is taken from the message.
+fn status(message: &str) -> Option<u16> {
+    message.split_once("status code: ")?.1.get(..3)?.parse().ok()
+}
+
+/// The name of the error in the XML of a response, such as `SlowDown`.
+fn error_code(message: &str) -> Option<&str> {
+    let code = message.split_once("<Code>")?.1.split_once("</Code>")?.0;
+    (code.len() <= 64 && code.bytes().all(|it| it.is_ascii_alphabetic())).then_some(code)
+}

@@ -1,0 +1,112 @@
+//! Counts the requests to a store, for metrics.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::contract::{Condition, Listing, Store, StoreFuture, Version};
+use crate::error::{StoreError, StoreErrorKind};
+
+/// The totals of one kind of request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    pub requests: u64,
+    /// Requests without a definite result. A missing object or a failed condition is not counted.
+    pub errors: u64,
+    /// The content that successful requests have transferred.
+    pub bytes: u64,
+}
+
+/// The totals since the store was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreCounts {
+    pub get: RequestCounts,
+    pub put: RequestCounts,
+    pub delete: RequestCounts,
+    pub list: RequestCounts,
+}
+
+/// A store that counts its requests.
+#[derive(Debug)]
+pub struct CountedStore {
+    inner: Arc<dyn Store>,
+    counts: Mutex<StoreCounts>,
+}
+
+impl CountedStore {
+    #[must_use]
+    pub fn new(inner: Arc<dyn Store>) -> Self {
+        Self { inner, counts: Mutex::default() }
+    }
+
+    #[must_use]
+    pub fn counts(&self) -> StoreCounts {
+        *self.counts.lock()
+    }
+}
+
+impl RequestCounts {
+    fn add(&mut self, transferred: Result<usize, &StoreError>) {
+        self.requests += 1;
+        match transferred.map_err(|error| error.kind) {
+            Ok(bytes) => self.bytes += bytes as u64,
+            Err(StoreErrorKind::NotFound | StoreErrorKind::Conflict) => {}
+            Err(StoreErrorKind::Denied | StoreErrorKind::Unavailable) => self.errors += 1,
+        }
+    }
+}
+
+impl Store for CountedStore {
+    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
+        Box::pin(async move {
+            let result = self.inner.get(key).await;
+            self.counts.lock().get.add(result.as_ref().map(|(bytes, _)| bytes.len()));
+            result
+        })
+    }
+
+    fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        Box::pin(async move {
+            let result = self.inner.get_range(key, range).await;
+            self.counts.lock().get.add(result.as_ref().map(Bytes::len));
+            result
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+        condition: Condition,
+    ) -> StoreFuture<'a, Version> {
+        Box::pin(async move {
+            let bytes = parts.iter().map(Bytes::len).sum();
+            let result = self.inner.put(key, parts, condition).await;
+            self.counts.lock().put.add(result.as_ref().map(|_| bytes));
+            result
+        })
+    }
+
+    fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            let result = self.inner.delete(keys).await;
+            self.counts.lock().delete.add(result.as_ref().map(|()| 0));
+            result
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Listing> {
+        Box::pin(async move {
+            let result = self.inner.list(folder).await;
+            self.counts.lock().list.add(result.as_ref().map(|_| 0));
+            result
+        })
+    }
+
+    fn write_interval(&self) -> Duration {
+        self.inner.write_interval()
+    }
+}

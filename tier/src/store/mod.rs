@@ -1,0 +1,16 @@
+//! Object stores behind one small trait.
+
+mod cloud;
+mod contract;
+mod counted;
+mod directory;
+mod location;
+mod memory;
+mod open;
+mod transport;
+
+pub use contract::{Condition, Listing, Store, StoreFuture, Version};
+pub use counted::{CountedStore, RequestCounts, StoreCounts};
+pub use location::{Credentials, StoreUrl};
+pub use memory::{Fault, MemoryStore, Operation};
+pub use open::{open, probe};

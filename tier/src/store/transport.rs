@@ -1,0 +1,107 @@
+//! Sends the requests of `object_store` with the HTTP client and TLS configuration that the rest of
+//! Milena uses.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use http_body_util::BodyExt as _;
+use milena_auth::tls::{ClientTls, client_config, no_trust_client_config};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit of a request without a body. A read is at most a few MiB.
+const BASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// An upload that is slower than this times out.
+const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 256 << 10;
+/// S3 closes idle connections after 20 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A failure below HTTP. Its text contains no URL, because a query can hold a signature.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct TransportError(String);
+
+/// Creates its clients on first use, so that plain HTTP works without a system truststore.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Transport {
+    plain: Arc<OnceLock<Result<reqwest::Client, String>>>,
+    secure: Arc<OnceLock<Result<reqwest::Client, String>>>,
+}
+
+impl Transport {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let unusable = |reason| HttpError::new(HttpErrorKind::Unknown, TransportError(reason));
+        let (head, body) = request.into_parts();
+        let is_secure = head.uri.scheme_str() == Some("https");
+        let slot = if is_secure { &self.secure } else { &self.plain };
+        let client = slot.get_or_init(|| build_client(is_secure)).clone().map_err(unusable)?;
+        let url = head.uri.to_string().parse().map_err(|_| unusable("invalid URL".to_owned()))?;
+        let upload =
+            Duration::from_secs(body.content_length() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
+        let mut request = reqwest::Request::new(head.method, url);
+        *request.headers_mut() = head.headers;
+        *request.timeout_mut() = Some(BASE_TIMEOUT + upload);
+        *request.body_mut() = Some(reqwest::Body::wrap(body));
+        let response = client.execute(request).await.map_err(convert_error)?;
+        let response = http::Response::<reqwest::Body>::from(response);
+        Ok(response.map(|body| HttpResponseBody::new(body.map_err(convert_error))))
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for Transport {
+    fn call<'this, 'future>(
+        &'this self,
+        request: HttpRequest,
+    ) -> Pin<Box<dyn Future<Output = Result<HttpResponse, HttpError>> + Send + 'future>>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        Box::pin(self.send(request))
+    }
+}
+
+fn build_client(is_secure: bool) -> Result<reqwest::Client, String> {
+    let tls = match is_secure {
+        true => client_config(&ClientTls::default()).map(Arc::unwrap_or_clone),
+        false => no_trust_client_config(),
+    };
+    let builder = reqwest::Client::builder()
+        .tls_backend_preconfigured(tls.map_err(|error| error.to_string())?)
+        .user_agent(concat!("milena/", env!("CARGO_PKG_VERSION")))
+        .redirect(reqwest::redirect::Policy::none())
+        .no_gzip()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_idle_timeout(IDLE_TIMEOUT);
+    // Plain HTTP is for stores and credential services nearby, which a proxy cannot reach.
+    let builder = if is_secure { builder } else { builder.no_proxy() };
+    builder.build().map_err(|error| error.to_string())
+}
+
+fn convert_error(error: reqwest::Error) -> HttpError {
+    let kind = match (error.is_connect(), error.is_timeout()) {
+        (true, _) => HttpErrorKind::Connect,
+        (false, true) => HttpErrorKind::Timeout,
+        (false, false) => HttpErrorKind::Interrupted,
+    };
+    let host = error.url().map(|url| url.origin().ascii_serialization());
+    let error = error.without_url();
+    let mut cause: &dyn Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    let host = host.as_deref().unwrap_or("the store");
+    HttpError::new(kind, TransportError(format!("the request to {host} failed: {cause}")))
+}

@@ -1,0 +1,8 @@
+//! Tests of the writer, the reader and the stores together.
+
+mod backup;
+mod fixture;
+mod reads;
+mod simulation;
+mod stores;
+mod writes;

@@ -1,0 +1,89 @@
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+
+use super::fixture::{PARTITION, append, claim, content, read_all};
+use crate::backup::purge_topic;
+use crate::error::StoreErrorKind;
+use crate::read::TierReader;
+use crate::store::{self, Condition, Credentials, Fault, MemoryStore, Store, StoreUrl};
+
+fn open_directory(path: &std::path::Path) -> Arc<dyn Store> {
+    let url = StoreUrl::parse(&format!("file://{}", path.display())).unwrap();
+    store::open(&url, &Credentials::default()).unwrap()
+}
+
+#[tokio::test]
+async fn a_directory_holds_a_partition_and_is_empty_after_its_purge() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open_directory(root.path());
+    store::probe(&*store, "1").await.unwrap();
+    let mut writer = claim(store.clone(), 0).await.unwrap();
+    append(&mut writer, content(0..5, 10)).await.unwrap();
+    let read = read_all(&TierReader::new(store.clone(), 1 << 20), writer.manifest()).await;
+    assert_eq!(read.unwrap(), content(0..5, 10).records.concat());
+    assert_eq!(purge_topic(&*store, PARTITION.topic_id).await, Ok(2));
+    assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn one_of_eight_racing_writers_replaces_a_file() {
+    let root = tempfile::tempdir().unwrap();
+    let stores: Vec<_> = (0..8).map(|_| open_directory(root.path())).collect();
+    let mut condition = Condition::Absent;
+    for round in 0..5 {
+        let puts = stores.iter().enumerate().map(|(writer, store)| {
+            store.put("a/b", vec![Bytes::from(format!("{round} {writer}"))], condition.clone())
+        });
+        let mut winners: Vec<_> =
+            futures_util::future::join_all(puts).await.into_iter().flatten().collect();
+        assert_eq!(winners.len(), 1, "round {round}");
+        condition = Condition::Unchanged(winners.remove(0));
+    }
+}
+
+#[tokio::test]
+async fn a_missing_root_is_an_outage_and_not_an_empty_store() {
+    let root = tempfile::tempdir().unwrap();
+    let error = open_directory(&root.path().join("unmounted")).get("a").await.unwrap_err();
+    assert_eq!(error.kind, StoreErrorKind::Unavailable, "{error}");
+}
+
+#[tokio::test]
+async fn the_probe_rejects_a_store_that_ignores_conditions() {
+    let store = MemoryStore::default();
+    store.inject(|_, _| Some(Fault::IgnoreCondition));
+    let error = store::probe(&store, "1").await.unwrap_err();
+    assert!(error.to_string().contains("ignores If-None-Match"), "{error}");
+    assert!(store.objects().is_empty());
+}
+
+/// S3 repeats the signed request, with its session token, when it rejects a signature.
+#[tokio::test]
+async fn an_error_has_the_status_and_code_but_nothing_else_of_the_response() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let body = "<Error><Code>SignatureDoesNotMatch</Code><Token>hunter2</Token></Error>";
+        let head = format!(
+            "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: {}",
+            body.len()
+        );
+        while let Ok((mut stream, _)) = listener.accept().await {
+            assert!(stream.read(&mut [0; 8192]).await.unwrap() > 0);
+            stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        }
+    });
+    let keys = Credentials { key_id: Some("account".into()), secret: Some("hunter22".into()) };
+    for scheme in ["s3", "az"] {
+        let url = StoreUrl::parse(&format!("{scheme}://logs/prefix?endpoint={endpoint}")).unwrap();
+        let error = store::open(&url, &keys).unwrap().get("a/b").await.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "a/b: the store responded with status 403 (SignatureDoesNotMatch); check the \
+             credentials and their permissions"
+        );
+    }
+}

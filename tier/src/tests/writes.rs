@@ -1,0 +1,84 @@
+use bytes::Bytes;
+use milena_cluster::tier::Change;
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::crc32c;
+
+use super::fixture::{PARTITION, append, claim, claimed, content};
+use crate::error::TierError;
+use crate::layout::manifest_key;
+use crate::manifests::load_manifest;
+use crate::store::{Fault, Operation};
+
+#[tokio::test]
+async fn a_commit_whose_response_is_lost_succeeds_once() {
+    let (store, mut writer) = claimed().await;
+    store.inject(|operation, key| {
+        (operation == Operation::Put && key.ends_with("manifest")).then_some(Fault::LostResponse)
+    });
+    append(&mut writer, content(0..5, 10)).await.unwrap();
+    assert_eq!((writer.manifest().sequence, writer.manifest().objects.len()), (2, 1));
+}
+
+#[tokio::test]
+async fn a_fenced_writer_commits_nothing_and_deletes_its_upload() {
+    let (store, mut old) = claimed().await;
+    claim(store.clone(), 1).await.unwrap();
+    assert!(append(&mut old, content(0..5, 10)).await.unwrap_err().is_fenced());
+    old.sweep().await.unwrap();
+    assert_eq!(store.objects().into_keys().collect::<Vec<_>>(), [manifest_key(PARTITION)]);
+}
+
+#[tokio::test]
+async fn a_lost_manifest_is_not_replaced_by_an_empty_one() {
+    let (store, mut writer) = claimed().await;
+    append(&mut writer, content(0..5, 10)).await.unwrap();
+    store.overwrite(&manifest_key(PARTITION), None);
+    for error in [
+        append(&mut writer, content(5..6, 10)).await.unwrap_err(),
+        claim(store.clone(), 1).await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("manifest is damaged: it has been deleted"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_manifest_of_a_later_release_is_left_alone() {
+    let (store, _) = claimed().await;
+    let key = manifest_key(PARTITION);
+    let mut bytes = b"MLTM\0\x02later".to_vec();
+    bytes.extend(crc32c(&bytes).to_be_bytes());
+    store.overwrite(&key, Some(bytes.into()));
+    assert_eq!(claim(store, 1).await.unwrap_err(), TierError::NewerFormat { key, version: 2 });
+}
+
+#[tokio::test]
+async fn damaged_or_misplaced_batches_are_not_uploaded() {
+    let (store, mut writer) = claimed().await;
+    let mut zeroed = content(0..2, 10);
+    zeroed.records[1] = Bytes::from(vec![0; 100]);
+    let mut reversed = content(0..2, 10);
+    reversed.records.reverse();
+    let mut beyond = content(0..2, 10);
+    beyond.end_offset = Offset(1);
+    for bad in [zeroed, reversed, beyond] {
+        assert!(matches!(writer.upload(bad).await, Err(TierError::BadRecords(_))));
+    }
+    assert_eq!(store.objects().len(), 1);
+}
+
+#[tokio::test]
+async fn old_entries_move_to_pages_and_expire_with_them() {
+    let (store, mut writer) = claimed().await;
+    for offset in 0..20 {
+        append(&mut writer, content(offset..offset + 1, 10)).await.unwrap();
+    }
+    let earlier = (**writer.manifest()).clone();
+    assert!(earlier.unpaged_objects().len() < 4, "{earlier:?}");
+    writer.commit(&Change::Expire { log_start: Offset(7) }).await.unwrap();
+    writer.delete_removed().await.unwrap();
+    for known in [None, Some(&earlier)] {
+        let loaded = load_manifest(&*store, PARTITION, known).await.unwrap().unwrap();
+        assert_eq!(loaded, **writer.manifest());
+    }
+    assert_eq!(store.objects().len(), 1 + writer.manifest().listed_ids().count());
+}

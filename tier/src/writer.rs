@@ -1,0 +1,251 @@
+//! The leader's side of a partition in the bucket: uploads, commits and deletions.
+//!
+//! Every method can be cancelled or fail at any point, and can then be called again. An object is
+//! deleted only after a manifest has been seen that rules out its return.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_cluster::tier::{
+    Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
+};
+use tokio::time::Instant;
+
+use crate::error::{StoreError, StoreErrorKind, TierError};
+use crate::format::object::ObjectContent;
+use crate::format::{manifest, object};
+use crate::layout;
+use crate::manifests::load_versioned;
+use crate::store::{Condition, Store};
+
+/// The entries in a page. A manifest holds at most twice as many, in 60 KiB.
+const PAGE_ENTRIES: usize = if cfg!(test) { 2 } else { 512 };
+/// How often one call writes the manifest before it gives up.
+const MAX_COMMIT_TRIES: usize = 3;
+/// Larger objects are checksummed on a blocking thread.
+const INLINE_CHECKSUM_BYTES: usize = 1 << 20;
+
+/// The one writer of a partition's manifest.
+#[derive(Debug)]
+pub struct TierWriter {
+    store: Arc<dyn Store>,
+    writer: Writer,
+    manifest: Arc<Manifest>,
+    /// Holds while the stored manifest equals `manifest`.
+    condition: Condition,
+    /// Whether a write of the manifest has an unknown result, and may still take effect.
+    is_in_doubt: bool,
+    written_at: Option<Instant>,
+    upload_count: u64,
+    /// Objects whose upload has started, and that no manifest has listed yet.
+    uncommitted: BTreeSet<ObjectId>,
+    /// Objects that have left the manifest.
+    removed: Vec<ObjectId>,
+    /// Whether an earlier writer may have left objects behind.
+    has_predecessor: bool,
+}
+
+impl TierWriter {
+    /// Claims the partition's manifest, and creates it if there is none. From then on no earlier
+    /// writer can commit. `writer.id` must be random.
+    ///
+    /// # Errors
+    /// If a later leader has claimed it, a request fails, or the manifest is damaged or lost.
+    pub async fn claim(
+        store: Arc<dyn Store>,
+        partition: TierPartition,
+        topic: &str,
+        writer: Writer,
+    ) -> Result<Self, TierError> {
+        let mut this = Self {
+            store,
+            writer,
+            manifest: Arc::new(Manifest::empty(partition)),
+            condition: Condition::Absent,
+            is_in_doubt: false,
+            written_at: None,
+            upload_count: 0,
+            uncommitted: BTreeSet::new(),
+            removed: Vec::new(),
+            has_predecessor: false,
+        };
+        this.reload().await?;
+        // A new manifest would turn the objects of a lost one into garbage.
+        if this.manifest.sequence == 0 && !this.list_objects().await?.is_empty() {
+            this.reload().await?;
+            if this.manifest.sequence == 0 {
+                return Err(this.lost_manifest());
+            }
+        }
+        this.write(&Change::Claim { topic: topic.to_owned() }).await?;
+        this.has_predecessor = this.manifest.generation > 1;
+        Ok(this)
+    }
+
+    /// The newest manifest that is known to be stored. It can change in a call that fails.
+    #[must_use]
+    pub fn manifest(&self) -> &Arc<Manifest> {
+        &self.manifest
+    }
+
+    /// Verifies and uploads records. They become part of the partition with [`Change::Append`] or
+    /// [`Change::Replace`]; a [`Self::sweep`] before that gives them up.
+    ///
+    /// # Errors
+    /// If the batches are damaged or outside the range, or the request fails.
+    pub async fn upload(&mut self, content: ObjectContent) -> Result<TierObject, TierError> {
+        let id = self.next_id();
+        let bytes: usize = content.records.iter().map(|run| run.len()).sum();
+        let (entry, parts) = if bytes <= INLINE_CHECKSUM_BYTES {
+            object::encode(id, content)?
+        } else {
+            let encoded = tokio::task::spawn_blocking(move || object::encode(id, content)).await;
+            encoded.map_err(|error| TierError::BadRecords(error.to_string()))??
+        };
+        self.uncommitted.insert(id);
+        self.store.put(&self.key(id), parts, Condition::Always).await?;
+        Ok(entry)
+    }
+
+    /// Commits a change. The objects that it removes stay until [`Self::delete_removed`].
+    ///
+    /// # Errors
+    /// [`TierError::Rejected`] if the writer is fenced or the change is outdated. After any other
+    /// error the change may still take effect.
+    pub async fn commit(&mut self, change: &Change) -> Result<(), TierError> {
+        self.write(change).await?;
+        // The change is committed, and a failure here only leaves the manifest longer.
+        let _ = self.spill().await;
+        Ok(())
+    }
+
+    /// Deletes the objects that commits have removed from the manifest, and returns their number.
+    /// A reader with an older manifest then fails, and must load the new one.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn delete_removed(&mut self) -> Result<usize, TierError> {
+        if self.removed.is_empty() {
+            return Ok(0);
+        }
+        self.delete(&self.removed).await?;
+        Ok(std::mem::take(&mut self.removed).len())
+    }
+
+    /// Whether a failed upload or an earlier writer may have left objects behind.
+    #[must_use]
+    pub fn needs_sweep(&self) -> bool {
+        self.has_predecessor || !self.uncommitted.is_empty()
+    }
+
+    /// Deletes every object that the manifest does not list, and returns their number. An upload
+    /// can take effect long after it has failed, so call this again from time to time.
+    ///
+    /// # Errors
+    /// If a request fails, or this call finds the writer fenced. It then still deletes garbage.
+    pub async fn sweep(&mut self) -> Result<usize, TierError> {
+        let generation = self.manifest.generation;
+        let mut ended = Ok(());
+        if self.uncommitted.iter().any(|id| id.generation == generation) {
+            ended = self.write(&Change::EndGeneration { generation }).await;
+        }
+        let garbage = self.manifest.garbage(self.list_objects().await?);
+        self.delete(&garbage).await?;
+        ended?;
+        self.uncommitted.clear();
+        self.has_predecessor = false;
+        Ok(garbage.len())
+    }
+
+    async fn write(&mut self, change: &Change) -> Result<(), TierError> {
+        let key = layout::manifest_key(self.manifest.partition);
+        let mut failure = StoreError::conflict(&key);
+        for tries in 0..=MAX_COMMIT_TRIES {
+            if self.is_in_doubt {
+                self.reload().await?;
+            }
+            let Some(next) = self.manifest.apply(self.writer, change)? else { return Ok(()) };
+            if tries == MAX_COMMIT_TRIES {
+                break;
+            }
+            let interval = self.store.write_interval();
+            if let Some(written_at) = self.written_at.filter(|_| !interval.is_zero()) {
+                tokio::time::sleep_until(written_at + interval).await;
+            }
+            self.is_in_doubt = true;
+            let parts = vec![manifest::encode(&next)];
+            let result = self.store.put(&key, parts, self.condition.clone()).await;
+            self.written_at = Some(Instant::now());
+            match result {
+                Ok(version) => {
+                    self.is_in_doubt = false;
+                    self.adopt(next, Condition::Unchanged(version));
+                    return Ok(());
+                }
+                Err(error) if error.kind == StoreErrorKind::Denied => return Err(error.into()),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure.into())
+    }
+
+    async fn reload(&mut self) -> Result<(), TierError> {
+        let known = Arc::clone(&self.manifest);
+        match load_versioned(&*self.store, known.partition, Some(&known)).await? {
+            Some((found, _)) if found.sequence < known.sequence => {
+                let key = layout::manifest_key(known.partition);
+                return Err(TierError::damaged(&key, "an older version has replaced it"));
+            }
+            Some((found, version)) => self.adopt(found, Condition::Unchanged(version)),
+            None if known.sequence == 0 => {}
+            None => return Err(self.lost_manifest()),
+        }
+        Ok(())
+    }
+
+    fn adopt(&mut self, next: Manifest, condition: Condition) {
+        let listed: BTreeSet<ObjectId> = next.listed_ids().collect();
+        self.removed.extend(self.manifest.listed_ids().filter(|id| !listed.contains(id)));
+        self.uncommitted.retain(|id| !listed.contains(id));
+        (self.manifest, self.condition) = (Arc::new(next), condition);
+    }
+
+    /// Moves old entries to pages, so that the size of a commit is bounded.
+    async fn spill(&mut self) -> Result<(), TierError> {
+        while self.manifest.unpaged_objects().len() >= 2 * PAGE_ENTRIES {
+            let id = self.next_id();
+            let entries = &self.manifest.unpaged_objects()[..PAGE_ENTRIES];
+            let page = ManifestPage { id, end_offset: entries[PAGE_ENTRIES - 1].end_offset };
+            let parts = vec![manifest::encode_page(entries)];
+            self.uncommitted.insert(id);
+            self.store.put(&self.key(id), parts, Condition::Always).await?;
+            self.write(&Change::AddPage { page }).await?;
+        }
+        Ok(())
+    }
+
+    fn next_id(&mut self) -> ObjectId {
+        self.upload_count += 1;
+        let nonce = self.writer.id.wrapping_add(self.upload_count);
+        ObjectId { generation: self.manifest.generation, nonce }
+    }
+
+    fn key(&self, id: ObjectId) -> String {
+        layout::object_key(self.manifest.partition, id)
+    }
+
+    async fn list_objects(&self) -> Result<Vec<ObjectId>, TierError> {
+        let listing = self.store.list(&layout::partition_folder(self.manifest.partition)).await?;
+        Ok(listing.objects.iter().filter_map(|(name, _)| layout::parse_object_name(name)).collect())
+    }
+
+    async fn delete(&self, ids: &[ObjectId]) -> Result<(), StoreError> {
+        let keys: Vec<String> = ids.iter().map(|id| self.key(*id)).collect();
+        if keys.is_empty() { Ok(()) } else { self.store.delete(&keys).await }
+    }
+
+    fn lost_manifest(&self) -> TierError {
+        let reason = "it has been deleted; put it back from the bucket's earlier versions";
+        TierError::damaged(&layout::manifest_key(self.manifest.partition), reason)
+    }
+}
