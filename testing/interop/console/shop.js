@@ -57,6 +57,7 @@ const PAGES = [
   "/cluster?view=brokers",
   "/cluster/disks",
   "/cluster/repairs",
+  "/cluster/balance",
   "/moves",
   "/nodes",
   "/nodes/2",

@@ -51,9 +51,13 @@ impl AuditedNode {
 
     /// Starts another node of this cluster.
     pub fn grow(&self) -> Self {
+        self.grow_with(&[], Stdio::inherit())
+    }
+
+    pub fn grow_with(&self, settings: &[&str], log: Stdio) -> Self {
         let mut command = Command::new(milena());
-        command.env("MILENA_JOIN", &self.process.address);
-        Self::launch(command, tempfile::tempdir().unwrap(), &[])
+        command.env("MILENA_JOIN", &self.process.address).stderr(log);
+        Self::launch(command, tempfile::tempdir().unwrap(), settings)
     }
 
     pub fn restart(self) -> Self {

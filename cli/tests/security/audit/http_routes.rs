@@ -17,7 +17,7 @@ const CONSOLE_ROUTES: &str = include_str!("../../../../http/src/console/mod.rs")
 /// The fields of most forms.
 const FORM: &str = "name=classified&partitions=&replicas=&value=1000&count=3&partition=0&key=k\
                     &topic=classified&to=EARLIEST&confirmed=yes&id=classified-0&node=&rate=1000\
-                    &nodes=1&number=0";
+                    &nodes=1&number=0&command=start";
 
 /// The method and the path template of each route.
 fn routes(node: &AuditedNode) -> Vec<(String, String)> {

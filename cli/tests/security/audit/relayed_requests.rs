@@ -80,16 +80,22 @@ fn changes_on_another_broker_need_the_permission_and_name_the_caller() {
 
 #[test]
 fn a_deletion_that_the_coordinator_does_not_confirm_is_audited() {
-    let nodes = two_nodes();
-    allow(&nodes, "DELETE", "GROUP", "g");
-    let [coordinator, other] = nodes;
-    // The audit log must outlive the coordinator.
-    coordinator.until_event(&json!({"event": "changed"}));
-    coordinator.run("topic move audit --to 2");
-    let replicas = format!("{}/topics/audit/partitions/0/replicas/1", other.base);
-    until("the move is known", || other.call(ADMIN, "GET", &replicas, "").status == 404);
+    let settings = ["offsets.topic.replication.factor=1"];
+    let coordinator = AuditedNode::start(&settings);
+    coordinator.create("open");
+    let reset = json!({"topic_name": "open", "to": {"type": "EARLIEST"}});
+    coordinator.administer("/consumer-groups/g/offsets:alter", &reset);
+    coordinator.allow("alice", "DELETE", "GROUP", "g");
+    // The audit topic is unavailable without the first node.
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let other = coordinator.grow_with(&settings, log.reopen().unwrap().into());
+    other.until_acl("alice", "DELETE", "g");
+    other.run("cluster loggers set root=info --broker 2");
     coordinator.process.kill();
-    let response = other.call("alice", "DELETE", &format!("{}/consumer-groups/g", other.base), "");
-    assert!(response.status >= 500, "{}: {}", response.status, response.body);
-    other.until_event(&json!({"principal": "User:alice", "change": "possibly deleted"}));
+    let response = other.call("alice", "POST", "/console/groups/g/delete", "");
+    assert_eq!(response.status, 503, "{}", response.body);
+    let is_attempt = |line: &str| line.contains("User:alice") && line.contains("possibly deleted");
+    until("the audit event", || {
+        std::fs::read_to_string(log.path()).unwrap().lines().any(is_attempt)
+    });
 }
