@@ -1,8 +1,8 @@
-//! CPU time and memory of other processes, and CPU time of the machine.
+//! CPU time and memory of other processes.
 
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_getcpuclockid};
+use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 
 /// The resources that one or more processes have used so far.
@@ -36,21 +36,6 @@ impl ProcessUsage {
             })
         })?
     }
-}
-
-/// Returns the CPU seconds of the whole machine, including interrupts and kernel threads. Only the
-/// difference between two results has a meaning.
-pub fn machine_cpu_seconds() -> Option<f64> {
-    /// `USER_HZ`, which is the same on all supported architectures.
-    const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/stat").ok()?;
-    let now = Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?).as_secs_f64();
-    let cores = stat.lines().filter(|line| line.starts_with("cpu")).count().checked_sub(1)?;
-    let fields = stat.lines().next()?.split_whitespace().skip(1);
-    let ticks: Vec<f64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
-    // The kernel measures idle time, but only samples busy time.
-    let [_, _, _, idle, io_wait, _, _, stolen, ..] = ticks[..] else { return None };
-    Some(now * cores as f64 - (idle + io_wait + stolen) / TICKS_PER_SECOND)
 }
 
 /// Parses a line such as `VmRSS: 12 kB` of a file in `/proc`.

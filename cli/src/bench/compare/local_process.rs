@@ -1,8 +1,10 @@
-//! Information about local broker processes, from `/proc`.
+//! Information about this machine and its broker processes, from `/proc`.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
+
+use nix::time::ClockId;
 
 use crate::bench::usage::{ProcessUsage, bytes_field};
 
@@ -67,6 +69,21 @@ pub fn wait_until_idle(brokers: &[u32], limit: Duration) {
         // The kernel alone would start to write only after half a minute.
         sync.get_or_insert_with(|| std::thread::Builder::new().spawn(rustix::fs::sync));
     }
+}
+
+/// Returns the CPU seconds of the whole machine, including interrupts and kernel threads. Only the
+/// difference between two results has a meaning.
+pub fn machine_cpu_seconds() -> Option<f64> {
+    /// `USER_HZ`, which is the same on all supported architectures.
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string("/proc/stat").ok()?;
+    let now = Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?).as_secs_f64();
+    let cores = stat.lines().filter(|line| line.starts_with("cpu")).count().checked_sub(1)?;
+    let fields = stat.lines().next()?.split_whitespace().skip(1);
+    let ticks: Vec<f64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+    // The kernel measures idle time, but only samples busy time.
+    let [_, _, _, idle, io_wait, _, _, stolen, ..] = ticks[..] else { return None };
+    Some(now * cores as f64 - (idle + io_wait + stolen) / TICKS_PER_SECOND)
 }
 
 fn unwritten_bytes() -> Option<u64> {

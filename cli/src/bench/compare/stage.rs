@@ -17,7 +17,7 @@ use super::pipeline::{Backlog, Pipeline, PipelineOptions, PipelineTraffic, disk_
 use super::tool::{ToolProcess, ToolPrograms};
 use super::worker::{LoadWorker, StartingLine, WorkerResult};
 use super::{local_process, worker};
-use crate::bench::usage::{ProcessUsage, machine_cpu_seconds};
+use crate::bench::usage::ProcessUsage;
 use crate::connect::Connect;
 use crate::outage::await_controller;
 use crate::output::CliError;
@@ -391,7 +391,7 @@ impl Stage {
         let mut others = self.other_processes.clone();
         others.extend(tool.map(ToolProcess::pid));
         let brokers = cpu_seconds(&self.processes);
-        let machine = machine_cpu_seconds().zip(cpu_seconds(&others));
+        let machine = local_process::machine_cpu_seconds().zip(cpu_seconds(&others));
         CpuClocks { brokers, machine: brokers.and(machine).map(|(all, others)| all - others) }
     }
 }
