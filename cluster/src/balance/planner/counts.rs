@@ -12,15 +12,13 @@ const SAMPLE: usize = 64;
 /// Below this mean size, in bytes, sizes hardly influence the choice.
 const NEGLIGIBLE_BYTES: f64 = 1e6;
 
-pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) {
-    let means = Means {
-        count: layout.mean(|broker| layout.replica_count(broker) as f64),
-        bytes: layout.mean(|broker| layout.load(broker, Metric::Bytes)),
-    };
+/// Returns whether it has moved any replica.
+pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) -> bool {
+    let means = Means::of(layout);
     let gap = tolerance.count_gap(means.count);
     let mut brokers = layout.open.clone();
     // A broker that could not give may be able to after others have moved.
-    let mut has_moved = true;
+    let (mut has_moved, mut has_changed) = (true, false);
     while std::mem::take(&mut has_moved) {
         let mut is_stuck = vec![false; layout.brokers.len()];
         let mut has_failed = vec![is_stuck.clone(); layout.brokers.len()];
@@ -36,10 +34,19 @@ pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) {
             });
             has_moved |= !is_stuck[from];
         }
+        has_moved |= tolerance == Tolerance::Tight && means.give_via_another(layout, &brokers);
+        has_changed |= has_moved;
     }
+    has_changed
+}
+
+/// Records why the counts are uneven, if they are.
+pub(super) fn explain(layout: &mut Layout<'_>) {
+    let gap = Tolerance::Loose.count_gap(Means::of(layout).count);
+    let mut brokers = layout.open.clone();
+    brokers.sort_by_key(|broker| layout.replica_count(*broker));
     if let [fewest, .., most] = brokers[..]
-        && layout.replica_count(most) - layout.replica_count(fewest)
-            > Tolerance::Loose.count_gap(means.count)
+        && layout.replica_count(most) - layout.replica_count(fewest) > gap
     {
         layout.block_pair(GOAL, (most, fewest));
     }
@@ -52,6 +59,36 @@ struct Means {
 }
 
 impl Means {
+    fn of(layout: &Layout<'_>) -> Self {
+        Self {
+            count: layout.mean(|broker| layout.replica_count(broker) as f64),
+            bytes: layout.mean(|broker| layout.load(broker, Metric::Bytes)),
+        }
+    }
+
+    /// Closes a gap of two through a broker in between, where racks forbid the direct move.
+    fn give_via_another(&self, layout: &mut Layout<'_>, brokers: &[usize]) -> bool {
+        let may_give = |layout: &mut Layout<'_>, pair| !layout.sample(pair, GOAL, 1).is_empty();
+        for &via in brokers {
+            let others = |difference: isize| -> Vec<usize> {
+                let count = layout.replica_count(via).checked_add_signed(difference);
+                brokers
+                    .iter()
+                    .copied()
+                    .filter(|it| Some(layout.replica_count(*it)) == count)
+                    .collect()
+            };
+            let (sources, targets) = (others(1), others(-1));
+            if !sources.is_empty()
+                && let Some(to) = targets.into_iter().find(|to| may_give(layout, (via, *to)))
+                && let Some(from) = sources.into_iter().find(|from| may_give(layout, (*from, via)))
+            {
+                return self.give(layout, (via, to)) && self.give(layout, (from, via));
+            }
+        }
+        false
+    }
+
     /// Moves one replica, if any may move.
     fn give(&self, layout: &mut Layout<'_>, (from, to): (usize, usize)) -> bool {
         let sample = layout.sample((from, to), GOAL, SAMPLE);

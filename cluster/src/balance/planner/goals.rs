@@ -4,6 +4,9 @@ use super::layout::{Layout, Metric, Tolerance};
 use super::{counts, leaders, loads, safety};
 use crate::balance::model::{BalancePlan, ClusterModel};
 
+/// How often counts and loads take turns in one plan.
+const MAX_PASSES: usize = 4;
+
 /// Which goals a plan pursues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanScope {
@@ -37,10 +40,17 @@ fn balance(layout: &mut Layout<'_>, tolerance: Tolerance) {
     safety::spread_over_racks(layout);
     safety::relieve_full_disks(layout);
     counts::even_out(layout, tolerance);
-    loads::even_out(layout, Metric::Bytes, tolerance);
-    if layout.model.has_rates {
-        loads::even_out(layout, Metric::Rate, tolerance);
+    for _ in 0..MAX_PASSES {
+        loads::even_out(layout, Metric::Bytes, tolerance);
+        if layout.model.has_rates {
+            loads::even_out(layout, Metric::Rate, tolerance);
+        }
+        // An exchange may have made a move possible that racks or disks forbade.
+        if !counts::even_out(layout, tolerance) {
+            break;
+        }
     }
+    counts::explain(layout);
     // Last, because it chooses among the replicas that the other goals have placed.
     leaders::even_out(layout, tolerance);
 }

@@ -75,6 +75,9 @@ impl World {
         if bug == Some(PlantedBug::RebuildsAtOnce) {
             settings.insert("milena.balance.dead.broker.ms".to_owned(), "1000".to_owned());
         }
+        if bug == Some(PlantedBug::ForgetsRestarts) {
+            settings.insert("milena.balance.restart.wait.ms".to_owned(), "0".to_owned());
+        }
         let mut world = Self {
             rng: Rng::new(seed),
             bug,
@@ -227,9 +230,6 @@ impl World {
                 Controller::new(NodeId(0), self.settings.clone(), self.image().clone());
             self.watch = self.watch.clone().with_progress_of(BalanceWatch::default());
             *self.report.met.entry("controller replaced").or_default() += 1;
-        }
-        if self.bug == Some(PlantedBug::ForgetsRestarts) {
-            self.watch = BalanceWatch::default();
         }
         self.replicate();
         let (loads, now) = (self.loads(), self.now());
