@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -36,6 +37,8 @@ pub struct RegistrySettingError {
 /// those servers.
 pub struct RegistryClient {
     servers: Vec<(HttpUrl, HttpClient)>,
+    /// The server that is tried first. It changes when that server fails.
+    preferred: AtomicUsize,
     headers: HeaderMap,
 }
 
@@ -95,7 +98,7 @@ impl RegistryClient {
             let tls = security.and_then(Security::into_tls);
             servers.push((url, HttpClient::new(tls, TIMEOUT, MAX_RESPONSE_BYTES)));
         }
-        Ok(Some(Self { servers, headers }))
+        Ok(Some(Self { servers, preferred: AtomicUsize::new(0), headers }))
     }
 
     /// Requests a percent-encoded path, which may have a query, from the first server that
@@ -106,7 +109,9 @@ impl RegistryClient {
     pub async fn get(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         let (path, query) = path.split_once('?').map_or((path, None), |it| (it.0, Some(it.1)));
         let mut failure = String::new();
-        for (url, client) in &self.servers {
+        let (first, count) = (self.preferred.load(Ordering::Relaxed), self.servers.len());
+        for index in (first..count).chain(0..first) {
+            let (url, client) = &self.servers[index];
             let url = url.append_path(path).with_query(query);
             let mut request = HttpRequest::new(Method::GET, url);
             request.headers = self.headers.clone();
@@ -116,6 +121,7 @@ impl RegistryClient {
                 Ok(response) => failure = format!("it responds with status {}", response.status),
                 Err(error) => failure = error.to_string(),
             }
+            self.preferred.store((index + 1) % count, Ordering::Relaxed);
         }
         Err(failure)
     }
