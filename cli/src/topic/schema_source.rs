@@ -24,6 +24,9 @@ const PREFIX: &str = "schema.registry.";
 const UNPREFIXED: [&str; 2] = ["basic.auth.user.info", "bearer.auth.token"];
 /// How long one poll of `_schemas` waits.
 const POLL: Duration = Duration::from_millis(500);
+/// How long a fetch waits at the end of `_schemas`. The consumer fetches ahead, and the next read
+/// queues behind that fetch.
+const MAX_WAIT: Duration = Duration::from_millis(1);
 const PARTITION: PartitionIndex = PartitionIndex(0);
 
 /// Where a command reads schemas.
@@ -68,7 +71,7 @@ impl SchemaSource {
             });
         }
         let options =
-            ConsumerOptions { reset: Reset::Beginning, max_wait: POLL, ..Default::default() };
+            ConsumerOptions { reset: Reset::Beginning, max_wait: MAX_WAIT, ..Default::default() };
         let mut log = SchemaTopic { consumer: Consumer::new(&self.client, options), offsets: 0..0 };
         if let Some(schemas) = &self.current {
             let lookup = schemas.find(query, &mut log).await?;

@@ -93,8 +93,10 @@ class ValueGenerator:
                 message.paths.extend(random.sample(["a", "user.display_name", "b_c_d1"], depth % 3))
             case "Any" if depth < 4:
                 held = self.message(random.choice(self.held), depth + 1)
-                message.type_url = f"type.example/{held.DESCRIPTOR.full_name}"
-                message.value = held.SerializePartialToString()
+                # An empty value would keep that of another type when two messages merge.
+                if value := held.SerializePartialToString():
+                    message.type_url = f"type.example/{held.DESCRIPTOR.full_name}"
+                    message.value = value
             case "Any":
                 pass
             case _:
