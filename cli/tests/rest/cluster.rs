@@ -275,7 +275,7 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
     assert_eq!(each(&plan["moves"], "reason"), ["replica count"; 2], "{plan}");
     let page = call(node, "GET", "/console/cluster/balance", "").body;
     assert!(page.contains("Balance now") && page.contains("replica count"), "{page}");
-    let rejected = ask(node, "POST", "/balance", &Value::Null);
+    let rejected = ask(node, "PUT", "/balance", &json!({"is_running": true}));
     assert!(rejected.body.contains("milena.version=3"), "{}", rejected.body);
 
     let upgrade = ["cluster", "features", "upgrade", "milena.version=3", "-b", &node.address()];
@@ -284,10 +284,10 @@ fn the_balancer_is_inspected_and_commanded_over_http() {
         |method, path, body: Value| assert_eq!(ask(node, method, path, &body).status, 204);
     let replicas =
         |index: usize| get(node, "/balance")["brokers"][index]["now"]["replicas"].clone();
-    succeeds("PUT", "/topics/orders/pin", Value::Null);
+    succeeds("PUT", "/topics/orders/pin", json!({"is_pinned": true}));
     until("the topic is pinned", || get(node, "/balance")["planned_moves"] == 0);
-    succeeds("DELETE", "/topics/orders/pin", Value::Null);
-    succeeds("POST", "/balance", Value::Null);
+    succeeds("PUT", "/topics/orders/pin", json!({"is_pinned": false}));
+    succeeds("PUT", "/balance", json!({"is_running": true}));
     until("the cluster is balanced", || replicas(1) == 2);
     succeeds("PUT", "/brokers/2/drain", json!({}));
     until("the broker is empty", || replicas(1) == 0);

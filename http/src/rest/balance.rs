@@ -46,20 +46,24 @@ pub async fn show(request: ClusterRequest<ClusterPath>) -> Result<Json<BalanceRe
     Ok(Json(request.balance_report("/v3/clusters/{cluster_id}/balance").await?))
 }
 
-/// Balances the cluster once. The run continues after the response.
-#[utoipa::path(post, path = "/v3/clusters/{cluster_id}/balance", operation_id = "startBalance",
-    tag = "Reassignments", params(ClusterPath),
-    responses((status = 204, description = "Started."), Failure))]
-pub async fn start(request: ClusterRequest<ClusterPath>) -> Result<StatusCode, Failure> {
-    request.command_balancer(BalanceCommand::Start).await
+/// The wanted state of the balancer.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewBalanceState {
+    /// True balances the cluster once; false ends a run and cancels its moves.
+    is_running: bool,
 }
 
-/// Ends a run of the balancer, and cancels its moves.
-#[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/balance", operation_id = "stopBalance",
-    tag = "Reassignments", params(ClusterPath),
-    responses((status = 204, description = "Stopped."), Failure))]
-pub async fn stop(request: ClusterRequest<ClusterPath>) -> Result<StatusCode, Failure> {
-    request.command_balancer(BalanceCommand::Stop).await
+/// Starts or stops a run of the balancer. A run continues after the response.
+#[utoipa::path(put, path = "/v3/clusters/{cluster_id}/balance", operation_id = "alterBalance",
+    tag = "Reassignments", params(ClusterPath), request_body = NewBalanceState,
+    responses((status = 204, description = "Started or stopped."), Failure))]
+pub async fn alter(
+    request: ClusterRequest<ClusterPath>,
+    JsonBody(new): JsonBody<NewBalanceState>,
+) -> Result<StatusCode, Failure> {
+    let command = if new.is_running { BalanceCommand::Start } else { BalanceCommand::Stop };
+    request.command_balancer(command).await
 }
 
 /// The options of a drain.
@@ -93,20 +97,22 @@ pub async fn cancel_drain(request: ClusterRequest<BrokerPath>) -> Result<StatusC
     request.command_balancer(BalanceCommand::CancelDrain { broker: request.path.broker_id }).await
 }
 
-/// Keeps a topic's replicas and leaders where they are, unless their broker is drained.
-#[utoipa::path(put, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/pin",
-    operation_id = "pinTopic", tag = "Reassignments", params(TopicPath),
-    responses((status = 204, description = "Pinned."), Failure))]
-pub async fn pin(request: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure> {
-    let topic = request.path.topic_name.clone();
-    request.command_balancer(BalanceCommand::Pin { topic, is_pinned: true }).await
+/// Whether the balancer may move a topic.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewPin {
+    /// Whether its replicas and leaders stay where they are, unless their broker is drained.
+    is_pinned: bool,
 }
 
-/// Lets the balancer move a topic whose replicas were assigned by hand.
-#[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/pin",
-    operation_id = "unpinTopic", tag = "Reassignments", params(TopicPath),
-    responses((status = 204, description = "Unpinned."), Failure))]
-pub async fn unpin(request: ClusterRequest<TopicPath>) -> Result<StatusCode, Failure> {
+/// Keeps the balancer away from a topic, or stops doing so.
+#[utoipa::path(put, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/pin",
+    operation_id = "pinTopic", tag = "Reassignments", params(TopicPath), request_body = NewPin,
+    responses((status = 204, description = "Changed."), Failure))]
+pub async fn pin(
+    request: ClusterRequest<TopicPath>,
+    JsonBody(NewPin { is_pinned }): JsonBody<NewPin>,
+) -> Result<StatusCode, Failure> {
     let topic = request.path.topic_name.clone();
-    request.command_balancer(BalanceCommand::Pin { topic, is_pinned: false }).await
+    request.command_balancer(BalanceCommand::Pin { topic, is_pinned }).await
 }

@@ -87,6 +87,8 @@ fn body_of(template: &str) -> String {
         "configs:alter" | "broker-configs:alter" => {
             json!({"data": [{"name": setting, "value": "1000"}]})
         }
+        "balance" => json!({"is_running": true}),
+        "pin" => json!({"is_pinned": true}),
         "reassignment" => json!({"replicas": [1, 2]}),
         "records:batch" => json!({"entries": [{"id": "a"}]}),
         "offsets:alter" => json!({"topic_name": SECRET, "to": {"type": "LATEST"}}),

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use milena_admin::balance::{BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
 use milena_admin::format::duration::format_seconds;
+use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
 use super::header::{BALANCE, REASSIGNMENTS, cluster_page, node_link};
@@ -61,6 +62,7 @@ fn action(
 
 /// Sends a command to the balancer.
 pub async fn submit(context: HttpRequestContext, input: FormInput) -> PageResult {
+    context.check(ApiKey::IncrementalAlterConfigs, ALTER_CLUSTER)?;
     let subject = input.text("subject");
     let command = match (input.text("command"), subject.parse()) {
         ("start", _) => BalanceCommand::Start,
