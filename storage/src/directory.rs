@@ -144,7 +144,7 @@ impl LogDirectory {
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
         let mut has_lost_buffer = false;
-        replay::replay(&*disk, path, || {
+        let old_buffer = replay::replay(&*disk, path, || {
             has_lost_buffer = true;
             assume_power_loss(&*disk, path)
         })
@@ -210,6 +210,10 @@ impl LogDirectory {
         }
         if options.runs_threads {
             directory.start().map_err(at(path))?;
+            if let Some(file) = old_buffer {
+                // Without a thread, the file is closed here.
+                directory.threads.extend(std::thread::Builder::new().spawn(|| drop(file)));
+            }
         }
         Ok(directory)
     }

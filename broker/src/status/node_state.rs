@@ -152,7 +152,7 @@ fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usiz
 /// Returns the data directories, including those that could not be opened.
 fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
     let failures = broker.replicas.storage_failures();
-    let state = |path: &Path, space: Option<DiskSpace>| {
+    let state = |path: &Path, space: Option<DiskSpace>, buffered_bytes: usize| {
         let of = |scope| failures.iter().filter(move |failure| failure.scope == scope);
         LogDirectoryState {
             path: path.to_owned(),
@@ -160,12 +160,13 @@ fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
             offline_logs: of(FailureScope::Log).filter(|it| it.path.starts_with(path)).count(),
             total_bytes: space.map_or(0, |space| space.total_bytes),
             free_bytes: space.map_or(0, |space| space.usable_bytes),
+            buffered_bytes: buffered_bytes as u64,
         }
     };
     let open = broker.replicas.directories().iter();
     let unusable = broker.replicas.unusable_directories().iter();
-    open.map(|directory| state(directory.path(), directory.usage().space))
-        .chain(unusable.map(|failure| state(&failure.path, None)))
+    open.map(|it| state(it.path(), it.usage().space, it.buffered_bytes()))
+        .chain(unusable.map(|failure| state(&failure.path, None, 0)))
         .collect()
 }
 

@@ -185,6 +185,8 @@ pub struct LogDirectoryState {
     pub total_bytes: u64,
     /// The free space on the file system.
     pub free_bytes: u64,
+    /// The part of the write buffer that logs use.
+    pub buffered_bytes: u64,
 }
 
 /// Moves of replicas between the data directories.

@@ -16,12 +16,13 @@ use crate::environment::write_buffer::files as buffer;
 use crate::segment::SegmentFileKind;
 
 /// Copies and removes both. `report_loss` is called first if records of the buffer are lost; the
-/// journal is needed only after a power loss, when losses are assumed anyway.
+/// journal is needed only after a power loss, when losses are assumed anyway. Returns the
+/// buffer's unlinked file, which is slow to close.
 pub(super) fn replay(
     disk: &dyn Disk,
     root: &Path,
     report_loss: impl FnOnce() -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<Option<File>> {
     if journal::exists(root) {
         replay_journal(disk, root)?;
         journal::remove(disk, root)?;
@@ -37,9 +38,9 @@ pub(super) fn replay(
         if damaged + rejected > 0 {
             report_loss()?;
         }
-        buffer::remove(disk, root)?;
+        return buffer::unlink(disk, root);
     }
-    Ok(())
+    Ok(None)
 }
 
 fn replay_journal(disk: &dyn Disk, root: &Path) -> io::Result<()> {

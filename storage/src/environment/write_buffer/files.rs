@@ -53,10 +53,17 @@ pub(crate) fn exists(root: &Path) -> bool {
 }
 
 /// Removes the files durably.
-pub(crate) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+pub(super) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
     disk.remove_if_present(&root.join(TABLE))?;
     disk.remove_if_present(&root.join(CHUNKS))?;
     disk.sync_directory(root)
+}
+
+/// As [`remove`], but returns the large file still open. Freeing its pages takes a while, and
+/// happens when it is closed.
+pub(crate) fn unlink(disk: &dyn Disk, root: &Path) -> io::Result<Option<File>> {
+    let chunks = open_if_present(&root.join(CHUNKS))?;
+    remove(disk, root).map(|()| chunks)
 }
 
 /// Describes a slot that begins at `start` of the buffer and holds the bytes at `address`.
