@@ -17,6 +17,7 @@ pub mod history;
 pub mod offsets;
 pub mod reassignment;
 pub mod status;
+pub mod tier;
 pub mod transactions;
 pub mod users;
 pub mod voters;

@@ -46,11 +46,13 @@ pub enum StatusKind {
     Balance = 12,
     /// The sessions of the ZooKeeper service, if the broker leads it.
     ZooKeeper = 13,
+    /// The state of tiered storage.
+    Tier = 14,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -65,6 +67,7 @@ impl StatusKind {
         Self::Load,
         Self::Balance,
         Self::ZooKeeper,
+        Self::Tier,
     ];
 
     /// Returns the kind with this number.
@@ -94,6 +97,7 @@ impl StatusKind {
             Self::Client => Some("milena.client:"),
             Self::Ca => Some("milena.ca.status"),
             Self::Health
+            | Self::Tier
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

@@ -28,6 +28,7 @@ mod setting;
 mod shell_docs;
 mod stop_signals;
 mod table;
+mod tier;
 mod time;
 mod token;
 mod topic;
@@ -59,6 +60,8 @@ use crate::quota::QuotaCommand;
 use crate::secure_start::{FirstLogin, JoinTarget};
 use crate::shell_docs::{Completion, Man};
 use crate::stop_signals::StopSignals;
+use crate::tier::TierCommand;
+use crate::tier::restore::{self, Restore};
 use crate::token::TokenCommand;
 use crate::topic::TopicCommand;
 use crate::txn::TxnCommand;
@@ -189,6 +192,15 @@ Examples:
     /// Profiles that store a cluster's brokers and credentials: add, list, show, use, remove.
     #[command(subcommand)]
     Profile(ProfileCommand),
+    /// Tiered storage: upload lag and failures, verification of a bucket.
+    #[command(subcommand)]
+    Tier(TierCommand),
+    /// Prepare an empty node to start as a cluster that is restored from a bucket.
+    #[command(after_help = "\
+Examples:
+  milena restore s3://backups/prod --dry-run
+  milena restore s3://backups/prod --log-dir /data")]
+    Restore(Restore),
     /// Recovery of the metadata quorum after the loss of its majority.
     #[command(subcommand)]
     Quorum(QuorumCommand),
@@ -221,6 +233,8 @@ impl Command {
                 | Self::Debug(_)
                 | Self::Profile(_)
                 | Self::Quorum(_)
+                | Self::Restore(_)
+                | Self::Tier(TierCommand::Verify(_))
                 | Self::Log(_)
                 | Self::Completion(_)
                 | Self::Man(_)
@@ -344,6 +358,8 @@ fn main() -> ExitCode {
         Some(Command::Bench(command)) => return exit_code_of(bench::run(command, &mut out())),
         Some(Command::Log(command)) => return exit_code_of(log_dump::run(command, &mut out())),
         Some(Command::Profile(command)) => return exit_code_of(profile::run(command, &mut out())),
+        Some(Command::Tier(command)) => return exit_code_of(tier::run(command, &mut out())),
+        Some(Command::Restore(line)) => return exit_code_of(restore::run(&line, &mut out())),
         Some(Command::Quorum(command)) => return exit_code_of(quorum::run(command, &mut out())),
         Some(Command::Cluster(command)) => return exit_code_of(cluster::run(command, &mut out())),
     };

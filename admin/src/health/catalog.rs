@@ -49,6 +49,33 @@ pub(super) const REPAIRABLE_RANGES: FindingKind = FindingKind {
     command: Some("milena topic skip-damaged TOPIC --partition PARTITION"),
 };
 
+pub(super) const DAMAGED_OBJECTS: FindingKind = FindingKind {
+    id: "partitions with damaged objects",
+    one: "1 partition has a damaged or missing object in the bucket",
+    many: "partitions have damaged or missing objects in the bucket",
+    advice: "Consumers cannot read past these objects. Put them back from the bucket's earlier \
+             versions, or trim the partitions beyond them. Check the whole bucket for others.",
+    command: Some("milena tier verify URL"),
+};
+
+pub(super) const FAILING_UPLOADS: FindingKind = FindingKind {
+    id: "partitions whose uploads fail",
+    one: "1 partition is not being uploaded to the bucket",
+    many: "partitions are not being uploaded to the bucket",
+    advice: "Their new records are not backed up, and stay on the disks until the uploads \
+             succeed. Check the store and its credentials.",
+    command: Some("milena tier status"),
+};
+
+pub(super) const FAILING_BACKUP: FindingKind = FindingKind {
+    id: "failures to save the cluster in the bucket",
+    one: "1 task fails to keep the cluster's state in the bucket",
+    many: "tasks fail to keep the cluster's state in the bucket",
+    advice: "A restore would lack recent topics, settings or group offsets. Check the store and \
+             its credentials.",
+    command: Some("milena tier status"),
+};
+
 pub(super) const OFFLINE_DIRECTORIES: FindingKind = FindingKind {
     id: "offline data directories",
     one: "1 data directory is offline",

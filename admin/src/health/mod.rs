@@ -25,6 +25,7 @@ mod replica_losses;
 mod report;
 mod root_causes;
 mod survey;
+mod tier_check;
 mod unavailable;
 
 pub use cause::Cause;

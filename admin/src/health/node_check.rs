@@ -16,6 +16,7 @@ use super::observations::{HeldLetters, NodeObservations, SlowFollower};
 use super::offline_storage::OfflineStorageCheck;
 use super::replica_losses::ClusterLosses;
 use super::report::{BrokerReport, DirectoryReport};
+use super::tier_check::TierCheck;
 use super::unavailable::UnavailableBrokers;
 use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
@@ -47,6 +48,7 @@ pub(super) struct NodeCheck {
     damage: ClusterDamage,
     offline_storage: OfflineStorageCheck,
     losses: ClusterLosses,
+    tier: TierCheck,
     hung: Vec<String>,
     zookeeper_outages: Vec<String>,
     stalled: Vec<String>,
@@ -133,6 +135,7 @@ impl NodeCheck {
         }
         self.full_disks.extend(describe_full_disks(node, &report.directories));
         self.losses.add(node, &observed.replica_losses, may_see_topic);
+        self.tier.add(node, &observed.tier, &may_see_topic);
         for range in &observed.damaged_ranges {
             self.damage.add(node, range, may_see_topic(&range.topic));
         }
@@ -166,6 +169,8 @@ impl NodeCheck {
     pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
+        let (damaged_objects, [failing_uploads, failing_backup]) = self.tier.findings();
+        failures.push(damaged_objects);
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));
@@ -176,6 +181,8 @@ impl NodeCheck {
             losses: self.losses.findings(),
             warnings: vec![
                 Finding::new(&STALLED_NODES, self.stalled),
+                failing_uploads,
+                failing_backup,
                 Finding::new(&CLOCK_SKEW, skewed_clocks(self.clocks)),
                 Finding::new(&SLOW_FOLLOWERS, slow.collect()),
                 Finding::new(&CA_WARNINGS, self.ca_warnings.into_iter().collect()),

@@ -11,6 +11,7 @@ use super::replica_losses::ReplicaLosses;
 use crate::balance::BalanceAdvice;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
+use crate::tier::TierProblems;
 
 /// Problems that only a node itself can detect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,9 @@ pub struct NodeObservations {
     pub balance: BalanceAdvice,
     /// Why the node does not serve its ZooKeeper clients, if it does not.
     pub zookeeper_outage: Option<String>,
+    /// What is failing in tiered storage.
+    #[serde(skip_serializing_if = "TierProblems::is_empty")]
+    pub tier: TierProblems,
     /// The node's time when it responded, in milliseconds since the Unix epoch; 0 if not reported.
     pub wall_clock_ms: i64,
     /// How far that time was ahead of the requester's clock, in milliseconds.

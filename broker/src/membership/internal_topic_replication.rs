@@ -1,7 +1,7 @@
 //! Raises the replication factor of the brokers' own topics (coordinators, audit log, client
 //! metrics) as a cluster grows. In a cluster that starts with one node they have one replica, and
 //! all groups would be lost with that node. So a new node adds itself to each of their partitions
-//! that has too few replicas.
+//! that has too few replicas. The same goes for topics that were restored on too few brokers.
 //!
 //! It does so only once, because any later removal of a replica is deliberate.
 
@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use milena_cluster::configs::{SAFE_REPLICATION_FACTOR, broker_keys};
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage, ZOOKEEPER_TOPIC};
+use milena_cluster::request_limits::MAX_CHANGES;
+use milena_cluster::tier::missing_replicas;
 use milena_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsPartition, AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsTopic,
@@ -63,6 +65,10 @@ pub async fn replicate_internal_topics(broker: Arc<Broker>) {
     let copies =
         copies.map_or(SAFE_REPLICATION_FACTOR as i16, |it| i16::try_from(it).unwrap_or(i16::MAX));
     wanted.extend(named.iter().flatten().map(|topic| (topic.as_str(), copies)));
+    let image = broker.metadata.image_owned();
+    wanted.extend(missing_replicas(&image).filter_map(|(id, factor)| {
+        Some((image.topic_by_id(id)?.name().as_str(), i16::try_from(factor).ok()?))
+    }));
     let deadline = Instant::now() + TIMEOUT;
     let mut refused = ErrorCode::NONE;
     let mut quiet_checks = 0;
@@ -125,12 +131,15 @@ fn additions(
     if !image.broker(node).is_some_and(InternalTopic::may_be_on) {
         return Vec::new();
     }
+    // The others follow in the next request.
+    let mut room = MAX_CHANGES;
     let of_topic = |&(name, copies): &ReplicationTarget<'_>| {
         let partitions = image.topic(name)?.partitions().filter_map(|(index, partition)| {
             let replicas = Some(with_copy(index, partition, node, copies)?);
             Some(AlterPartitionReassignmentsPartition { partition_index: index, replicas })
         });
-        let partitions: Vec<_> = partitions.collect();
+        let partitions: Vec<_> = partitions.take(room).collect();
+        room -= partitions.len();
         let name = Text::from(name);
         (!partitions.is_empty()).then_some(AlterPartitionReassignmentsTopic { name, partitions })
     };

@@ -89,6 +89,8 @@ pub enum ServeError {
     Removed(RemovalNotice),
     /// It cannot take part in the metadata quorum.
     Quorum(membership::JoinError),
+    /// The plan of `milena restore` cannot be carried out, for this reason.
+    Restore(String),
     /// A signal handler could not be installed.
     System(io::Error),
 }
@@ -117,6 +119,7 @@ impl fmt::Display for ServeError {
             Self::Join(error @ JoinError::Storage(..)) => error.fmt(f),
             Self::Join(error) => write!(f, "cannot join the cluster: {error}"),
             Self::Ended(end) => end.fmt(f),
+            Self::Restore(reason) => write!(f, "cannot restore the cluster: {reason}"),
             Self::Removed(removed) => removed.fmt(f),
             Self::Quorum(error) => error.fmt(f),
             Self::System(error) => write!(f, "operating system error: {error}"),

@@ -22,6 +22,7 @@ use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use super::{audit_topic, client_metrics_export};
+use crate::backup;
 use crate::balancer;
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
@@ -127,7 +128,16 @@ impl Node {
             }
             secure::add_administrator(&broker, files).await;
         }
+        tokio::select! {
+            biased;
+            restored = backup::finish_restore(&broker) => restored.map_err(ServeError::Restore)?,
+            stopped = stop() => return stopped.map_err(ServeError::System),
+        }
         broker.readiness.declare();
+        if broker.tiering.store().is_some() {
+            tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
+            tasks.spawn("offsets backup", backup::keep_offsets_saved(broker.clone()));
+        }
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }

@@ -10,6 +10,7 @@ use milena_cluster::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 
+use super::tier_report::tier_problems;
 use crate::broker::Broker;
 
 /// Builds this node's report, waiting at most `transactions_timeout` for its coordinators.
@@ -52,6 +53,7 @@ pub(super) fn observations(broker: &Broker) -> NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
+        tier: tier_problems(broker),
         balance: broker.balancer.advice.lock().clone(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         ..broker.metrics.observed.current()

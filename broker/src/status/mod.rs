@@ -16,6 +16,7 @@ mod otlp_metrics;
 pub mod reports;
 mod sampler;
 pub mod share_lag;
+mod tier_report;
 pub mod visibility;
 mod zookeeper;
 

@@ -8,6 +8,7 @@ use serde_json::to_string;
 
 use super::balance::{balance_report, own_load};
 use super::health_report::{health_report, observations};
+use super::tier_report::tier_report;
 use crate::broker::Broker;
 use crate::ca::CaStatus;
 
@@ -40,6 +41,7 @@ pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option
             broker.config.secure.as_ref()?;
             to_string(&CaStatus::of(&broker.config.nodes.view()))
         }
+        StatusKind::Tier => to_string(&tier_report(broker)?),
         StatusKind::NodeHistory => to_string(&observed.history.of_node()),
         StatusKind::TopicHistory => to_string(&observed.rates.history(name)),
         StatusKind::ZooKeeper => to_string(&super::zookeeper::report(broker)?),

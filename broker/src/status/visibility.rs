@@ -9,6 +9,7 @@ use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
 use milena_admin::status::StatusKind;
+use milena_admin::tier::{TierProblems, TierReport};
 use milena_cluster::balance::BrokerLoad;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use serde::Serialize;
@@ -50,6 +51,11 @@ pub fn filter(
             load.replicas.retain(|topic, _| view.sees(AclResource::Topic(topic)));
         }),
         StatusKind::Balance => edit(&json, |report| hide_in_balance(view, report)),
+        StatusKind::Tier => edit(&json, |report: &mut TierReport| {
+            report.topics.retain(|topic, _| view.sees(AclResource::Topic(topic)));
+            report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
+            hide_in_tier_problems(view, &mut report.problems);
+        }),
         StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
         }),
@@ -103,7 +109,15 @@ pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails)
     });
 }
 
+fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems) {
+    for partitions in [&mut problems.uploads, &mut problems.damage] {
+        rename_keys(partitions, |partition| partition_name(view, partition));
+        partitions.values_mut().for_each(|message| *message = view.redact(message));
+    }
+}
+
 fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
+    hide_in_tier_problems(view, &mut problems.tier);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
     rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));
     rename_keys(&mut problems.held_letters, |group| view.name(AclResource::Group(group)));

@@ -12,6 +12,14 @@ use milena_storage::disk::create_data_directory;
 /// # Errors
 /// When the write fails; the old file is then kept.
 pub fn replace(path: &Path, text: &str) -> io::Result<()> {
+    replace_bytes(path, text.as_bytes())
+}
+
+/// As [`replace`], for content that is not text.
+///
+/// # Errors
+/// When the write fails; the old file is then kept.
+pub fn replace_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     create_data_directory(directory)?;
@@ -19,7 +27,7 @@ pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     // A file left by a crash may have been created by another program, with other permissions.
     remove(&temporary)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
+    file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
     File::open(directory)?.sync_all()

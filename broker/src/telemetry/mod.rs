@@ -1,5 +1,6 @@
 //! What a node reports about itself: log lines and metrics.
 
+pub mod backup;
 pub mod broker_loggers;
 pub mod client_metrics;
 pub mod damage;

@@ -4,6 +4,7 @@
 use milena_admin::health::NodeObservations;
 use parking_lot::Mutex;
 
+use super::backup::BackupBoard;
 use super::client_metrics::ClientMetrics;
 use super::damage::DamageBoard;
 use super::history::History;
@@ -23,6 +24,8 @@ pub struct Observed {
     /// Damaged logs.
     pub damage: DamageBoard,
     pub clients: ClientMetrics,
+    /// Failures to keep the cluster's own state in the bucket.
+    pub tier_backup: BackupBoard,
     ca_warnings: Mutex<Vec<String>>,
     sampled: Mutex<NodeObservations>,
 }

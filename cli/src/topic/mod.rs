@@ -18,6 +18,7 @@ mod position;
 mod produce;
 mod record_style;
 mod relocate;
+mod restore;
 mod schema_source;
 mod schemas;
 mod share_reader;
@@ -60,6 +61,9 @@ Examples:
     /// Delete topics with all their records.
     #[command(after_help = "Example:\n  milena topic delete orders --if-exists")]
     Delete(delete::Delete),
+    /// Bring back a deleted tiered topic with its uploaded records.
+    #[command(after_help = "Example:\n  milena topic restore orders")]
+    Restore(restore::Restore),
     /// Produce records, one per line of standard input.
     #[command(after_help = "\
 Examples:
@@ -104,6 +108,7 @@ pub fn run(command: TopicCommand, out: &mut impl Write) -> Result<(), CliError> 
         TopicCommand::Describe(arguments) => describe::run(&arguments, out),
         TopicCommand::Alter(arguments) => alter::run(&arguments, out),
         TopicCommand::Move(arguments) => relocate::run(&arguments, out),
+        TopicCommand::Restore(arguments) => restore::run(&arguments, out),
         TopicCommand::Delete(arguments) => delete::run(&arguments, out),
         TopicCommand::Produce(arguments) => produce::run(&arguments, out),
         TopicCommand::Consume(arguments) => consume::run(&arguments, out),

@@ -1,5 +1,6 @@
 //! Crashes, damaged files, failing disks and upgrades of real nodes.
 
+mod bucket_restore;
 mod crash;
 mod disk_full;
 mod failed_disks;

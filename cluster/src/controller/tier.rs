@@ -60,6 +60,14 @@ impl Controller {
         ControllerDecision { records, response: () }
     }
 
+    /// Sets or clears [`tier::controller_failure`].
+    #[must_use]
+    pub fn report_tier_failure(&self, failure: Option<String>) -> ControllerDecision<()> {
+        let has_changed = tier::controller_failure(&self.image) != failure.as_deref();
+        let record = has_changed.then(|| tier::failure_record(failure));
+        ControllerDecision { records: record.into_iter().collect(), response: () }
+    }
+
     /// Takes over an identity and records of [`tier::SavedMetadata`]. Users that the new cluster
     /// has already, such as its administrator, keep their passwords.
     #[must_use]

@@ -21,7 +21,9 @@ pub use lineage::{LocalLog, Reconciliation, reconcile, uploaded_end};
 pub use manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
 };
-pub(crate) use registry::replicas_record;
-pub use registry::{BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, incarnation, missing_replicas};
+pub use registry::{
+    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, incarnation, missing_replicas,
+};
+pub(crate) use registry::{failure_record, replicas_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;

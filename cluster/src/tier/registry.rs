@@ -6,6 +6,7 @@
 //! | key | value |
 //! |---|---|
 //! | `owner` | the [`BucketOwner`], as `incarnation:id` |
+//! | `failure` | why the active controller cannot do its work in the bucket |
 //! | `deleted.<topic id>` | a [`DeletedTopic`] whose objects still exist, as JSON |
 //! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
 
@@ -24,6 +25,7 @@ pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
 pub(super) const RESOURCE_TYPE: i8 = 120;
 pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = "owner";
+const FAILURE: &str = "failure";
 const REPLICAS: &str = "replicas.";
 /// The limit of a string in a metadata record.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -55,6 +57,17 @@ impl BucketOwner {
 #[must_use]
 pub fn incarnation(image: &MetadataImage) -> u32 {
     BucketOwner::of(image).map_or(0, |owner| owner.incarnation)
+}
+
+/// Why the active controller cannot do its work in the bucket. It is in the metadata because health
+/// checks reach only brokers.
+#[must_use]
+pub fn controller_failure(image: &MetadataImage) -> Option<&str> {
+    image.config_entry(RESOURCE_TYPE, "", FAILURE)
+}
+
+pub(crate) fn failure_record(failure: Option<String>) -> MetadataRecord {
+    entry(FAILURE.to_owned(), failure)
 }
 
 /// A deleted topic whose objects may still exist.

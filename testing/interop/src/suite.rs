@@ -76,6 +76,13 @@ pub const SUITES: &[InteropSuite] = &[
         run: client::groups,
     },
     InteropSuite {
+        name: "tier",
+        about: "tiered storage and restore with MinIO: outages, lost responses, a paused leader",
+        runs_on_kafka: false,
+        is_on_request: true,
+        run: super::bucket::run,
+    },
+    InteropSuite {
         name: "kcat",
         about: "kcat (librdkafka): every codec, kill -9",
         runs_on_kafka: false,

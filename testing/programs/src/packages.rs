@@ -59,6 +59,23 @@ pub fn python(place: &TestEnvironment) -> TaskResult<PathBuf> {
     Ok(python)
 }
 
+/// Installs the MinIO server from conda-forge, and returns its program.
+///
+/// # Errors
+/// When there is no `micromamba`, or the package cannot be fetched.
+pub fn minio(place: &TestEnvironment) -> TaskResult<PathBuf> {
+    const PACKAGE: &str = "minio-server=2025.01.20";
+    let directory = place.installed.join("minio");
+    let environment = directory.join("environment");
+    install_if_changed(place, &directory, PACKAGE.as_bytes(), || {
+        ExternalProgram::new("micromamba", LIMIT)
+            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", PACKAGE, "--prefix"])
+            .arg(&environment)
+            .run_for_stdout()
+    })?;
+    Ok(environment.join("bin/minio"))
+}
+
 /// Installs kcat from the distribution if it is missing.
 ///
 /// # Errors

@@ -11,4 +11,5 @@ pub mod partitions;
 mod replication;
 pub mod setting_field;
 pub mod settings;
+mod tier;
 pub mod trim;

@@ -10,6 +10,7 @@ use super::header::{TopicTab, topic_path};
 use super::lookup::find_topic;
 use super::replication::replication_factor;
 use super::setting_field::display_value;
+use super::tier::tier_card;
 use crate::console::fields::NameInPath;
 use crate::console::series::{
     SERIES_TIMEOUT, chart, latest, missing_note, throughput_chart, throughput_stat,
@@ -37,6 +38,7 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
     let target = ConfigTarget::Topic(name.clone());
     let (settings, history) =
         tokio::join!(context.describe(&target, None), context.topic_series(&name, SERIES_TIMEOUT));
+    let tier = tier_card(&context, &name).await;
     let path = topic_path(&name);
     let bytes = latest(&history, Metric::Size);
     let records = [("Produced", Metric::RecordsIn), ("Consumed", Metric::RecordsOut)];
@@ -58,6 +60,7 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
             @if context.may_see(AclResource::Cluster) {
                 (chart("Size", Unit::Bytes, &history, &[("Now", Metric::Size)]))
             }
+            (tier)
             // Users may see a topic without its settings.
             @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
         }))

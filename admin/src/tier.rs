@@ -1,0 +1,110 @@
+//! The state of tiered storage, as each broker reports it and summed over the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::status::{StatusKind, StatusQuery};
+
+/// Requests a broker's [`TierReport`]. A broker without a store has none.
+#[derive(Clone, Copy, Debug)]
+pub struct TierQuery;
+
+impl StatusQuery for TierQuery {
+    const KIND: StatusKind = StatusKind::Tier;
+    type Report = TierReport;
+}
+
+/// Tiered storage on one broker or, after [`TierReport::add`], on several.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TierReport {
+    /// The tiered partitions that the broker leads, by topic.
+    pub topics: BTreeMap<String, TieredTopic>,
+    /// The deleted topics that can still be restored, by id.
+    pub deleted_topics: BTreeMap<String, RestorableTopic>,
+    /// Since the broker started.
+    pub requests: StoreRequests,
+    pub problems: TierProblems,
+}
+
+/// The sum over some partitions of a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TieredTopic {
+    pub partitions: usize,
+    /// The size of the records in the bucket.
+    pub remote_bytes: u64,
+    /// The size of the records that are not uploaded yet.
+    pub pending_bytes: u64,
+    /// How long the oldest of those has waited.
+    pub lag_seconds: u64,
+}
+
+/// A deleted topic whose objects are still in the bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestorableTopic {
+    pub name: String,
+    /// The time until its objects are deleted.
+    pub remaining_seconds: u64,
+}
+
+/// Numbers of requests to the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoreRequests {
+    pub get: u64,
+    pub put: u64,
+    pub delete: u64,
+    pub list: u64,
+    /// Those of all kinds that have failed.
+    pub failed: u64,
+}
+
+/// What is failing in tiered storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TierProblems {
+    /// Why the cluster's metadata or group offsets cannot be saved, in sentences.
+    pub backup: BTreeSet<String>,
+    /// Why uploads fail or are late, by partition.
+    pub uploads: BTreeMap<String, String>,
+    /// The damaged or missing object that a read has last found, by partition.
+    pub damage: BTreeMap<String, String>,
+}
+
+impl TierProblems {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl TieredTopic {
+    /// Adds other partitions of the topic.
+    pub fn add(&mut self, other: &Self) {
+        self.partitions += other.partitions;
+        self.remote_bytes += other.remote_bytes;
+        self.pending_bytes += other.pending_bytes;
+        self.lag_seconds = self.lag_seconds.max(other.lag_seconds);
+    }
+}
+
+impl TierReport {
+    /// Adds the report of another broker.
+    pub fn add(&mut self, other: Self) {
+        for (name, topic) in other.topics {
+            self.topics.entry(name).or_default().add(&topic);
+        }
+        self.deleted_topics.extend(other.deleted_topics);
+        self.requests.get += other.requests.get;
+        self.requests.put += other.requests.put;
+        self.requests.delete += other.requests.delete;
+        self.requests.list += other.requests.list;
+        self.requests.failed += other.requests.failed;
+        self.problems.backup.extend(other.problems.backup);
+        self.problems.uploads.extend(other.problems.uploads);
+        self.problems.damage.extend(other.problems.damage);
+    }
+}

@@ -1,0 +1,131 @@
+//! The active controller's work in the bucket: it saves the metadata after each change, and deletes
+//! the objects of deleted topics.
+//!
+//! A topic is purged only after the bucket has metadata that says so. A controller that has lost
+//! the bucket to a restored cluster therefore deletes nothing that the new cluster needs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
+use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedCluster, SavedMetadata};
+use milena_protocol::ids::{Offset, Uuid};
+use milena_tier::TierError;
+use milena_tier::backup::{purge_topic, save_cluster};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::broker::Broker;
+use crate::system::entropy::new_uuid;
+use crate::telemetry::backup::BackupTask;
+
+/// The longest pause between two checks for changes.
+const MAX_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What this controller has last saved.
+struct Saved {
+    offset: Offset,
+    metadata: SavedMetadata,
+}
+
+/// Does this work whenever this node is the active controller.
+pub async fn keep_metadata_saved(broker: Arc<Broker>) {
+    let interval = upload_interval(&broker).min(MAX_INTERVAL);
+    let board = &broker.metrics.observed.tier_backup;
+    let purgeable = Mutex::new(Vec::new());
+    let saving = async {
+        let mut saved = None;
+        loop {
+            if broker.controllers.local.is_active() {
+                let result = save(&broker, &mut saved, &purgeable).await;
+                board.note(BackupTask::Metadata, result.err().map(|error| error.to_string()));
+                let failure =
+                    board.failure(BackupTask::Metadata).or(board.failure(BackupTask::Purge));
+                let failure = failure.map(|failure| format!("node {} {failure}", broker.node_id));
+                let local = &broker.controllers.local;
+                let _ =
+                    local.call(move |controller, _| controller.report_tier_failure(failure)).await;
+            } else {
+                saved = None;
+            }
+            sleep(interval).await;
+        }
+    };
+    // A large topic takes long to purge, which must not delay the next save.
+    let purging = async {
+        loop {
+            let result = purge(&broker, &purgeable).await;
+            board.note(BackupTask::Purge, result.err().map(|error| error.to_string()));
+            sleep(interval).await;
+        }
+    };
+    tokio::join!(saving, purging);
+}
+
+pub(super) fn upload_interval(broker: &Broker) -> Duration {
+    broker.resolver(&broker.metadata.image()).broker(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS)
+}
+
+async fn save(
+    broker: &Arc<Broker>,
+    saved: &mut Option<Saved>,
+    purgeable: &Mutex<Vec<Uuid>>,
+) -> Result<(), TierError> {
+    let controller = &broker.controllers.local;
+    // The controller's calls fail only when it stops being active.
+    let Ok(image) = controller.committed().await else { return Ok(()) };
+    if image.milena_version() < OWN_FORMATS_LEVEL {
+        return Ok(());
+    }
+    maintain(broker, Vec::new()).await;
+    let Ok(image) = controller.committed().await else { return Ok(()) };
+    let Some(owner) = BucketOwner::of(&image) else { return Ok(()) };
+    let offset = image.offset();
+    if saved.as_ref().is_some_and(|saved| saved.offset == offset) {
+        return Ok(());
+    }
+    let shared = Arc::clone(broker);
+    let reading = tokio::task::spawn_blocking(move || {
+        let purging = DeletedTopic::all(&image).filter(|deleted| deleted.is_purging);
+        let purging: Vec<Uuid> = purging.map(|deleted| deleted.topic.id).collect();
+        (SavedMetadata::of(&shared.resolver(&image)), purging)
+    });
+    let Ok((metadata, purging)) = reading.await else { return Ok(()) };
+    let cluster = SavedCluster {
+        owner,
+        cluster_id: broker.cluster_id.clone(),
+        metadata_offset: offset,
+        saved_at: broker.clock.now(),
+        metadata,
+    };
+    if saved.take().is_none_or(|saved| saved.metadata != cluster.metadata) {
+        save_cluster(&*broker.tiering.probed_store().await?, &cluster).await?;
+    }
+    *saved = Some(Saved { offset, metadata: cluster.metadata });
+    *purgeable.lock() = purging;
+    Ok(())
+}
+
+/// Purges topics, and forgets those in which a pass has found nothing.
+async fn purge(broker: &Broker, purgeable: &Mutex<Vec<Uuid>>) -> Result<(), TierError> {
+    let topic_ids = purgeable.lock().clone();
+    for topic_id in topic_ids {
+        if !broker.controllers.local.is_active() {
+            break;
+        }
+        match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await? {
+            0 => maintain(broker, vec![topic_id]).await,
+            objects => tracing::info!(%topic_id, objects, "deleted the objects of a deleted topic"),
+        }
+    }
+    Ok(())
+}
+
+async fn maintain(broker: &Broker, purged: Vec<Uuid>) {
+    let (local, fresh_id) = (&broker.controllers.local, new_uuid());
+    let call = local.call(move |controller, now| controller.maintain_tier(now, fresh_id, &purged));
+    if let Err(error) = call.await {
+        tracing::debug!(%error, "the controller has not maintained its record of the bucket");
+    }
+}

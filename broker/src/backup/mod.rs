@@ -1,0 +1,10 @@
+//! The cluster's own state in the bucket: saves the metadata and the group offsets, deletes the
+//! objects of deleted topics, and starts a restored cluster.
+
+mod metadata;
+mod offsets;
+mod restore;
+
+pub use metadata::keep_metadata_saved;
+pub use offsets::keep_offsets_saved;
+pub use restore::finish_restore;

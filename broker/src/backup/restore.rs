@@ -1,0 +1,160 @@
+//! Carries out the plan that `milena restore` has left in the data directory, before any client is
+//! served.
+//!
+//! Every step can be repeated, and the plan is deleted last, so a crash only delays the restore.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use milena_cluster::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
+use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
+use milena_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
+use tokio::time::{Instant, sleep};
+
+use super::offsets::{SavedHashes, save_changed};
+use crate::broker::{Broker, groups};
+use crate::system::private_file;
+
+/// The number of records, topics or offsets in one batch.
+const BATCH_SIZE: usize = 200;
+/// How long a coordinator may take to become available.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const OFFSET_COMMIT_VERSION: i16 = 8;
+
+/// Restores the cluster if there is a plan.
+///
+/// # Errors
+/// Why the node cannot serve, with the next step.
+pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
+    let path = broker.config.metadata_log_dir.join(RestorePlan::FILE_NAME);
+    let about_file = |error: std::io::Error| format!("{}: {error}", path.display());
+    let plan = match std::fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        read => RestorePlan::decode(&read.map_err(about_file)?.into()).map_err(describe)?,
+    };
+    let (owner, saved) = (plan.cluster.owner, plan.cluster.metadata);
+    check_node(broker, owner)?;
+    let store = broker.tiering.probed_store().await.map_err(describe)?;
+    if load_cluster(&*store).await.map_err(describe)?.is_none_or(|it| it.owner != owner) {
+        return Err("milena.tier.url is not the URL that `milena restore` was given, or a later \
+                    restore has taken over the bucket"
+            .to_owned());
+    }
+    let controller = &broker.controllers.local;
+    // The plan always has a record, that of the producer ids, and so sets the owner.
+    for records in saved.records.chunks(BATCH_SIZE) {
+        let records = records.to_vec();
+        let call = controller.call(move |controller, _| controller.restore_records(owner, records));
+        call.await.map_err(describe)?;
+    }
+    for topics in batches(&saved.topics) {
+        let call = controller.call(move |controller, _| controller.restore_topics(&topics));
+        call.await.map_err(describe)?.map_err(|error| error.message)?;
+    }
+    let end = controller.committed().await.map_err(describe)?.offset();
+    broker.metadata.until(|image| image.offset() >= end).await;
+    let by_group: Vec<_> = plan.offsets.chunk_by(|left, right| left.group == right.group).collect();
+    for of_group in by_group {
+        for offsets in of_group.chunks(BATCH_SIZE) {
+            commit_when_loaded(broker, offsets).await?;
+        }
+    }
+    let (mut hashes, deadline) = (SavedHashes::new(), Instant::now() + COORDINATOR_TIMEOUT);
+    while !save_changed(broker, &mut hashes).await.map_err(describe)? {
+        if Instant::now() > deadline {
+            return Err("the group coordinators do not load".to_owned());
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    delete_stale_offsets(&*store, owner).await.map_err(describe)?;
+    private_file::remove(&path).map_err(about_file)?;
+    // A plan that returned after a power failure would reset the group offsets.
+    let directory = std::fs::File::open(&broker.config.metadata_log_dir);
+    directory.and_then(|directory| directory.sync_all()).map_err(about_file)?;
+    let (topics, group_offsets) = (saved.topics.len(), plan.offsets.len());
+    tracing::info!(topics, group_offsets, "restored the cluster from the bucket");
+    Ok(())
+}
+
+fn describe(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+fn check_node(broker: &Broker, owner: BucketOwner) -> Result<(), String> {
+    if broker.tiering.store().is_none() {
+        return Err("set milena.tier.url to the URL that `milena restore` was given".to_owned());
+    }
+    let image = broker.metadata.image();
+    let is_new = BucketOwner::of(&image).map_or(image.topic_count() == 0, |known| known == owner);
+    let is_alone = image.brokers().map(|it| it.id).eq([broker.node_id]);
+    match is_new && is_alone && broker.controllers.local.is_active() {
+        true => Ok(()),
+        false => {
+            Err("the node must start a new cluster alone, as both broker and controller: omit \
+                      --join and controller.quorum.voters, and let other nodes join afterwards"
+                .to_owned())
+        }
+    }
+}
+
+/// Splits the topics into batches of about [`BATCH_SIZE`] partitions, or one topic.
+fn batches(topics: &[SavedTopic]) -> Vec<Vec<SavedTopic>> {
+    let (mut batches, mut partitions): (Vec<Vec<SavedTopic>>, usize) = (Vec::new(), 0);
+    for topic in topics {
+        partitions += topic.partition_count;
+        match batches.last_mut() {
+            Some(batch) if partitions <= BATCH_SIZE => batch.push(topic.clone()),
+            _ => {
+                batches.push(vec![topic.clone()]);
+                partitions = topic.partition_count;
+            }
+        }
+    }
+    batches
+}
+
+async fn commit_when_loaded(broker: &Broker, offsets: &[SavedOffset]) -> Result<(), String> {
+    let Some(first) = offsets.first() else { return Ok(()) };
+    let image = broker.metadata.image_owned();
+    let topic = |saved: &SavedOffset| {
+        Some(OffsetCommitRequestTopic {
+            name: image.topic_by_id(saved.topic_id)?.name().clone(),
+            topic_id: saved.topic_id,
+            partitions: vec![OffsetCommitRequestPartition {
+                partition_index: saved.partition,
+                committed_offset: saved.offset,
+                committed_metadata: Some(saved.metadata.clone()),
+                ..Default::default()
+            }],
+        })
+    };
+    let topics = offsets.iter().filter_map(topic).collect();
+    let request =
+        OffsetCommitRequest { group_id: first.group.clone(), topics, ..Default::default() };
+    let deadline = Instant::now() + COORDINATOR_TIMEOUT;
+    loop {
+        match commit(broker, request.clone()).await {
+            Ok(()) => return Ok(()),
+            Err(code) if code.is_retriable() && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await
+            }
+            Err(code) => return Err(format!("the offsets of group {:?}: {code}", first.group)),
+        }
+    }
+}
+
+async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Result<(), ErrorCode> {
+    broker.coordinators.groups.ensure_topic().await?;
+    let group = request.group_id.clone();
+    let context = GroupRequestContext { version: OFFSET_COMMIT_VERSION, ..Default::default() };
+    let request = GroupRequest::Commit(context, request);
+    let results: OffsetCommitResults =
+        groups::call_group_coordinator(broker, &group, request).await?;
+    let mut codes = results.iter().flat_map(|(_, partitions)| partitions).map(|(_, code)| *code);
+    codes.find(|code| !code.is_none()).map_or(Ok(()), Err)
+}

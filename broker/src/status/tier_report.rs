@@ -1,0 +1,89 @@
+//! This broker's report on tiered storage.
+
+use std::time::Duration;
+
+use milena_admin::format::duration::format_seconds;
+use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
+use milena_cluster::configs::broker_keys;
+use milena_cluster::tier::{DeletedTopic, controller_failure};
+use milena_tier::store::StoreCounts;
+
+use crate::broker::Broker;
+use crate::telemetry::backup::BackupTask;
+use crate::telemetry::tier_status::PartitionTierStatus;
+
+/// An upload is late when it has waited this much longer than twice the upload interval.
+const LATE_AFTER: Duration = Duration::from_secs(60);
+
+/// Returns the report; `None` without a store.
+pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
+    let StoreCounts { get, put, delete, list } = broker.tiering.store()?.counts();
+    let partitions = broker.tiering.status();
+    let mut report = TierReport {
+        requests: StoreRequests {
+            get: get.requests,
+            put: put.requests,
+            delete: delete.requests,
+            list: list.requests,
+            failed: get.errors + put.errors + delete.errors + list.errors,
+        },
+        problems: find_problems(broker, &partitions),
+        ..TierReport::default()
+    };
+    for partition in partitions.iter().filter(|partition| partition.is_leader) {
+        report.topics.entry(partition.topic.to_string()).or_default().add(&TieredTopic {
+            partitions: 1,
+            remote_bytes: partition.remote_bytes,
+            pending_bytes: partition.lag_bytes,
+            lag_seconds: partition.lag_ms / 1000,
+        });
+    }
+    let grace_ms = broker.tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+    let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
+    for deleted in DeletedTopic::all(&image).filter(|deleted| !deleted.is_purging) {
+        let remaining_ms = grace_ms.saturating_sub(now.0 - deleted.deleted_at.unwrap_or(now).0);
+        let topic = RestorableTopic {
+            name: deleted.topic.name.to_string(),
+            remaining_seconds: u64::try_from(remaining_ms / 1000).unwrap_or(0),
+        };
+        report.deleted_topics.insert(deleted.topic.id.to_string(), topic);
+    }
+    Some(report)
+}
+
+/// Returns what is failing; nothing without a store.
+pub(super) fn tier_problems(broker: &Broker) -> TierProblems {
+    match broker.tiering.store() {
+        Some(_) => find_problems(broker, &broker.tiering.status()),
+        None => TierProblems::default(),
+    }
+}
+
+fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierProblems {
+    let mut problems = TierProblems::default();
+    problems.backup.extend(controller_failure(&broker.metadata.image()).map(str::to_owned));
+    let own = broker.metrics.observed.tier_backup.failure(BackupTask::Offsets);
+    problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
+    let interval = broker.tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
+    let late_after = interval.saturating_mul(2).saturating_add(LATE_AFTER);
+    for partition in partitions {
+        let name = || format!("{}-{}", partition.topic, partition.index);
+        if let Some(damage) = &partition.damage {
+            problems.damage.insert(name(), damage.clone());
+        }
+        let lag = || format_seconds(partition.lag_ms / 1000);
+        let reason = match &partition.error {
+            Some(error) if partition.is_awaiting_bucket => {
+                format!("unavailable until its leader has read the bucket: {error}")
+            }
+            Some(error) if partition.is_leader => format!("{error} (upload lag {})", lag()),
+            Some(error) => format!("a follower cannot read the bucket: {error}"),
+            None if Duration::from_millis(partition.lag_ms) > late_after => {
+                format!("upload lag {}; check the upload quota and open transactions", lag())
+            }
+            None => continue,
+        };
+        problems.uploads.insert(name(), reason);
+    }
+    problems
+}

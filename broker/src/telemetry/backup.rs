@@ -1,0 +1,47 @@
+//! The failures of the tasks that keep the cluster's own state in the bucket.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+/// One of those tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BackupTask {
+    Metadata,
+    Offsets,
+    Purge,
+}
+
+/// The last error of each task that is failing.
+#[derive(Debug, Default)]
+pub struct BackupBoard(Mutex<BTreeMap<BackupTask, String>>);
+
+impl BackupBoard {
+    /// Records the result of a task's attempt, and logs when it starts or stops failing.
+    pub fn note(&self, task: BackupTask, error: Option<String>) {
+        let work = match task {
+            BackupTask::Metadata => "save the cluster's metadata in the bucket",
+            BackupTask::Offsets => "save group offsets in the bucket",
+            BackupTask::Purge => "delete the objects of deleted topics",
+        };
+        let mut errors = self.0.lock();
+        match error {
+            Some(error) => {
+                if errors.insert(task, format!("cannot {work}: {error}")).is_none() {
+                    tracing::warn!(error, "cannot {work}; retrying");
+                }
+            }
+            None => {
+                if errors.remove(&task).is_some() {
+                    tracing::info!("no longer failing to {work}");
+                }
+            }
+        }
+    }
+
+    /// What a task cannot do and why, if it is failing.
+    #[must_use]
+    pub fn failure(&self, task: BackupTask) -> Option<String> {
+        self.0.lock().get(&task).cloned()
+    }
+}

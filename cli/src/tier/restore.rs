@@ -1,0 +1,172 @@
+//! `milena restore`: prepares an empty data directory from a bucket.
+
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use milena_admin::format::timestamp;
+use milena_broker::os::{new_uuid, private_file};
+use milena_protocol::ids::Timestamp;
+use milena_protocol::metadata_record::MetadataRecord;
+use milena_tier::backup::{
+    RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore,
+};
+use serde_json::json;
+
+use super::bucket::{Bucket, failure};
+use crate::confirmation;
+use crate::connect::block_on;
+use crate::output::{CliError, counted, format_bytes, format_count, write_json};
+use crate::table::{Table, printable};
+
+const FENCE_ARGUMENT: &str = "--fence-old-cluster";
+
+/// The arguments of `milena restore`.
+#[derive(Args, Clone, Debug)]
+pub struct Restore {
+    #[command(flatten)]
+    bucket: Bucket,
+    /// The empty directory that will hold the first node's metadata log: its first log.dirs entry,
+    /// or its metadata.log.dir.
+    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
+    log_dir: Option<PathBuf>,
+    /// Confirms, without prompting, that the old cluster can never write to the bucket again.
+    #[arg(long)]
+    fence_old_cluster: bool,
+    /// Shows what would be restored, without changing anything.
+    #[arg(long, conflicts_with = "fence_old_cluster")]
+    dry_run: bool,
+    /// Prints JSON. Cannot prompt for confirmation.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `milena restore`.
+///
+/// # Errors
+/// When the directory is not empty, the bucket cannot be read, or the user does not confirm.
+pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
+    let store = arguments.bucket.open()?;
+    let prepare = |mode| block_on(async { prepare_restore(&store, mode).await.map_err(failure) });
+    let directory = arguments.log_dir.as_deref();
+    directory.map(check_empty).transpose()?;
+    let Some(directory) = directory.filter(|_| !arguments.dry_run) else {
+        let (plan, report) = prepare(RestoreMode::DryRun)?;
+        return write_report(&plan, &report, arguments.json, out);
+    };
+    if !arguments.fence_old_cluster {
+        if arguments.json {
+            let message = format!("--json cannot prompt for confirmation: add {FENCE_ARGUMENT}");
+            return Err(CliError::Usage(message));
+        }
+        let (plan, report) = prepare(RestoreMode::DryRun)?;
+        write_report(&plan, &report, false, out)?;
+        writeln!(out, "\nIf the old cluster still runs, it can never write to the bucket again.")?;
+        let words = format!("fence {}", printable(plan.cluster.cluster_id.to_string()));
+        confirmation::confirm(&words, FENCE_ARGUMENT, out)?;
+    }
+    // A directory that cannot be written must fail before the old cluster is fenced.
+    let path = directory.join(RestorePlan::FILE_NAME);
+    let save = |bytes: &[u8]| {
+        private_file::replace_bytes(&path, bytes)
+            .map_err(|error| CliError::Cannot(format!("cannot write {}: {error}", path.display())))
+    };
+    save(&[])?;
+    let (plan, report) = prepare(RestoreMode::Fence(new_uuid()))
+        .map_err(|error| error.with_next_step("the command can be repeated"))?;
+    save(&plan.encode().map_err(failure)?)?;
+    write_report(&plan, &report, arguments.json, out)?;
+    if !arguments.json {
+        writeln!(
+            out,
+            "\nStart the first node, and let the others join it with empty directories:\n  milena \
+             serve --set log.dirs={} --set 'milena.tier.url={}'",
+            directory.display(),
+            arguments.bucket.url
+        )?;
+    }
+    Ok(())
+}
+
+/// The plan of an earlier attempt does not count.
+fn check_empty(directory: &Path) -> Result<(), CliError> {
+    let shown = directory.display();
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries.map_err(|error| CliError::Cannot(format!("{shown}: {error}")))?,
+    };
+    for entry in entries {
+        let name = entry?.file_name();
+        if name != "lost+found" && !name.to_string_lossy().starts_with(RestorePlan::FILE_NAME) {
+            let message = format!("{shown} is not empty: restore into a new directory");
+            return Err(CliError::Cannot(message));
+        }
+    }
+    Ok(())
+}
+
+fn write_report(
+    plan: &RestorePlan,
+    report: &RestoreReport,
+    is_json: bool,
+    out: &mut impl Write,
+) -> Result<(), CliError> {
+    let cluster = &plan.cluster;
+    let records = &cluster.metadata.records;
+    let acls =
+        records.iter().filter(|it| matches!(it, MetadataRecord::AccessControlEntry(_))).count();
+    let user = |record: &MetadataRecord| match record {
+        MetadataRecord::UserScramCredential(credential) => Some(credential.name.clone()),
+        _ => None,
+    };
+    let mut users: Vec<_> = records.iter().filter_map(user).collect();
+    users.dedup();
+    let groups = plan.offsets.chunk_by(|left, right| left.group == right.group).count();
+    let time = |at: Timestamp| timestamp::write(at).filter(|_| at.0 >= 0);
+    if is_json {
+        let topic = |topic: &RestoredTopic| {
+            json!({
+                "name": topic.name.as_str(),
+                "partitions": topic.partition_count,
+                "tiered": topic.is_tiered,
+                "offsets": topic.offset_count,
+                "bytes": topic.records_bytes,
+                "newest_record": time(topic.max_timestamp),
+            })
+        };
+        let json = json!({
+            "old_cluster_id": cluster.cluster_id.as_str(),
+            "metadata_changed": time(cluster.saved_at),
+            "topics": report.topics.iter().map(topic).collect::<Vec<_>>(),
+            "acls": acls,
+            "users": users.len(),
+            "groups": groups,
+            "lowered_group_offsets": report.lowered_offset_count,
+            "missing": report.missing,
+        });
+        return Ok(write_json(&json, out)?);
+    }
+    writeln!(out, "old cluster  {}", printable(cluster.cluster_id.to_string()))?;
+    writeln!(out, "metadata     last changed {}", time(cluster.saved_at).unwrap_or_default())?;
+    writeln!(out, "access       {}, {}", counted(acls, "ACL"), counted(users.len(), "user"))?;
+    let lowered = counted(report.lowered_offset_count, "offset");
+    writeln!(out, "groups       {groups}; {lowered} lowered to the end of the restored records\n")?;
+    let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "NEWEST RECORD"]);
+    for topic in &report.topics {
+        table.row([
+            topic.name.to_string(),
+            topic.partition_count.to_string(),
+            format_count(topic.offset_count),
+            format_bytes(topic.records_bytes as i64),
+            time(topic.max_timestamp).unwrap_or_else(|| "–".to_owned()),
+        ]);
+    }
+    table.write("", out)?;
+    if !report.missing.is_empty() {
+        writeln!(out, "\nMissing:")?;
+    }
+    for missing in &report.missing {
+        writeln!(out, "  {}", printable(missing.clone()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! `milena tier status`.
+
+use std::io::Write;
+
+use clap::Args;
+use milena_admin::brokers::query_all_brokers;
+use milena_admin::format::duration::format_seconds;
+use milena_admin::status;
+use milena_admin::tier::{StoreRequests, TierQuery, TierReport};
+use milena_client::admin::Admin;
+
+use crate::connect::{Connect, block_on};
+use crate::output::{CliError, ensure_complete, format_bytes, print_failure, write_json};
+use crate::table::{Table, printable};
+
+/// The arguments of `milena tier status`.
+#[derive(Args, Clone, Debug)]
+pub struct Status {
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Status, out: &mut impl Write) -> Result<(), CliError> {
+    let parts = block_on(async {
+        let admin = Admin::new(arguments.connect.client().await?);
+        Ok(query_all_brokers(&admin, async |node| status::query(&admin, node, &TierQuery).await)
+            .await?)
+    })?;
+    let whole = ensure_complete(&parts.failures, "the partitions that it leads are missing");
+    let mut reports = parts.responses.into_iter().filter_map(|(_, report)| report);
+    let Some(mut report) = reports.next() else {
+        whole?;
+        return Err(CliError::Cannot("no broker has a store: set milena.tier.url".to_owned()));
+    };
+    reports.for_each(|other| report.add(other));
+    if arguments.json {
+        write_json(&report, out)?;
+    } else {
+        write_report(&report, out)?;
+    }
+    whole?;
+    if report.problems.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
+}
+
+fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliError> {
+    let mut table =
+        Table::new(&["TOPIC", ">PARTITIONS", ">IN THE BUCKET", ">NOT UPLOADED", ">LAG"]);
+    for (name, topic) in &report.topics {
+        table.row([
+            name.clone(),
+            topic.partitions.to_string(),
+            format_bytes(topic.remote_bytes as i64),
+            format_bytes(topic.pending_bytes as i64),
+            format_seconds(topic.lag_seconds),
+        ]);
+    }
+    match report.topics.is_empty() {
+        true => writeln!(out, "no topic has remote.storage.enable=true")?,
+        false => table.write("", out)?,
+    }
+    if !report.deleted_topics.is_empty() {
+        let mut table = Table::new(&["DELETED TOPIC", "ID", ">RESTORABLE FOR"]);
+        for (id, topic) in &report.deleted_topics {
+            table.row([topic.name.clone(), id.clone(), format_seconds(topic.remaining_seconds)]);
+        }
+        writeln!(out)?;
+        table.write("", out)?;
+    }
+    let StoreRequests { get, put, delete, list, failed } = report.requests;
+    writeln!(
+        out,
+        "\nrequests since the brokers started: {get} GET, {put} PUT, {delete} DELETE, {list} LIST; \
+         {failed} failed"
+    )?;
+    let problems = &report.problems;
+    for (partition, reason) in problems.damage.iter().chain(&problems.uploads) {
+        print_failure(printable(format!("{partition}: {reason}")));
+    }
+    problems.backup.iter().for_each(|reason| print_failure(printable(reason.clone())));
+    Ok(())
+}

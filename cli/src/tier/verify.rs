@@ -1,0 +1,127 @@
+//! `milena tier verify`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::Arc;
+
+use clap::Args;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_protocol::ids::Uuid;
+use milena_tier::TierError;
+use milena_tier::backup::{
+    PartitionCheck, VerifyDepth, load_cluster, stored_partitions, stored_topics, verify_partition,
+};
+use milena_tier::store::Store;
+use serde::Serialize;
+
+use super::bucket::{Bucket, failure};
+use crate::connect::block_on;
+use crate::output::{CliError, format_bytes, format_count, print_failure, write_json};
+use crate::table::{Table, printable};
+
+/// Each of them has up to 8 MiB under way.
+const CONCURRENT_PARTITIONS: usize = 8;
+
+/// The arguments of `milena tier verify`.
+#[derive(Args, Clone, Debug)]
+pub struct Verify {
+    #[command(flatten)]
+    bucket: Bucket,
+    /// Checks only this topic.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Checks only that the objects exist and have their size, without downloading them.
+    #[arg(long)]
+    quick: bool,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Verified {
+    topics: Vec<VerifiedTopic>,
+    damage: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct VerifiedTopic {
+    id: String,
+    name: String,
+    /// `live`, `deleted`, or `unknown` if the saved metadata does not have it.
+    state: &'static str,
+    partitions: usize,
+    objects: usize,
+    bytes: u64,
+    unlisted_objects: usize,
+}
+
+pub fn run(arguments: &Verify, out: &mut impl Write) -> Result<(), CliError> {
+    let store = arguments.bucket.open()?;
+    let verified = block_on(async { verify(&store, arguments).await.map_err(failure) })?;
+    if let Some(name) = arguments.topic.as_ref().filter(|_| verified.topics.is_empty()) {
+        return Err(CliError::Cannot(format!("the bucket has no tiered topic {name}")));
+    }
+    if arguments.json {
+        write_json(&verified, out)?;
+    } else {
+        let mut table =
+            Table::new(&["TOPIC", "STATE", ">PARTITIONS", ">OBJECTS", ">SIZE", ">UNLISTED"]);
+        for topic in &verified.topics {
+            table.row([
+                if topic.name.is_empty() { topic.id.clone() } else { topic.name.clone() },
+                topic.state.to_owned(),
+                topic.partitions.to_string(),
+                format_count(topic.objects as i64),
+                format_bytes(topic.bytes as i64),
+                topic.unlisted_objects.to_string(),
+            ]);
+        }
+        table.write("", out)?;
+        verified.damage.iter().for_each(|damage| print_failure(printable(damage.clone())));
+        if verified.damage.is_empty() {
+            writeln!(out, "\nno damage found")?;
+        }
+    }
+    if verified.damage.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
+}
+
+async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, TierError> {
+    let mut verified = Verified::default();
+    let mut known: BTreeMap<Uuid, (&'static str, String)> = BTreeMap::new();
+    match load_cluster(&**store).await {
+        Ok(Some(cluster)) => {
+            let saved = cluster.metadata;
+            known.extend(saved.topics.iter().map(|it| (it.id, ("live", it.name.to_string()))));
+            known.extend(saved.deleted_topic_ids().map(|id| (id, ("deleted", String::new()))));
+        }
+        Ok(None) => verified.damage.push("no cluster has saved its metadata there".to_owned()),
+        Err(error @ TierError::Damaged { .. }) => verified.damage.push(error.to_string()),
+        Err(error) => return Err(error),
+    }
+    let depth = if arguments.quick { VerifyDepth::Sizes } else { VerifyDepth::Checksums };
+    for id in stored_topics(&**store).await? {
+        let (state, name) = known.remove(&id).unwrap_or(("unknown", String::new()));
+        if arguments.topic.as_ref().is_some_and(|wanted| *wanted != name) {
+            continue;
+        }
+        let partitions = stream::iter(stored_partitions(&**store, id).await?);
+        let checks = partitions.map(|partition| verify_partition(store, partition, depth));
+        let checks: Vec<PartitionCheck> =
+            checks.buffered(CONCURRENT_PARTITIONS).try_collect().await?;
+        let mut topic = VerifiedTopic { id: id.to_string(), name, state, ..Default::default() };
+        for check in checks {
+            topic.partitions += 1;
+            topic.unlisted_objects += check.unlisted_count;
+            if let Some(manifest) = check.manifest {
+                topic.objects += manifest.objects.len();
+                topic.bytes += manifest.records_bytes();
+                topic.name = manifest.topic;
+            }
+            verified.damage.extend(check.damage.iter().map(|it| format!("{}: {it}", topic.name)));
+        }
+        verified.topics.push(topic);
+    }
+    verified.topics.sort_by(|left, right| left.name.cmp(&right.name));
+    Ok(verified)
+}

@@ -1,0 +1,222 @@
+//! A cluster, or one deleted topic, restored from a bucket in a directory.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+use milena_harness::process::{Process, cluster};
+use serde_json::Value;
+
+struct Site {
+    root: tempfile::TempDir,
+    url: String,
+}
+
+impl Site {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("bucket")).unwrap();
+        Self { url: format!("file://{}/bucket", root.path().display()), root }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn start(&self, name: &str, more: &[&str]) -> Process {
+        self.launch(Command::new(milena()), name, more)
+    }
+
+    fn join(&self, name: &str, first: &Process) -> Process {
+        let mut command = Command::new(milena());
+        command.env("MILENA_JOIN", &first.address);
+        self.launch(command, name, &[])
+    }
+
+    fn launch(&self, command: Command, name: &str, more: &[&str]) -> Process {
+        fs::create_dir_all(self.path(name)).unwrap();
+        let url = format!("milena.tier.url={}", self.url);
+        let settings = [
+            url.as_str(),
+            "milena.tier.upload.interval.ms=200",
+            "offsets.topic.num.partitions=2",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ANONYMOUS",
+        ];
+        Process::launch(command, &self.path(name), &[&settings[..], more].concat())
+    }
+
+    fn run(&self, node: Option<&Process>, line: &str, input: &str) -> Output {
+        fs::write(self.path("input"), input).unwrap();
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).stdin(File::open(self.path("input")).unwrap());
+        command.envs(node.map(|node| ("MILENA_BOOTSTRAP", &node.address))).output().unwrap()
+    }
+
+    #[track_caller]
+    fn out(&self, node: &Process, line: &str) -> String {
+        succeeded(self.run(Some(node), line, ""))
+    }
+
+    /// Creates the tiered topic `orders`, and waits until its three records are in the bucket.
+    fn fill(&self, node: &Process) {
+        self.out(node, "topic create orders --partitions 1 --config remote.storage.enable=true");
+        succeeded(self.run(Some(node), "topic produce orders", "a\nb\nc\n"));
+        let is_uploaded = |topic: &Value| topic["offsets"] == 3;
+        until("the records are uploaded", || {
+            self.saved()["topics"].as_array().is_some_and(|topics| topics.iter().any(is_uploaded))
+        });
+    }
+
+    /// What a restore would find.
+    fn saved(&self) -> Value {
+        let output = self.run(None, &format!("restore {} --dry-run --json", self.url), "");
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    }
+
+    fn restore(&self, name: &str) -> Value {
+        let directory = self.path(name).display().to_string();
+        let line = format!("restore {} --log-dir {directory} --fence-old-cluster --json", self.url);
+        serde_json::from_str(&succeeded(self.run(None, &line, ""))).unwrap()
+    }
+
+    fn records(&self, node: &Process) -> String {
+        self.out(node, "topic consume orders --offset beginning --exit --format %o=%s,")
+    }
+
+    /// The standard error of `milena tier status`, which lists what is failing.
+    fn problems(&self, node: &Process) -> String {
+        String::from_utf8(self.run(Some(node), "tier status", "").stderr).unwrap()
+    }
+}
+
+#[track_caller]
+fn succeeded(output: Output) -> String {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
+    let site = Site::new();
+    let old = site.start("old", &[]);
+    site.fill(&old);
+    site.out(&old, "topic create plain --config max.message.bytes=4711");
+    site.out(&old, "topic consume orders --group billing --offset beginning --count 2");
+    site.out(&old, "acl add alice --consumer --topic orders --group billing");
+    site.out(&old, "quota set producer_byte_rate=1000 --user alice");
+    succeeded(site.run(Some(&old), "user add alice --password-file -", "a long password\n"));
+    until("everything is saved", || site.saved()["users"] == 1 && site.saved()["groups"] == 1);
+    let state = |node: &Process| ["export", "user list"].map(|line| site.out(node, line));
+    let before = state(&old);
+    old.kill();
+    let report = site.restore("new");
+    assert_eq!(report["missing"][0], "the records of plain, which is not tiered");
+    let new = site.start("new", &[]);
+    assert_eq!(state(&new), before);
+    succeeded(site.run(Some(&new), "topic produce orders", "d\n"));
+    assert_eq!(site.records(&new), "0=a,1=b,2=c,3=d,");
+    assert_eq!(site.out(&new, "topic consume orders --group billing --count 1"), "c\n");
+}
+
+#[test]
+fn the_old_cluster_writes_nothing_after_a_restore() {
+    let site = Site::new();
+    let old = site.start("old", &[]);
+    site.fill(&old);
+    site.restore("new");
+    succeeded(site.run(Some(&old), "topic produce orders", "late\n"));
+    site.out(&old, "topic create late");
+    until("the old cluster has tried both", || {
+        let problems = site.problems(&old);
+        problems.contains("belongs to another cluster") && problems.contains("orders-0")
+    });
+    let saved = site.saved();
+    assert_eq!((&saved["topics"][0]["offsets"], &saved["topics"][1]), (&3.into(), &Value::Null));
+}
+
+#[test]
+fn a_restored_topic_regains_its_replicas_as_nodes_join() {
+    let site = Site::new();
+    let old = site.start("old", &[]);
+    let second = site.join("old-2", &old);
+    site.out(&old, "topic create copied --partitions 1 --replication-factor 2");
+    site.fill(&old);
+    drop((old, second));
+    site.restore("new");
+    let new = site.start("new", &[]);
+    let _second = site.join("new-2", &new);
+    until("both nodes have a replica", || {
+        cluster::topic(&mut new.connect(), "copied").partitions[0].isr_nodes.len() == 2
+    });
+}
+
+/// Otherwise the default of seven days would delete what the old cluster had kept for ever.
+#[test]
+fn a_restored_topic_keeps_the_retention_that_it_had_inherited() {
+    let site = Site::new();
+    site.fill(&site.start("old", &["log.retention.ms=-1"]));
+    site.restore("new");
+    let exported = site.out(&site.start("new", &[]), "export --only topics");
+    assert!(
+        exported.lines().any(|it| it.contains("retention.ms") && it.contains("-1")),
+        "{exported}"
+    );
+}
+
+#[test]
+fn a_new_cluster_with_the_same_id_does_not_replace_the_backup() {
+    let site = Site::new();
+    let id = ["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"];
+    site.fill(&site.start("old", &id));
+    let empty = site.start("empty", &id);
+    until("it is rejected", || site.problems(&empty).contains("belongs to another cluster"));
+    assert!(site.out(&empty, "cluster health").contains("belongs to another cluster"));
+    assert_eq!(site.saved()["topics"][0]["name"], "orders");
+}
+
+#[test]
+fn a_deleted_topic_is_restored_within_its_grace_period() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    site.fill(&node);
+    site.out(&node, "topic delete orders");
+    assert!(site.out(&node, "tier status").contains("DELETED TOPIC"));
+    assert_eq!(site.out(&node, "topic restore orders"), "orders restored: 1 partition\n");
+    succeeded(site.run(Some(&node), "topic produce orders", "d\n"));
+    assert_eq!(site.records(&node), "0=a,1=b,2=c,3=d,");
+}
+
+#[test]
+fn a_deletion_is_completed_after_a_crash() {
+    let site = Site::new();
+    let node = site.start("node", &[]);
+    site.fill(&node);
+    site.out(&node, "topic delete orders");
+    node.kill();
+    let node = site.start("node", &["milena.tier.deleted.topic.retention.ms=0"]);
+    until("the objects are gone", || !site.path("bucket/topics").exists());
+    let error =
+        String::from_utf8(site.run(Some(&node), "topic restore orders", "").stderr).unwrap();
+    assert!(error.contains("No such deleted topic 'orders'"), "{error}");
+}
+
+#[test]
+fn verify_names_an_object_with_a_flipped_bit() {
+    let site = Site::new();
+    site.fill(&site.start("node", &[]));
+    let verify = || site.run(None, &format!("tier verify {}", site.url), "");
+    assert!(succeeded(verify()).ends_with("no damage found\n"));
+    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
+    let mut names = fs::read_dir(topic.join("0")).unwrap().map(|it| it.unwrap().file_name());
+    let name = names.find(|name| name.to_string_lossy().starts_with('0')).unwrap();
+    let path = topic.join("0").join(&name);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[5] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    let output = verify();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains(name.to_str().unwrap()), "{error}");
+}
