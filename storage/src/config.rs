@@ -64,6 +64,8 @@ pub struct LogConfig {
     pub record_validation: RecordValidation,
     /// `milena.conditional.append`.
     pub conditional_append: ConditionalAppend,
+    /// How much of a tiered log stays on the disk; `None` unless `remote.storage.enable` is set.
+    pub local_retention: Option<LocalRetention>,
 }
 
 impl LogConfig {
@@ -106,8 +108,18 @@ impl Default for LogConfig {
             producer_id_expiration_ms: 24 * 3600 * 1000,
             record_validation: RecordValidation::Records,
             conditional_append: ConditionalAppend::Off,
+            local_retention: None,
         }
     }
+}
+
+/// The limits beyond which segments that are in the remote tier are removed from the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalRetention {
+    /// `local.retention.bytes`. −1 keeps everything.
+    pub bytes: i64,
+    /// `local.retention.ms`. −1 keeps everything.
+    pub ms: i64,
 }
 
 /// `cleanup.policy`: whether retention, compaction or both apply. With neither, only DeleteRecords

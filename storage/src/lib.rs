@@ -40,7 +40,9 @@ mod segment;
 pub use compaction::{
     CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
 };
-pub use config::{LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation};
+pub use config::{
+    LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
+};
 pub use directory::future_logs::fits_future_name;
 pub use directory::losses::LossReport;
 pub use directory::move_progress::MoveMark;
@@ -59,6 +61,7 @@ pub use index::leader_epochs::EpochEntry;
 pub use index::producers::{ActiveProducer, ProducerBatch};
 pub use log::admission::{AdmittedBatch, AppendOrigin, single_batch};
 pub use log::copy_source::CopySource;
+pub use log::cut::{LogCut, ProducerSnapshot};
 pub use log::damage::LogDamage;
 pub use log::evidence::IncompleteLog;
 pub use log::file_view::FileView;

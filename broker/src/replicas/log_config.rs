@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::{
-    CompressionType, ConfigKey, ConfigResolver, StaticValues, broker_keys, topic_keys as keys,
+    CompressionType, ConfigKey, ConfigResolver, StaticValues, TopicTiering, broker_keys,
+    topic_keys as keys,
 };
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
@@ -12,7 +13,7 @@ use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;
 use milena_storage::{
-    LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
+    LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
 
 use super::replication_quotas::ThrottledReplicaCache;
@@ -104,6 +105,10 @@ fn resolve(
         producer_id_expiration_ms: resolver.broker(broker_keys::PRODUCER_ID_EXPIRATION_MS),
         record_validation,
         conditional_append: resolver.topic(topic, keys::MILENA_CONDITIONAL_APPEND),
+        local_retention: TopicTiering::of(resolver, topic).map(|tiering| LocalRetention {
+            bytes: tiering.local_retention_bytes,
+            ms: tiering.local_retention_ms,
+        }),
     };
     let mut leader = LeaderSettings {
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),

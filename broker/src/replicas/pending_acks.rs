@@ -124,6 +124,7 @@ mod tests {
             let leading_since = LeaderEpoch(0);
             let acknowledgement = AckRequirement { end: Offset(5), must_flush, leading_since };
             acknowledgement.is_reached(LogOffsets {
+                local_start_offset: Offset(0),
                 log_start_offset: Offset(0),
                 log_end_offset: Offset(9),
                 high_watermark: Offset(high_watermark),

@@ -324,13 +324,14 @@ impl ReplicaManager {
     }
 
     fn configure(&self, image: &MetadataImage, changes: &MetadataChanges) {
-        if changes.configs.is_empty() {
+        if changes.configs.is_empty() && !changes.features {
             return;
         }
         let brokers_changed =
             changes.configs.iter().any(|resource| resource.kind == ConfigResource::BROKER);
         let changed = |topic: &TopicImage| {
             brokers_changed
+                || changes.features
                 || changes.configs.contains(&ConfigResource::topic(topic.name().clone()))
         };
         let resolver = self.configs.resolver(image);

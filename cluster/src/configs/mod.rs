@@ -34,6 +34,7 @@ mod secret;
 mod source;
 mod static_values;
 mod table;
+mod tiering;
 pub mod topic_keys;
 mod values;
 
@@ -54,6 +55,7 @@ pub use static_values::StaticValues;
 pub use table::{
     broker, client_metrics, group, of_brokers, of_client_metrics, of_groups, of_topics, topic,
 };
+pub use tiering::TopicTiering;
 pub use values::{
     AssignorKind, BalanceMode, CleanupPolicy, CompressionType, ConfigValue, GroupMigrationPolicy,
     HostLimit, RecordValidation, ReplicaSelector, elements, trimmed,

@@ -4,8 +4,8 @@
 pub const THREADS: &str = "Milena has no such thread pool";
 /// How often a purgatory is cleaned.
 pub const PURGATORY: &str = "Milena has no request purgatory";
-/// Tiered storage.
-pub const TIERED: &str = "tiered storage is not supported";
+/// The plug-ins, threads and caches of Kafka's tiered storage.
+pub const TIERED: &str = "Milena's tiered storage is built in, and milena.tier.url enables it";
 /// Listeners that open before the others.
 pub const WITH_METADATA: &str =
     "controllers listen immediately, and brokers as soon as they have loaded the metadata";

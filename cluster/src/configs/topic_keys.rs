@@ -6,7 +6,6 @@ use milena_protocol::record::expected_offset::ConditionalAppend;
 use super::broker_keys;
 use super::declaration::{boolean, double, int, list, long, string};
 use super::key::keys;
-use super::reasons::TIERED;
 use super::values::{CleanupPolicy, CompressionType};
 
 keys! { ALL =>
@@ -58,12 +57,12 @@ keys! { ALL =>
     LEADER_REPLICATION_THROTTLED_REPLICAS: String =
         list("leader.replication.throttled.replicas").default("").throttled_replicas()
         .at_run_time();
-    /// How much of a tiered partition stays on local disks.
+    /// How much of a tiered partition stays on local disks; -2 means retention.bytes.
     LOCAL_RETENTION_BYTES: i64 = long("local.retention.bytes").default("-2").at_least(-2)
-        .inherits(broker_keys::LOG_LOCAL_RETENTION_BYTES.declaration).without_effect(TIERED);
-    /// How long records of a tiered partition stay on local disks.
+        .inherits(broker_keys::LOG_LOCAL_RETENTION_BYTES.declaration);
+    /// How long records of a tiered partition stay on local disks; -2 means retention.ms.
     LOCAL_RETENTION_MS: i64 = long("local.retention.ms").default("-2").at_least(-2)
-        .inherits(broker_keys::LOG_LOCAL_RETENTION_MS.declaration).without_effect(TIERED);
+        .inherits(broker_keys::LOG_LOCAL_RETENTION_MS.declaration);
     /// The maximum time before a record is compacted.
     MAX_COMPACTION_LAG_MS: i64 = long("max.compaction.lag.ms").default("9223372036854775807")
         .at_least(1).inherits(broker_keys::LOG_CLEANER_MAX_COMPACTION_LAG_MS.declaration);
@@ -103,21 +102,21 @@ keys! { ALL =>
     /// Preallocates the file of each new segment.
     PREALLOCATE: bool = boolean("preallocate").default("false")
         .inherits(broker_keys::LOG_PREALLOCATE.declaration);
-    /// Copies a closed segment to the remote tier once this many newer bytes follow it.
+    /// Delays the upload of records until this many newer bytes follow them, unless
+    /// remote.copy.lag.ms passes first; -1 means local.retention.bytes.
     REMOTE_COPY_LAG_BYTES: i64 = long("remote.copy.lag.bytes").default("-1").at_least(-1)
-        .inherits(broker_keys::LOG_REMOTE_COPY_LAG_BYTES.declaration).without_effect(TIERED);
-    /// Copies a closed segment to the remote tier once it reaches this age.
+        .inherits(broker_keys::LOG_REMOTE_COPY_LAG_BYTES.declaration);
+    /// Delays the upload of records until they reach this age; -1 means local.retention.ms.
     REMOTE_COPY_LAG_MS: i64 = long("remote.copy.lag.ms").default("0").at_least(-1)
-        .inherits(broker_keys::LOG_REMOTE_COPY_LAG_MS.declaration).without_effect(TIERED);
+        .inherits(broker_keys::LOG_REMOTE_COPY_LAG_MS.declaration);
     /// Stops copying records to the remote tier.
     REMOTE_LOG_COPY_DISABLE: bool = boolean("remote.log.copy.disable").default("false")
-        .at_run_time().without_effect(TIERED);
+        .at_run_time();
     /// Deletes the remote records when remote.storage.enable is switched off.
     REMOTE_LOG_DELETE_ON_DISABLE: bool = boolean("remote.log.delete.on.disable").default("false")
-        .at_run_time().without_effect(TIERED);
-    /// Keeps old records in a remote tier.
-    REMOTE_STORAGE_ENABLE: bool = boolean("remote.storage.enable").default("false").at_run_time()
-        .without_effect(TIERED);
+        .at_run_time();
+    /// Uploads the topic's records to the object store at milena.tier.url.
+    REMOTE_STORAGE_ENABLE: bool = boolean("remote.storage.enable").default("false").at_run_time();
     /// The maximum size of a partition before its oldest segments are deleted; a negative number
     /// means no limit.
     RETENTION_BYTES: i64 = long("retention.bytes").default("-1")

@@ -18,8 +18,8 @@ use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::client_metrics::ClientPatterns;
 use crate::configs::{
     self, BrokenRule, ConfigDeclaration, ConfigEffect, ConfigResolver, ConfigType,
-    ConfigUpdateMode, broken_group_rules, broken_rules, broker_keys, client_metrics_keys, elements,
-    topic_keys,
+    ConfigUpdateMode, TopicTiering, broken_group_rules, broken_rules, client_metrics_keys,
+    elements, topic_keys,
 };
 use crate::metadata::image::{ConfigOverrides, ConfigResource, OWN_FORMATS_LEVEL, TopicImage};
 use crate::metadata::topic_names::check_name;
@@ -140,12 +140,16 @@ impl Controller {
             let value = declaration.check_value(value).map_err(invalid_config)?;
             overrides.insert(name.clone(), Text::from(&*value));
         }
-        self.check_topic(&overrides)?;
+        self.check_topic(&ConfigOverrides::new(), &overrides)?;
         Ok(overrides)
     }
 
     /// Checks the rules that involve several keys of a topic.
-    fn check_topic(&self, overrides: &ConfigOverrides) -> Result<(), ControllerError> {
+    fn check_topic(
+        &self,
+        before: &ConfigOverrides,
+        overrides: &ConfigOverrides,
+    ) -> Result<(), ControllerError> {
         let resolver = self.resolver();
         let own = |name: &str| overrides.get(name).map(Text::as_str);
         let min = topic_keys::MIN_COMPACTION_LAG_MS;
@@ -167,15 +171,7 @@ impl Controller {
                  milena.version={OWN_FORMATS_LEVEL}`"
             )));
         }
-        let remote = topic_keys::REMOTE_STORAGE_ENABLE;
-        if resolver.with_own(own(remote.name()), remote)
-            && !resolver.broker(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
-        {
-            let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be \
-                           configured with remote log storage.";
-            return Err(invalid_config(message.to_owned()));
-        }
-        Ok(())
+        TopicTiering::check(&resolver, before, overrides).map_err(invalid_config)
     }
 
     /// Checks that a change breaks none of the rules that involve several keys of a broker, or keys
@@ -234,7 +230,7 @@ impl Controller {
             };
         }
         if resource.kind == ConfigResource::TOPIC {
-            self.check_topic(&after)?;
+            self.check_topic(&current, &after)?;
         }
         if resource.kind == ConfigResource::CLIENT_METRICS {
             let clients = after.get(client_metrics_keys::MATCH.name()).map_or("", Text::as_str);

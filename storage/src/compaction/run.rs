@@ -71,8 +71,8 @@ impl CompactionHandle {
         }
     }
 
-    /// Assesses how much the log needs compaction. Returns `None` if its topic is not compacted, or
-    /// while it is known to be damaged.
+    /// Assesses how much the log needs compaction. Returns `None` if its topic is not compacted or
+    /// is tiered, or while it is known to be damaged.
     ///
     /// # Errors
     /// Fails if a segment cannot be read or the log was deleted.
@@ -94,7 +94,9 @@ impl CompactionHandle {
             let tail = state.tail.lock();
             (tail.producers.first_open_offset(), state.segments.load_full())
         };
-        if !config.cleanup.compact || state.is_damaged() {
+        // A tiered log is compacted in the remote tier: a tombstone that was removed here before
+        // its upload would leave the deleted value there.
+        if !config.cleanup.compact || config.local_retention.is_some() || state.is_damaged() {
             return Ok(None);
         }
         let marks = state.environment.checkpoints.marks(&state.topic, state.partition);

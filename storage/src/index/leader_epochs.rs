@@ -155,6 +155,23 @@ impl LeaderEpochHistory {
         }
     }
 
+    /// Extends the history back to `start` with the epochs of an older part of the same log.
+    /// Returns whether it changed. An empty history stays empty.
+    pub(crate) fn prepend(&mut self, earlier: &[EpochEntry], start: Offset) -> bool {
+        let Some(first) = self.entries.first().filter(|it| it.start_offset > start) else {
+            return false;
+        };
+        let mut merged = Self::default();
+        let older = earlier
+            .iter()
+            .filter(|entry| entry.start_offset < first.start_offset && entry.epoch <= first.epoch);
+        for entry in older.chain(&self.entries) {
+            merged.assign(entry.epoch, entry.start_offset);
+        }
+        merged.advance_start(start);
+        std::mem::replace(self, merged) != *self
+    }
+
     fn clamp_first(&mut self, start: Offset) -> bool {
         match self.entries.first_mut() {
             Some(first) if first.start_offset < start => {

@@ -125,7 +125,7 @@ impl Log {
     pub fn has_gap(&self) -> bool {
         let Some(gap) = self.incomplete.and_then(|incomplete| incomplete.gap) else { return false };
         let end = self.log_end_offset();
-        if !(self.log_start_offset()..end).contains(&gap) {
+        if !(self.local_start_offset()..end).contains(&gap) {
             return self.missing_start().is_some();
         }
         let read = self.reader().read(gap, ReadLimit::new(end, 0));

@@ -9,6 +9,7 @@
 //! | `reader` | reading without a lock |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
 //! | `start_offset`, `retention`, `truncate` | removing its start and its end |
+//! | `remote_prefix`, `remote_bounds`, `cut` | the part of it that is in the remote tier |
 //! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
 //! | `suspicion` | reporting damage that a reader meets |
 //! | `evidence`, `completeness`, `damage` | whether it has lost records |
@@ -21,6 +22,7 @@ pub(crate) mod buffering;
 pub(crate) mod completeness;
 pub(crate) mod copy_source;
 pub(crate) mod current_location;
+pub(crate) mod cut;
 pub(crate) mod damage;
 pub(crate) mod derived;
 pub(crate) mod evidence;
@@ -31,6 +33,8 @@ pub(crate) mod preallocation;
 pub(crate) mod producer_replay;
 pub(crate) mod quarantine;
 pub(crate) mod reader;
+pub(crate) mod remote_bounds;
+pub(crate) mod remote_prefix;
 pub(crate) mod retention;
 pub(crate) mod start_offset;
 pub(crate) mod state;

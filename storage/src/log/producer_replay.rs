@@ -73,8 +73,8 @@ impl SavedProducers<'_> {
     }
 }
 
-/// The producers of a log that was just truncated.
-pub(crate) fn after_truncation(state: &LogState) -> Result<ProducerStateManager, StorageError> {
+/// The producers of an open log, as of `end`.
+pub(crate) fn as_of(state: &LogState, end: Offset) -> Result<ProducerStateManager, StorageError> {
     let environment = &*state.environment;
     let entries = environment.check_io("list a log", environment.disk.list(&state.directory))?;
     let offsets_of = |wanted: SegmentFileKind| -> Vec<Offset> {
@@ -83,7 +83,7 @@ pub(crate) fn after_truncation(state: &LogState) -> Result<ProducerStateManager,
     };
     let windows = &offsets_of(SegmentFileKind::Producers);
     let saved = SavedProducers { windows, snapshots: &offsets_of(SegmentFileKind::Snapshot) };
-    saved.replay(environment, &state.segments.load_full(), state.log_end())
+    saved.replay(environment, &state.segments.load_full(), end)
 }
 
 /// Applies a stored batch; returns the transaction that it aborts.

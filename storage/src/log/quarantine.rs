@@ -54,7 +54,7 @@ impl Log {
         offset: Offset,
         now: Timestamp,
     ) -> Result<Option<QuarantinedRecords>, StorageError> {
-        let (from, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
+        let (from, end) = (offset.max(self.local_start_offset()), self.log_end_offset());
         let is_committed = from < self.high_watermark();
         let is_kept = self.quarantined_from.is_some_and(|kept| kept <= from);
         if from >= end || is_kept || !(is_committed || from < self.recovered_end) {

@@ -32,8 +32,10 @@ const MAX_SKIPPED_BATCHES: usize = 64;
 /// The current offsets of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsets {
-    /// First readable offset.
+    /// First readable offset, in the remote tier if the log has one.
     pub log_start_offset: Offset,
+    /// First offset on the disk. A [`LogReader`] reads nothing below it.
+    pub local_start_offset: Offset,
     /// One past the last offset.
     pub log_end_offset: Offset,
     /// One past the last committed offset, as set by the caller.
@@ -163,12 +165,22 @@ impl LogReader {
     #[must_use]
     pub fn offsets(&self) -> LogOffsets {
         let state = self.place.load();
+        let local_start_offset = state.log_start();
         LogOffsets {
-            log_start_offset: state.log_start(),
+            log_start_offset: state.remote.earliest(local_start_offset),
+            local_start_offset,
             high_watermark: state.high_watermark(),
             flushed_offset: state.durable_end(),
             log_end_offset: state.log_end(),
         }
+    }
+
+    /// Returns the offset below which the remote tier is known to have this log's records, or
+    /// `None` if the log is not tiered.
+    #[must_use]
+    pub fn uploaded_end(&self) -> Option<Offset> {
+        let remote = &self.place.load().remote;
+        remote.is_tiered().then(|| remote.uploaded_end())
     }
 
     /// Returns whether this log is individually offline, because another program truncated one of

@@ -3,6 +3,9 @@
 //! Whole segments are removed, oldest first, with reasons checked in Kafka's order: below the log
 //! start offset, then size, then time; never beyond the high watermark. A plan may include the
 //! active segment if it is too old or all its records are deleted; a new one is then rolled first.
+//!
+//! A tiered log also removes uploaded segments by its local retention. It deletes records by size
+//! or time only while the remote tier has no older ones, which would be deleted with them.
 
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -20,6 +23,15 @@ pub enum RetentionReason {
     Size,
     /// Its largest timestamp is older than `retention.ms`.
     Time,
+    /// It is in the remote tier, and beyond `local.retention.bytes` or `local.retention.ms`.
+    Uploaded,
+}
+
+impl RetentionReason {
+    /// Whether the removal raises the start of both tiers.
+    pub(crate) fn deletes_records(self) -> bool {
+        matches!(self, Self::Size | Self::Time)
+    }
 }
 
 /// A segment that retention removed.
@@ -36,13 +48,13 @@ pub struct RemovedSegment {
 /// Reads the timestamps that [`plan`] will need, so that appends do not wait for the disk then.
 pub(crate) fn load_timestamps(state: &LogState, now: Timestamp) {
     let config = state.config.load_full();
-    if !config.cleanup.delete || config.retention_ms < 0 {
-        return;
-    }
+    let total_ms = config.cleanup.delete.then_some(config.retention_ms);
+    let retention_ms = config.local_retention.map(|local| local.ms).or(total_ms);
+    let Some(retention_ms) = retention_ms.filter(|ms| *ms >= 0) else { return };
     let segments = state.segments.load_full();
     for segment in segments.iter().take(segments.len().saturating_sub(1)) {
         let largest = segment.largest(&state.environment);
-        if !largest.is_ok_and(|it| now.0.saturating_sub(it.timestamp.0) > config.retention_ms) {
+        if !largest.is_ok_and(|it| now.0.saturating_sub(it.timestamp.0) > retention_ms) {
             break;
         }
     }
@@ -58,6 +70,7 @@ pub(crate) fn plan(
     let segments = state.segments.load_full();
     let mut plan: Vec<RemovedSegment> = Vec::new();
     let mut left_bytes = state.size_bytes();
+    let mut has_remote_prefix = state.earliest_offset() < state.log_start();
     for (index, segment) in segments.iter().enumerate() {
         let next = segments.get(index + 1);
         let end = next.map_or(state.log_end(), |next| next.base_offset);
@@ -66,24 +79,29 @@ pub(crate) fn plan(
         if end > state.high_watermark() && end > state.log_start() || is_active && bytes == 0 {
             break;
         }
-        let excess = i64::try_from(left_bytes).unwrap_or(i64::MAX) - config.retention_bytes;
-        let is_over_size =
-            config.retention_bytes >= 0 && excess >= i64::try_from(bytes).unwrap_or(i64::MAX);
+        let bytes_after = left_bytes.saturating_sub(bytes);
+        let is_over_size = |limit: i64| u64::try_from(limit).is_ok_and(|it| bytes_after >= it);
+        let is_older = |limit_ms: i64| -> Result<bool, StorageError> {
+            Ok(limit_ms >= 0 && age(state, tail, segment, is_active, now)? > limit_ms)
+        };
+        let deletes = config.cleanup.delete && !has_remote_prefix;
         let reason = if end <= state.log_start() {
             RetentionReason::LogStart
-        } else if !config.cleanup.delete {
-            break;
-        } else if !is_active && is_over_size {
+        } else if deletes && !is_active && is_over_size(config.retention_bytes) {
             RetentionReason::Size
-        } else if config.retention_ms >= 0
-            && age(state, tail, segment, is_active, now)? > config.retention_ms
-        {
+        } else if deletes && is_older(config.retention_ms)? {
             RetentionReason::Time
+        } else if let Some(local) = config.local_retention
+            && end <= state.remote.uploaded_end()
+            && (is_over_size(local.bytes) || is_older(local.ms)?)
+        {
+            has_remote_prefix = true;
+            RetentionReason::Uploaded
         } else {
             break;
         };
         plan.push(RemovedSegment { base_offset: segment.base_offset, bytes, reason });
-        left_bytes = left_bytes.saturating_sub(bytes);
+        left_bytes = bytes_after;
     }
     Ok(plan)
 }

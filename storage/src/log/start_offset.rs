@@ -4,6 +4,7 @@
 //! restart. Neither that write nor the renaming of removed files happens under a lock that appends
 //! wait for.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use milena_protocol::ids::{Offset, Timestamp};
@@ -11,6 +12,7 @@ use milena_protocol::ids::{Offset, Timestamp};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::error::StorageError;
+use crate::index::leader_epochs::EpochEntry;
 use crate::log::current_location::LogPlace;
 use crate::log::derived::log_start;
 use crate::log::retention::{self, RemovedSegment, RetentionReason};
@@ -35,17 +37,42 @@ impl StartHandle {
     /// # Errors
     /// Fails if the offset cannot be persisted; the log start is then unchanged.
     pub fn advance(&self, offset: Offset) -> Result<(), StorageError> {
-        self.place.with(|state| state.advance_log_start(offset))
+        self.place.with(|state| state.advance_log_start(offset, StartScope::BothTiers))
+    }
+
+    /// Advances only the start of the records on the disk.
+    pub(crate) fn advance_local(&self, offset: Offset) -> Result<(), StorageError> {
+        self.place.with(|state| state.advance_log_start(offset, StartScope::Local))
+    }
+
+    /// Notes that the remote tier has this log's records in a range, so that local retention may
+    /// remove them. `epochs` are the remote tier's, and supply those that the log has lost. Has no
+    /// effect on a log that is not tiered, and does not survive a restart.
+    ///
+    /// # Errors
+    /// Fails if the log start offset cannot be persisted.
+    pub fn set_uploaded(
+        &self,
+        uploaded: Range<Offset>,
+        epochs: &[EpochEntry],
+    ) -> Result<(), StorageError> {
+        self.place.with(|state| state.set_uploaded(uploaded.clone(), epochs))
     }
 
     /// Removes the segments expired by the log start offset, `retention.bytes` or `retention.ms`,
-    /// oldest first and never beyond the high watermark. Their files keep a `.deleted` name for
-    /// `file.delete.delay.ms`.
+    /// and the uploaded ones beyond local retention, oldest first and never beyond the high
+    /// watermark. Their files keep a `.deleted` name for `file.delete.delay.ms`.
     ///
     /// # Errors
     /// Fails on a disk error. The call can be retried.
     pub fn apply_retention(&self, now: Timestamp) -> Result<Vec<RemovedSegment>, StorageError> {
-        self.place.with(|state| state.remove_segments(now, |_| true))
+        self.place.with(|state| {
+            let removed = state.remove_segments(now, |_| true)?;
+            if removed.iter().any(|segment| segment.reason.deletes_records()) {
+                state.note_deleted_records()?;
+            }
+            Ok(removed)
+        })
     }
 
     /// Removes only the segments below the log start offset, as [`StartHandle::apply_retention`]
@@ -59,11 +86,21 @@ impl StartHandle {
     }
 }
 
+/// Which start of a tiered log is advanced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StartScope {
+    Local,
+    BothTiers,
+}
+
 impl LogState {
-    fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
+    fn advance_log_start(&self, offset: Offset, scope: StartScope) -> Result<(), StorageError> {
         let _alone = self.log_start_lock.lock();
         // Check only now, because the log may have moved to another directory during the wait.
         self.ensure_available()?;
+        if scope == StartScope::BothTiers && offset <= self.log_end() {
+            self.advance_tier_start(offset)?;
+        }
         if offset <= self.log_start() || offset > self.log_end() {
             return Ok(());
         }
@@ -78,7 +115,7 @@ impl LogState {
             return Ok(());
         }
         self.raise_log_start(offset);
-        if self.epochs.write().advance_start(offset) {
+        if self.epochs.write().advance_start(self.earliest_offset()) {
             tail.epochs_changed = true;
         }
         Ok(())
@@ -105,6 +142,11 @@ impl LogState {
             // All segments are removed, so roll a new one first. It may use the reserved space,
             // because this frees more.
             self.environment.with_reserve(|| self.roll(&mut tail, self.log_end(), now))?;
+        }
+        if let Some(last) = plan.iter().rposition(|segment| segment.reason.deletes_records())
+            && let Some(next) = self.segments.load().get(last + 1)
+        {
+            self.remote.raise_start(next.base_offset);
         }
         let removed = self.take_oldest(&mut tail, plan.len());
         drop(tail);

@@ -37,6 +37,7 @@ use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
 use crate::log::evidence::{ReachedOffset, RecoveryEvidence};
 use crate::log::growth_rate::{GrowthPace, NextSegment};
+use crate::log::remote_bounds::RemoteBounds;
 use crate::segment::manifest::SegmentManifest;
 use crate::segment::{Segment, TimestampOffset};
 
@@ -76,6 +77,8 @@ pub(crate) struct LogState {
     pub(crate) log_start_lock: Mutex<()>,
     pub(crate) sync: Mutex<SyncState>,
     pub(crate) sync_ended: Condvar,
+    pub(crate) remote: RemoteBounds,
+    /// The first offset on the disk.
     log_start: AtomicI64,
     log_end: AtomicI64,
     high_watermark: AtomicI64,
@@ -165,6 +168,7 @@ pub(crate) struct InitialLogState {
     pub(crate) tail: LogTail,
     pub(crate) saving: SavedSnapshots,
     pub(crate) log_start: Offset,
+    pub(crate) remote: RemoteBounds,
     pub(crate) log_end: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) recovery_point: Offset,
@@ -198,6 +202,7 @@ impl LogState {
             log_start_lock: Mutex::default(),
             sync: Mutex::default(),
             sync_ended: Condvar::new(),
+            remote: beginning.remote,
             log_start: AtomicI64::new(beginning.log_start.0),
             log_end: AtomicI64::new(beginning.log_end.0),
             high_watermark: AtomicI64::new(beginning.high_watermark.0),
@@ -226,6 +231,11 @@ impl LogState {
 
     pub(crate) fn log_start(&self) -> Offset {
         Offset(self.log_start.load(Ordering::Acquire))
+    }
+
+    /// The first offset of either tier.
+    pub(crate) fn earliest_offset(&self) -> Offset {
+        self.remote.earliest(self.log_start())
     }
 
     pub(crate) fn log_end(&self) -> Offset {
@@ -274,6 +284,7 @@ impl LogState {
         self.truncation_count.fetch_add(1, Ordering::AcqRel);
         self.log_end.store(end.0, Ordering::Release);
         self.log_start.store(start.0, Ordering::Release);
+        self.remote.truncate(start, end);
         for mark in [&self.high_watermark, &self.recovery_point, &self.journaled_end] {
             mark.fetch_min(end.0, Ordering::AcqRel);
             mark.fetch_max(start.0.min(end.0), Ordering::AcqRel);

@@ -19,12 +19,14 @@ use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::Batch;
 
 use crate::disk::OpenMode;
-use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::health;
 use crate::error::{ReadError, StorageError};
+use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::index::producers::{ProducerStateManager, window};
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::derived::log_start;
 use crate::log::evidence::ReachedOffset;
@@ -46,6 +48,12 @@ const READER_POLL_INTERVAL: Duration = Duration::from_micros(100);
 /// The suffix of a removed file until it is unlinked.
 const DELETED_SUFFIX: &str = ".deleted";
 
+/// What an emptied log knows about the records before its start.
+pub(crate) struct LogSeed<'a> {
+    pub(crate) epochs: LeaderEpochHistory,
+    pub(crate) producers: &'a ProducerStateManager,
+}
+
 impl LogState {
     /// Removes the `count` oldest segments from the list, which must have more than that. The
     /// caller holds `replacing` and disposes of their files.
@@ -57,7 +65,7 @@ impl LogState {
         self.raise_log_start(start);
         self.segments.store(Arc::new(segments.iter().skip(count).cloned().collect()));
         self.recompute_sealed_bytes();
-        if self.epochs.write().advance_start(start) {
+        if self.epochs.write().advance_start(self.earliest_offset()) {
             tail.epochs_changed = true;
         }
         self.environment.maintenance.mark_active(self.number);
@@ -219,6 +227,19 @@ impl LogState {
     }
 
     pub(crate) fn truncate_fully(&self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.restart_at(start, None, now)?;
+        self.forget_tier_start()?;
+        self.remote.reset(self.remote.is_tiered().then_some(start));
+        Ok(())
+    }
+
+    /// Empties the log and starts it at an offset.
+    pub(crate) fn restart_at(
+        &self,
+        start: Offset,
+        seed: Option<LogSeed<'_>>,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
         self.ensure_available()?;
         let _alone = self.replacing.lock();
         self.without_sync(|| {
@@ -243,11 +264,31 @@ impl LogState {
             // Nor is any record of the old producers left.
             self.retry_on_exhaustion(|| self.remove_snapshots_after(Offset::NONE))?;
             saving.cut(Offset::NONE);
+            if let Some(seed) = &seed {
+                self.retry_on_exhaustion(|| self.write_seed(start, seed))?;
+                saving.windows.push(start);
+            }
             let empty = self.retry_on_exhaustion(|| self.create_segment(start))?;
             self.retry_on_exhaustion(|| {
                 self.rebuild_after_truncation(&mut tail, &[Arc::clone(&empty)], start, start, now)
             })
         })
+    }
+
+    /// Writes the producers before the epochs, so that a log with epochs has both after a crash.
+    fn write_seed(&self, start: Offset, seed: &LogSeed<'_>) -> Result<(), StorageError> {
+        let (environment, durability) = (&self.environment, DurabilityLevel::PowerLoss);
+        for (kind, bytes) in [
+            (SegmentFileKind::Snapshot, seed.producers.encode()),
+            (SegmentFileKind::Producers, window::encode(seed.producers)),
+        ] {
+            let path = kind.path(&self.directory, start);
+            let written =
+                checkpoint::replace_atomically(&*environment.disk, &path, &bytes, durability);
+            environment.check_io("write a producer snapshot", written)?;
+        }
+        *self.epochs.write() = seed.epochs.clone();
+        environment.check_io("write leader epochs", self.write_epochs(durability))
     }
 
     /// Runs a step that must not fail midway through a truncation, because the log would have a
@@ -302,7 +343,7 @@ impl LogState {
             })?;
         }
         self.drop_prepared(tail);
-        tail.producers = producer_replay::after_truncation(self)?;
+        tail.producers = producer_replay::as_of(self, end)?;
         self.mark_names_dirty();
         self.environment.maintenance.mark_active(self.number);
         self.environment.maintenance.request_save(self.number);

@@ -132,9 +132,15 @@ impl Log {
         state.ensure_capacity(&mut state.tail.lock(), bytes)
     }
 
-    /// Returns the first readable offset.
+    /// Returns the first readable offset, in the remote tier if the log has one.
     #[must_use]
     pub fn log_start_offset(&self) -> Offset {
+        self.state.earliest_offset()
+    }
+
+    /// Returns the first offset on the disk.
+    #[must_use]
+    pub fn local_start_offset(&self) -> Offset {
         self.state.log_start()
     }
 
@@ -190,6 +196,7 @@ impl Log {
 
     /// Changes the settings, from the next append on.
     pub fn set_config(&mut self, config: LogConfig) {
+        self.state.set_tiered(config.local_retention.is_some());
         self.state.config.store(Arc::new(config));
     }
 
@@ -253,7 +260,7 @@ impl Log {
         }
         let change = admission::producer_change(&batch, base_offset);
         if let Some(retried) = check_producer(&self.state, &tail, &change, context.origin)? {
-            return Ok(AppendInfo { log_start_offset: state.log_start(), ..retried });
+            return Ok(AppendInfo { log_start_offset: state.earliest_offset(), ..retried });
         }
         // After the producer check: the retry of a stored batch is no conflict.
         if let Some(expected) = expected_offset.filter(|expected| *expected != base_offset) {
@@ -288,7 +295,7 @@ impl Log {
         };
         state.append(&mut tail, incoming, context.now)?;
         update_producer_state(state, &mut tail, change, log_append_time);
-        let log_start_offset = state.log_start();
+        let log_start_offset = state.earliest_offset();
         Ok(AppendInfo {
             base_offset,
             last_offset,
@@ -404,7 +411,7 @@ impl Log {
         self.state.truncate_fully(start, now).map(|()| self.note_truncation())
     }
 
-    fn note_truncation(&mut self) {
+    pub(crate) fn note_truncation(&mut self) {
         self.recovered_end = self.recovered_end.min(self.log_end_offset());
         self.quarantined_from = None;
     }

@@ -44,6 +44,7 @@ pub(super) struct LogFiles {
     pub(super) indexes: Vec<Offset>,
     /// Whether there is a second copy of the log start offset.
     pub(super) has_log_start: bool,
+    pub(super) has_tier_start: bool,
     pub(super) manifest: SegmentManifest,
     pub(super) evidence: RecoveryEvidence,
 }
@@ -133,6 +134,7 @@ impl LogFiles {
         for entry in entries {
             files.evidence.note_entry(&entry);
             files.has_log_start |= entry.name == log_start::FILE_NAME;
+            files.has_tier_start |= entry.name == log_start::TIER_FILE_NAME;
             match SegmentFileKind::parse(&entry.name) {
                 Some((offset, SegmentFileKind::Log)) => files.logs.push(offset),
                 Some((offset, SegmentFileKind::Snapshot)) => files.snapshots.push(offset),

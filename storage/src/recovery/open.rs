@@ -25,6 +25,7 @@ use crate::log::derived::log_start;
 use crate::log::evidence::FileEnding;
 use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::log::producer_replay::SavedProducers;
+use crate::log::remote_bounds::RemoteBounds;
 use crate::log::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
@@ -120,7 +121,13 @@ pub(crate) fn recover(
         // All epochs come from the batches, and compaction may have removed the first ones.
         recovery.epochs.extend_first_to(first);
     }
-    recovery.epochs.advance_start(log_start);
+    let stored = || log_start::read_tier_start(&directory, target.topic_id);
+    let stored = files.has_tier_start.then(stored).flatten();
+    let tier_start = stored.map_or(log_start, |start| start.min(log_start));
+    let is_tiered = target.config.local_retention.is_some();
+    let remote =
+        RemoteBounds::new(is_tiered.then_some(tier_start), files.has_tier_start, stored.is_none());
+    recovery.epochs.advance_start(tier_start);
     let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset).collect();
     let saving = SavedSnapshots {
         loose_snapshot: files.snapshots.iter().rev().copied().find(|at| !bases.contains(at)),
@@ -185,6 +192,7 @@ pub(crate) fn recover(
         tail,
         saving,
         log_start,
+        remote,
         log_end,
         high_watermark: high_watermark.max(log_start).min(log_end),
         recovery_point,

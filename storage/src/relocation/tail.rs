@@ -36,7 +36,7 @@ pub(super) fn copy(
         source.ensure_available().map_err(log_error)?;
         return Ok(0);
     }
-    if slice.first_offset < from && copy.log_start_offset() == from {
+    if slice.first_offset < from && copy.local_start_offset() == from {
         // The log starts inside a batch, and the copy starts with the whole batch.
         copy.truncate_fully_and_start_at(slice.first_offset, now).map_err(MoveError::Target)?;
     }
@@ -62,7 +62,7 @@ fn agree(
             copy.state.epochs.read().agreed_end(copy.log_end_offset(), &epochs, source.log_end())
         };
         match agreed {
-            Some(end) if end >= copy.log_start_offset() => copy.truncate_to(end, now)?,
+            Some(end) if end >= copy.local_start_offset() => copy.truncate_to(end, now)?,
             _ => copy.truncate_fully_and_start_at(start, now)?,
         }
         *truncation_count = count;
@@ -70,9 +70,9 @@ fn agree(
     if start > copy.log_end_offset() {
         return copy.truncate_fully_and_start_at(start, now);
     }
-    if start > copy.log_start_offset() {
+    if start > copy.local_start_offset() {
         let handle = copy.start_handle();
-        handle.advance(start)?;
+        handle.advance_local(start)?;
         handle.remove_below_start(now)?;
     }
     Ok(())

@@ -128,7 +128,12 @@ impl LogRelocation {
 /// externally set offsets.
 fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     copy.update_high_watermark(source.high_watermark());
-    if source.log_start() > copy.log_start_offset() {
+    copy.state.remote.reset(source.remote.is_tiered().then(|| source.earliest_offset()));
+    if source.remote.is_tiered() {
+        copy.state.persist_tier_start(source.earliest_offset())?;
+        copy.state.remote.set_uploaded_end(source.remote.uploaded_end());
+    }
+    if source.log_start() > copy.local_start_offset() {
         copy.state.persist_log_start(Some(source.log_start()))?;
         copy.state.raise_log_start(source.log_start());
     }

@@ -25,5 +25,6 @@ mod segment_repair;
 mod start;
 #[path = "../support/mod.rs"]
 mod support;
+mod tiered;
 mod tombstones;
 mod witness;

@@ -2,34 +2,45 @@
 
 use std::time::Duration;
 
-use super::super::declaration::{boolean, double, int, long, string};
+use super::super::declaration::{boolean, double, int, long, password, string};
 use super::super::key::keys;
 use super::super::reasons::TIERED;
+use super::super::secret::Secret;
 
 keys! { REMOTE_KEYS =>
+    /// The object store for tiered topics: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX,
+    /// az://CONTAINER/PREFIX or file:///DIRECTORY. It must be the same on all nodes.
+    MILENA_TIER_URL: Option<String> = string("milena.tier.url").not_empty().unlisted();
+    /// The access key id for milena.tier.url. Without it, the cloud's usual credentials apply.
+    MILENA_TIER_ACCESS_KEY_ID: Option<String> = string("milena.tier.access.key.id").unlisted();
+    /// The secret key for milena.tier.url.
+    MILENA_TIER_SECRET_ACCESS_KEY: Option<Secret<String>> =
+        password("milena.tier.secret.access.key").unlisted();
+    /// The longest time that committed records of a tiered topic wait for their upload.
+    MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
+        .default("300000").at_least(100).at_run_time().unlisted();
     /// Lets an empty follower start fetching after the last tiered offset (KIP-1023).
     FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool =
         boolean("follower.fetch.last.tiered.offset.enable").default("false").at_run_time()
         .without_effect(TIERED);
     /// How much of a tiered partition stays on local disks; -2 means log.retention.bytes.
     LOG_LOCAL_RETENTION_BYTES: i64 = long("log.local.retention.bytes").default("-2").at_least(-2)
-        .at_run_time().without_effect(TIERED);
+        .at_run_time();
     /// How long records of a tiered partition stay on local disks; -2 means log.retention.ms.
     LOG_LOCAL_RETENTION_MS: i64 = long("log.local.retention.ms").default("-2").at_least(-2)
-        .at_run_time().without_effect(TIERED);
-    /// Copies a closed segment to the remote tier once this many newer bytes follow it.
+        .at_run_time();
+    /// The default of remote.copy.lag.bytes.
     LOG_REMOTE_COPY_LAG_BYTES: i64 = long("log.remote.copy.lag.bytes").default("-1").at_least(-1)
-        .at_run_time().without_effect(TIERED);
-    /// Copies a closed segment to the remote tier once it reaches this age.
+        .at_run_time();
+    /// The default of remote.copy.lag.ms.
     LOG_REMOTE_COPY_LAG_MS: i64 = long("log.remote.copy.lag.ms").default("0").at_least(-1)
-        .at_run_time().without_effect(TIERED);
+        .at_run_time();
     /// How long a fetch waits for records from the remote tier.
     REMOTE_FETCH_MAX_WAIT_MS: Duration = int("remote.fetch.max.wait.ms").default("500").at_least(1)
-        .at_run_time().without_effect(TIERED);
+        .at_run_time();
     /// How long ListOffsets waits for the remote tier.
     REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS: Duration =
-        long("remote.list.offsets.request.timeout.ms").default("30000").at_least(1).at_run_time()
-        .without_effect(TIERED);
+        long("remote.list.offsets.request.timeout.ms").default("30000").at_least(1).at_run_time();
     /// Disk space for cached indexes of remote segments.
     REMOTE_LOG_INDEX_FILE_CACHE_TOTAL_SIZE_BYTES: i64 =
         long("remote.log.index.file.cache.total.size.bytes").default("1073741824").at_least(1)
@@ -41,10 +52,10 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE: i32 =
         int("remote.log.manager.copier.thread.pool.size").default("10").at_least(1).at_run_time()
         .without_effect(TIERED);
-    /// The maximum rate at which segments are copied to the remote tier.
+    /// The maximum rate at which a broker uploads records to the remote tier.
     REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND: i64 =
         long("remote.log.manager.copy.max.bytes.per.second").default("9223372036854775807")
-        .at_least(1).at_run_time().without_effect(TIERED);
+        .at_least(1).at_run_time();
     /// The number of sample windows for the remote copy quota.
     REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM: i32 = int("remote.log.manager.copy.quota.window.num")
         .default("11").at_least(1).without_effect(TIERED);
@@ -56,10 +67,10 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE: i32 =
         int("remote.log.manager.expiration.thread.pool.size").default("10").at_least(1)
         .at_run_time().without_effect(TIERED);
-    /// The maximum rate at which records are read from the remote tier.
+    /// The maximum rate at which a broker serves records from the remote tier.
     REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND: i64 =
         long("remote.log.manager.fetch.max.bytes.per.second").default("9223372036854775807")
-        .at_least(1).at_run_time().without_effect(TIERED);
+        .at_least(1).at_run_time();
     /// The number of sample windows for the remote fetch quota.
     REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_NUM: i32 =
         int("remote.log.manager.fetch.quota.window.num").default("11").at_least(1)
@@ -72,9 +83,9 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_MANAGER_FOLLOWER_THREAD_POOL_SIZE: i32 =
         int("remote.log.manager.follower.thread.pool.size").default("2").at_least(1).at_run_time()
         .without_effect(TIERED);
-    /// How often segments are copied to the remote tier and expired ones deleted.
+    /// How often retention and compaction are applied to the remote tier.
     REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: Duration = long("remote.log.manager.task.interval.ms")
-        .default("30000").at_least(1).without_effect(TIERED);
+        .default("30000").at_least(1);
     /// The maximum backoff before retrying a failed task.
     REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS: Duration =
         long("remote.log.manager.task.retry.backoff.max.ms").default("30000").at_least(1)

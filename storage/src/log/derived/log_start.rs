@@ -3,6 +3,8 @@
 //! The batches do not show which of them DeleteRecords deleted. The copy is used only if
 //! `log-start-offset-checkpoint` has no valid line for the log. One line: `1 TOPIC_ID OFFSET CRC`,
 //! with the CRC-32 of what precedes it. It is never synced.
+//!
+//! `milena-tier-start` has the same format, and holds the start of both tiers of a tiered log.
 
 use std::io;
 use std::path::Path;
@@ -14,6 +16,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 
 pub(crate) const FILE_NAME: &str = "milena-log-start";
+pub(crate) const TIER_FILE_NAME: &str = "milena-tier-start";
 
 /// Puts the start offset of a valid copy back into the checkpoint, and returns it.
 pub(crate) fn restore(
@@ -22,11 +25,7 @@ pub(crate) fn restore(
     (topic, partition): (&str, PartitionIndex),
     topic_id: Uuid,
 ) -> Option<Offset> {
-    let text = std::fs::read_to_string(directory.join(FILE_NAME)).ok()?;
-    let start = Offset(text.split(' ').nth(2)?.parse().ok()?);
-    if render(topic_id, start) != text {
-        return None;
-    }
+    let start = read(&directory.join(FILE_NAME), topic_id)?;
     environment.checkpoints.update(topic, partition, |marks| marks.log_start = Some(start));
     environment.checkpoints.mark_log_start_changed();
     Some(start)
@@ -60,6 +59,40 @@ pub(crate) fn remove(
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => environment.check_io("remove a log start offset", removed),
     }
+}
+
+/// Returns the start of both tiers, if its file is valid.
+pub(crate) fn read_tier_start(directory: &Path, topic_id: Uuid) -> Option<Offset> {
+    read(&directory.join(TIER_FILE_NAME), topic_id)
+}
+
+/// Writes and syncs the start of both tiers.
+pub(crate) fn write_tier_start(
+    environment: &DirectoryEnvironment,
+    directory: &Path,
+    topic_id: Uuid,
+    start: Offset,
+) -> Result<(), StorageError> {
+    let (path, text) = (directory.join(TIER_FILE_NAME), render(topic_id, start));
+    let durability = DurabilityLevel::PowerLoss;
+    match checkpoint::replace_atomically(&*environment.disk, &path, text.as_bytes(), durability) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StorageError::Deleted),
+        written => environment.check_io("write the start of a tiered log", written),
+    }
+}
+
+pub(crate) fn remove_tier_start(
+    environment: &DirectoryEnvironment,
+    directory: &Path,
+) -> Result<(), StorageError> {
+    let removed = environment.disk.remove_if_present(&directory.join(TIER_FILE_NAME));
+    environment.check_io("remove the start of a tiered log", removed)
+}
+
+fn read(path: &Path, topic_id: Uuid) -> Option<Offset> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let start = Offset(text.split(' ').nth(2)?.parse().ok()?);
+    (render(topic_id, start) == text).then_some(start)
 }
 
 fn render(topic_id: Uuid, start: Offset) -> String {

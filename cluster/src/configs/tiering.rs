@@ -1,0 +1,145 @@
+//! A topic's tiered storage settings, and the rules between them (KIP-405, KIP-950).
+
+use milena_protocol::codec::Text;
+
+use super::broker_keys;
+use super::key::ConfigKey;
+use super::resolve::ConfigResolver;
+use super::topic_keys as keys;
+use super::values::ConfigValue;
+use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS, OWN_FORMATS_LEVEL};
+
+/// In `local.retention.*`: the same as `retention.*`.
+const AS_RETENTION: i64 = -2;
+
+/// The effective settings of a tiered topic. Negative limits mean no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicTiering {
+    pub local_retention_bytes: i64,
+    pub local_retention_ms: i64,
+    /// Records are uploaded once this many newer bytes follow them, or after `copy_lag_ms`.
+    pub copy_lag_bytes: i64,
+    pub copy_lag_ms: i64,
+    /// `remote.log.copy.disable`: the remote tier is read and expires, but does not grow.
+    pub is_copy_disabled: bool,
+}
+
+/// Resolves a topic's keys from overrides that may not be in the image yet.
+#[derive(Clone, Copy)]
+struct TopicValues<'a> {
+    resolver: &'a ConfigResolver<'a>,
+    overrides: &'a ConfigOverrides,
+}
+
+impl TopicValues<'_> {
+    fn get<T: ConfigValue>(self, key: ConfigKey<T>) -> T {
+        self.resolver.with_own(self.overrides.get(key.name()).map(Text::as_str), key)
+    }
+
+    /// The value of a `local.retention.*` key, and that of its `retention.*` key.
+    fn local_and_total(self, local: ConfigKey<i64>, total: ConfigKey<i64>) -> (i64, i64) {
+        match (self.get(local), self.get(total).max(-1)) {
+            (AS_RETENTION, total) => (total, total),
+            both => both,
+        }
+    }
+}
+
+/// The keys of one dimension of retention: local, total and the copy lag.
+const DIMENSIONS: [[ConfigKey<i64>; 3]; 2] = [
+    [keys::LOCAL_RETENTION_BYTES, keys::RETENTION_BYTES, keys::REMOTE_COPY_LAG_BYTES],
+    [keys::LOCAL_RETENTION_MS, keys::RETENTION_MS, keys::REMOTE_COPY_LAG_MS],
+];
+
+impl TopicTiering {
+    /// Returns the settings of a topic, or `None` if it is not tiered. Internal topics never are.
+    #[must_use]
+    pub fn of(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
+        let is_tiered = resolver.image.milena_version() >= OWN_FORMATS_LEVEL
+            && resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE)
+            && !INTERNAL_TOPICS.contains(&topic);
+        if !is_tiered {
+            return None;
+        }
+        let overrides = resolver.image.config(&ConfigResource::topic(Text::from(topic)))?;
+        let values = TopicValues { resolver, overrides };
+        let [(local_retention_bytes, copy_lag_bytes), (local_retention_ms, copy_lag_ms)] =
+            DIMENSIONS.map(|[local, total, lag]| {
+                let (local, _) = values.local_and_total(local, total);
+                (local, Some(values.get(lag)).filter(|lag| *lag >= 0).unwrap_or(local))
+            });
+        Some(Self {
+            local_retention_bytes,
+            local_retention_ms,
+            copy_lag_bytes,
+            copy_lag_ms,
+            is_copy_disabled: values.get(keys::REMOTE_LOG_COPY_DISABLE),
+        })
+    }
+
+    /// Checks a change of a topic's overrides.
+    ///
+    /// # Errors
+    /// The message for the client.
+    pub fn check(
+        resolver: &ConfigResolver<'_>,
+        before: &ConfigOverrides,
+        after: &ConfigOverrides,
+    ) -> Result<(), String> {
+        let is_available = resolver.image.milena_version() >= OWN_FORMATS_LEVEL;
+        let values = TopicValues { resolver, overrides: after };
+        let was_enabled =
+            TopicValues { overrides: before, ..values }.get(keys::REMOTE_STORAGE_ENABLE);
+        match (was_enabled, values.get(keys::REMOTE_STORAGE_ENABLE)) {
+            (false, false) => Ok(()),
+            // An earlier release accepted the key without tiering the topic.
+            (true, _) if !is_available => Ok(()),
+            (true, false) if values.get(keys::REMOTE_LOG_DELETE_ON_DISABLE) => Ok(()),
+            (true, false) => Err("Disabling remote storage deletes the records that are only in \
+                the remote tier. To do that, also set remote.log.delete.on.disable=true. To keep \
+                them and stop uploading, set remote.log.copy.disable=true instead."
+                .to_owned()),
+            (false, true) if resolver.broker(broker_keys::MILENA_TIER_URL).is_none() => {
+                Err("Tiered Storage functionality is disabled in the broker. Topic cannot be \
+                     configured with remote log storage. Set milena.tier.url on all nodes."
+                    .to_owned())
+            }
+            (false, true) if !is_available => Err(format!(
+                "Tiered storage needs level {OWN_FORMATS_LEVEL} of milena.version, which earlier \
+                 releases and Apache Kafka do not support. Run `milena cluster features upgrade \
+                 milena.version={OWN_FORMATS_LEVEL}`."
+            )),
+            (_, true) => check_enabled(values),
+        }
+    }
+}
+
+fn check_enabled(values: TopicValues<'_>) -> Result<(), String> {
+    if values.get(keys::CLEANUP_POLICY).compact {
+        let message = "Remote log storage only supports topics with cleanup.policy=delete or \
+                       an empty cleanup.policy.";
+        return Err(message.to_owned());
+    }
+    let is_copy_disabled = values.get(keys::REMOTE_LOG_COPY_DISABLE);
+    for [local_key, total_key, lag_key] in DIMENSIONS {
+        let (local, total) = values.local_and_total(local_key, total_key);
+        let (lag, lag_name) = (values.get(lag_key), lag_key.name());
+        let (local_name, total_name) = (local_key.name(), total_key.name());
+        if total >= 0 && (local < 0 || local > total) {
+            return Err(format!(
+                "{local_name} is {local}, but must be -2, or from 0 to {total_name}, which is \
+                 {total}."
+            ));
+        }
+        if is_copy_disabled && local != total {
+            return Err(format!(
+                "With remote.log.copy.disable=true, {local_name} must be -2 or equal to \
+                 {total_name}, because records that are not uploaded stay on the disk."
+            ));
+        }
+        if local >= 0 && lag > local {
+            return Err(format!("{lag_name} is {lag}, but must be at most {local_name}: {local}."));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! The state of a log at a batch boundary, from which another replica can continue without the
+//! records before it.
+
+use std::sync::Arc;
+
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::run::Batches;
+
+use crate::error::StorageError;
+use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
+use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
+use crate::log::producer_replay;
+use crate::log::reader::LogReader;
+use crate::log::truncate::LogSeed;
+use crate::log::writer::Log;
+
+/// The idempotent and transactional producers of a log, as of some offset.
+#[derive(Clone, Debug, Default)]
+pub struct ProducerSnapshot(ProducerStateManager);
+
+impl ProducerSnapshot {
+    /// Decodes the result of [`ProducerSnapshot::encode`]; `None` if it is damaged.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        window::decode(bytes).map(Self)
+    }
+
+    /// Encodes the last five batches and the open transaction of each producer, with a checksum.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        window::encode(&self.0)
+    }
+
+    /// Advances the snapshot past the batches that follow its offset.
+    pub fn apply(&mut self, batches: &[u8]) {
+        for batch in Batches::new(batches) {
+            producer_replay::apply(&mut self.0, &batch);
+        }
+    }
+
+    /// Forgets the producers without an open transaction that were idle for `expiration_ms`.
+    pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
+        self.0.expire(now, expiration_ms);
+    }
+
+    /// Returns the producers, ordered by id.
+    #[must_use]
+    pub fn producers(&self) -> Vec<ActiveProducer> {
+        self.0.active()
+    }
+}
+
+/// The point at which a tiered log continues after the records of the remote tier.
+#[derive(Clone, Debug)]
+pub struct LogCut {
+    /// The first offset of the remote tier.
+    pub log_start_offset: Offset,
+    /// The end of the remote tier, and the offset of the next local record.
+    pub end: Offset,
+    /// The leader epochs below `end`, oldest first.
+    pub epochs: Vec<EpochEntry>,
+    /// The producers as of `end`.
+    pub producers: ProducerSnapshot,
+}
+
+impl LogReader {
+    /// Returns the producers as of a batch boundary in the local log. Blocks, and may read the
+    /// batch headers of a whole segment.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn producers_at(&self, end: Offset) -> Result<ProducerSnapshot, StorageError> {
+        let state = self.state();
+        // Retention must not remove the saved state or the batches that follow it.
+        let _alone = state.replacing.lock();
+        state.ensure_available()?;
+        producer_replay::as_of(&state, end).map(ProducerSnapshot)
+    }
+}
+
+impl Log {
+    /// Empties the local log and continues it at a cut. Blocks.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn start_at_cut(&mut self, cut: &LogCut, now: Timestamp) -> Result<(), StorageError> {
+        let mut epochs = LeaderEpochHistory::default();
+        for entry in cut.epochs.iter().filter(|entry| entry.start_offset < cut.end) {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        let seed = LogSeed { epochs, producers: &cut.producers.0 };
+        let state = Arc::clone(&self.state);
+        state.restart_at(cut.end, Some(seed), now)?;
+        self.note_truncation();
+        if !state.remote.is_tiered() {
+            return Ok(());
+        }
+        let _alone = state.log_start_lock.lock();
+        let start = cut.log_start_offset.min(cut.end);
+        state.remote.reset(Some(start));
+        state.remote.set_uploaded_end(cut.end);
+        state.persist_tier_start(start)
+    }
+}

@@ -1,0 +1,109 @@
+//! The part of a tiered log that is only in the remote tier.
+//!
+//! ```text
+//! log start        local start      uploaded end       log end
+//!     |-- remote only --|---- both ------|-- local only --|
+//! ```
+//!
+//! Inside this crate, `LogState::log_start` is the local start, and so is the log's line in
+//! `log-start-offset-checkpoint`. The start of both tiers is in `milena-tier-start`, which is
+//! synced before the first segment leaves the disk. A log that is opened without that file assumes
+//! the local start until it learns the remote tier's.
+
+use std::sync::atomic::Ordering;
+
+use milena_protocol::ids::Offset;
+
+use crate::error::StorageError;
+use crate::index::leader_epochs::EpochEntry;
+use crate::log::derived::log_start;
+use crate::log::state::LogState;
+
+impl LogState {
+    /// Begins or ends tiering after a change of the configuration.
+    pub(crate) fn set_tiered(&self, is_tiered: bool) {
+        if is_tiered == self.remote.is_tiered() {
+            return;
+        }
+        let mut tail = self.tail.lock();
+        let local = self.log_start();
+        if is_tiered {
+            // The log may have been opened with outdated metadata.
+            let stored = log_start::read_tier_start(&self.directory, self.topic_id);
+            self.remote.reset(Some(stored.map_or(local, |start| start.min(local))));
+        } else {
+            self.remote.reset(None);
+            // If the file stays, the next removal of a segment tries again.
+            let _ = self.forget_tier_start();
+        }
+        tail.epochs_changed |= self.epochs.write().advance_start(self.earliest_offset());
+    }
+
+    /// Raises the start of both tiers, durably. The caller holds `log_start_lock`.
+    pub(crate) fn advance_tier_start(&self, offset: Offset) -> Result<(), StorageError> {
+        if !self.remote.is_tiered() || offset <= self.earliest_offset() {
+            return Ok(());
+        }
+        self.persist_tier_start(offset)?;
+        let mut tail = self.tail.lock();
+        self.remote.raise_start(offset.min(self.log_end()));
+        tail.epochs_changed |= self.epochs.write().advance_start(self.earliest_offset());
+        Ok(())
+    }
+
+    /// Writes the start of both tiers. The caller holds `log_start_lock`.
+    pub(crate) fn persist_tier_start(&self, start: Offset) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        environment.with_reserve(|| {
+            log_start::write_tier_start(environment, &self.directory, self.topic_id, start)
+        })?;
+        self.remote.has_file.store(true, Ordering::Release);
+        self.remote.is_start_assumed.store(false, Ordering::Release);
+        Ok(())
+    }
+
+    pub(crate) fn forget_tier_start(&self) -> Result<(), StorageError> {
+        if self.remote.has_file.load(Ordering::Acquire) {
+            log_start::remove_tier_start(&self.environment, &self.directory)?;
+            self.remote.has_file.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Updates the stored start of both tiers after retention has deleted records.
+    pub(crate) fn note_deleted_records(&self) -> Result<(), StorageError> {
+        if !self.remote.has_file.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let _alone = self.log_start_lock.lock();
+        self.ensure_available()?;
+        match self.remote.is_tiered() {
+            true => self.persist_tier_start(self.earliest_offset()),
+            false => self.forget_tier_start(),
+        }
+    }
+
+    /// Implements [`StartHandle::set_uploaded`](crate::StartHandle::set_uploaded).
+    pub(crate) fn set_uploaded(
+        &self,
+        uploaded: std::ops::Range<Offset>,
+        epochs: &[EpochEntry],
+    ) -> Result<(), StorageError> {
+        let _alone = self.log_start_lock.lock();
+        self.ensure_available()?;
+        if !self.remote.is_tiered() {
+            return Ok(());
+        }
+        let is_assumed = self.remote.is_start_assumed.load(Ordering::Acquire);
+        if is_assumed && uploaded.end >= self.log_start() {
+            self.remote.truncate(uploaded.start, self.log_end());
+        }
+        if is_assumed || !self.remote.has_file.load(Ordering::Acquire) {
+            self.persist_tier_start(self.earliest_offset())?;
+        }
+        let mut tail = self.tail.lock();
+        self.remote.set_uploaded_end(uploaded.end.min(self.log_end()));
+        tail.epochs_changed |= self.epochs.write().prepend(epochs, self.earliest_offset());
+        Ok(())
+    }
+}

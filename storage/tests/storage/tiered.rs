@@ -1,0 +1,130 @@
+//! Logs whose oldest records are in a remote tier.
+
+use std::sync::Arc;
+
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::control::ControlType;
+use milena_storage::{
+    EpochEntry, LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
+};
+
+use crate::support::keyed::{self, NO_PRODUCER, Writer, pair};
+use crate::support::{NOW, batch, context, idempotent, open_directory, open_log};
+
+fn tiered() -> LogConfig {
+    let local_retention = Some(LocalRetention { bytes: 0, ms: -1 });
+    LogConfig { local_retention, retention_ms: 1000, ..LogConfig::default() }
+}
+
+/// Writes offsets 0 to 3, each in a segment and a leader epoch of its own.
+fn fill(log: &mut Log) {
+    for epoch in 0..4 {
+        log.roll(NOW).unwrap();
+        log.append_as_leader(&batch(&[b"value".to_vec()]), context(epoch)).unwrap();
+    }
+    log.update_high_watermark(Offset(4));
+}
+
+/// Lets the log remove what is below `end` from its disk.
+fn offload(log: &mut Log, end: i64) {
+    log.start_handle().set_uploaded(Offset(0)..Offset(end), &[]).unwrap();
+    log.apply_retention(NOW).unwrap();
+}
+
+fn starts(log: &Log) -> (i64, i64) {
+    (log.log_start_offset().0, log.local_start_offset().0)
+}
+
+#[test]
+fn local_retention_removes_only_uploaded_segments() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, tiered());
+    fill(&mut log);
+    assert_eq!(log.apply_retention(NOW).unwrap(), []);
+    offload(&mut log, 2);
+    assert_eq!(starts(&log), (0, 2));
+    let expired = log.apply_retention(Timestamp(NOW.0 + 5000)).unwrap();
+    assert_eq!(expired, [], "older records in the remote tier must expire first");
+}
+
+#[test]
+fn the_start_of_both_tiers_and_its_epochs_survive_a_restart() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, tiered());
+    fill(&mut log);
+    offload(&mut log, 3);
+    log.advance_log_start_offset(Offset(1)).unwrap();
+    let epochs = log.reader().epochs();
+    assert_eq!(epochs.len(), 3);
+    drop((log, directory));
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let log = open_log(&directory, tiered());
+    assert_eq!(starts(&log), (1, 3));
+    log.start_handle().set_uploaded(Offset(0)..Offset(3), &epochs).unwrap();
+    assert_eq!(starts(&log), (1, 3), "deleted records must not return");
+    assert_eq!(log.reader().epoch_at(Offset(1)), LeaderEpoch(1));
+}
+
+/// A start that is too high would delete the records in the remote tier.
+#[test]
+fn a_lost_start_is_taken_from_the_remote_tier() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, tiered());
+    fill(&mut log);
+    offload(&mut log, 3);
+    std::fs::remove_file(log.path().join("milena-tier-start")).unwrap();
+    drop((log, directory));
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let log = open_log(&directory, tiered());
+    log.start_handle().set_uploaded(Offset(0)..Offset(3), &[]).unwrap();
+    assert_eq!(starts(&log), (0, 3));
+}
+
+#[test]
+fn disabling_tiering_moves_the_start_to_the_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, tiered());
+    fill(&mut log);
+    offload(&mut log, 2);
+    log.set_config(LogConfig::default());
+    assert_eq!(starts(&log), (2, 2));
+    log.set_config(tiered());
+    assert_eq!(starts(&log), (2, 2));
+}
+
+#[test]
+fn a_log_that_starts_at_a_cut_knows_the_producers_before_it() {
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let directory = open_directory(first.path(), Arc::new(RealDisk));
+    let mut leader = open_log(&directory, tiered());
+    let retried = idempotent(7, 0, 0, &[b"once".to_vec()]);
+    leader.append_as_leader(&retried, context(0)).unwrap();
+    let writer =
+        Writer { producer: 8, epoch: 0, sequence: 0, is_transactional: true, ..NO_PRODUCER };
+    keyed::write(&mut leader, writer, &[pair("a", Some("1"))]);
+    keyed::write(&mut leader, Writer { sequence: 1, ..writer }, &[pair("b", Some("2"))]);
+    keyed::end(&mut leader, 8, 0, ControlType::Abort);
+    let producers = leader.reader().producers_at(Offset(2)).unwrap();
+    let cut = LogCut {
+        log_start_offset: Offset(0),
+        end: Offset(2),
+        epochs: vec![EpochEntry { epoch: LeaderEpoch(0), start_offset: Offset(0) }],
+        producers: ProducerSnapshot::decode(&producers.encode()).unwrap(),
+    };
+    let directory = open_directory(second.path(), Arc::new(RealDisk));
+    open_log(&directory, tiered()).start_at_cut(&cut, NOW).unwrap();
+    drop(directory);
+
+    let directory = open_directory(second.path(), Arc::new(RealDisk));
+    let mut follower = open_log(&directory, tiered());
+    assert_eq!((starts(&follower), follower.latest_epoch()), ((0, 2), Some(LeaderEpoch(0))));
+    let rest = leader.reader().read(Offset(2), ReadLimit::new(Offset(4), 1 << 20)).unwrap();
+    follower.append_as_follower(&rest.records, NOW).unwrap();
+    let aborted = follower.reader().aborted_transactions(Offset(2), Offset(4));
+    assert_eq!(aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>(), [Offset(1)]);
+    assert!(follower.append_as_leader(&retried, context(1)).unwrap().duplicate);
+}
