@@ -31,6 +31,7 @@ mod share;
 mod status;
 mod system;
 mod telemetry;
+mod tiering;
 mod zookeeper;
 
 #[warn(missing_docs)]

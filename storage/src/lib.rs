@@ -38,7 +38,8 @@ mod repair;
 mod segment;
 
 pub use compaction::{
-    CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, IoThrottle,
+    CompactionAssessment, CompactionBudget, CompactionHandle, CompactionStats, DetachedCompaction,
+    DetachedPass, FilteredBatches, IoThrottle,
 };
 pub use config::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
@@ -68,6 +69,7 @@ pub use log::file_view::FileView;
 pub use log::flush::FlushHandle;
 pub use log::quarantine::QuarantinedRecords;
 pub use log::reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
+pub use log::remote_batches;
 pub use log::retention::{RemovedSegment, RetentionReason};
 pub use log::start_offset::StartHandle;
 pub use log::writer::{AppendContext, AppendInfo, Log};

@@ -27,6 +27,7 @@ use crate::security::{AuthenticationGuard, Requester, SecurityState, Visibility}
 use crate::share::ShareGroups;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+use crate::tiering::Tiering;
 use crate::zookeeper::ZooKeeperService;
 
 /// One broker. It dereferences to its `Subsystems`.
@@ -55,6 +56,8 @@ pub struct Subsystems {
     pub metadata: Arc<MetadataCache>,
     /// The partitions of which this broker has a replica.
     pub replicas: Arc<ReplicaManager>,
+    /// The object store, and the readers of both tiers.
+    pub tiering: Arc<Tiering>,
     /// The controller on this node, and the active one.
     pub controllers: Controllers,
     /// Clients for requests to other brokers.

@@ -39,6 +39,7 @@ use crate::security::{AclOperation, AclResource};
 use crate::telemetry::otlp::span::OpenSpan;
 
 mod read;
+mod remote;
 mod response;
 mod throttled;
 mod wait;
@@ -136,6 +137,7 @@ pub async fn handle(
     let mut targets = operation.targets(wanted);
     let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
     let mut results = operation.read_or_wait(&mut targets, idle, deadline, &mut times).await;
+    operation.report_failing_store(&mut results);
     if operation.broker.metadata.security_version() != security_version {
         operation.withhold_denied(&targets, &mut results);
     }
@@ -274,6 +276,15 @@ struct FetchTarget {
     partition: Result<Arc<Partition>, ErrorCode>,
 }
 
+/// How far a read from the remote tier has got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RemoteProgress {
+    Done,
+    Loading,
+    /// It is being retried.
+    Failing,
+}
+
 /// The result of reading a partition.
 #[derive(Default)]
 struct PartitionReadResult {
@@ -294,6 +305,8 @@ struct PartitionReadResult {
     withheld_until: Option<Instant>,
     /// Nothing was read: the records may have to be read from the disk.
     is_on_disk: bool,
+    /// The state of a read from the remote tier.
+    remote: Option<RemoteProgress>,
 }
 
 impl PartitionReadResult {

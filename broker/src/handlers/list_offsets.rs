@@ -1,8 +1,8 @@
 //! ListOffsets (2), versions 1–11.
 //!
 //! Sentinels: −1 latest, −2 earliest, −3 the record with the largest timestamp, −4 earliest local,
-//! −5 latest tiered, −6 earliest not yet tiered. Nothing is tiered here, so −4 is −2, and −5 and −6
-//! return what Kafka does for a topic without a remote tier.
+//! −5 latest tiered, −6 earliest not yet tiered. Searches by timestamp cover both tiers, also for
+//! −3, for which Kafka searches only the disk.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,7 +19,6 @@ use crate::broker::resolve::{self, TopicKey};
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
-use crate::system::blocking;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -148,35 +147,43 @@ impl OffsetLookup {
             offsets.high_watermark
         };
         let none = (Timestamp::NONE, Offset::NONE, LeaderEpoch::NONE);
-        match requested.timestamp.0 {
-            LATEST => Ok((Timestamp::NONE, upper, epoch)),
-            EARLIEST | EARLIEST_LOCAL => {
-                let start = offsets.log_start_offset;
-                // An empty log has no epoch: the next record will have the leader's.
-                let is_written = start < offsets.log_end_offset;
-                let epoch = if is_written { partition.reader().epoch_at(start) } else { epoch };
-                Ok((Timestamp::NONE, start, epoch))
+        let at = |offset: Offset| {
+            // The next record will have the leader's epoch.
+            let is_written = offset < offsets.log_end_offset;
+            let epoch = if is_written { partition.reader().epoch_at(offset) } else { epoch };
+            (Timestamp::NONE, offset, epoch)
+        };
+        let tiering = &self.broker.tiering;
+        let found = match requested.timestamp.0 {
+            LATEST => return Ok((Timestamp::NONE, upper, epoch)),
+            EARLIEST => return Ok(at(offsets.log_start_offset)),
+            EARLIEST_LOCAL => return Ok(at(offsets.local_start_offset)),
+            LATEST_TIERED => {
+                let last = |(end, epoch): (Offset, _)| (Timestamp::NONE, end.plus(-1), epoch);
+                return Ok(tiering.tiered_end(&partition).map_or(none, last));
             }
-            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(none),
+            EARLIEST_PENDING_UPLOAD => {
+                let start = offsets.log_start_offset;
+                let is_all_pending = partition.reader().uploaded_end().is_some()
+                    && start == offsets.local_start_offset;
+                let end = tiering.tiered_end(&partition).map(|(end, _)| end.max(start));
+                let first = end.or(is_all_pending.then_some(start));
+                return Ok(first.filter(|first| *first < offsets.log_end_offset).map_or(none, at));
+            }
+            MAX_TIMESTAMP => tiering.max_timestamp_offset(&partition).await,
             timestamp => {
-                // The search may have to read from the disk.
-                let looked = blocking::spawn(move || match timestamp {
-                    MAX_TIMESTAMP => partition.reader().max_timestamp_offset(),
-                    _ => partition.reader().offset_for_timestamp(Timestamp(timestamp), upper),
-                })
-                .await;
-                match looked {
-                    Ok(Ok(place)) => {
-                        // Records that the client may not see yet do not count.
-                        let place = place.filter(|place| place.offset < upper);
-                        Ok(place.map_or(none, |p| (p.timestamp, p.offset, p.leader_epoch)))
-                    }
-                    Ok(Err(error)) => {
-                        tracing::error!(%error, "cannot search the log for a timestamp");
-                        Err(ErrorCode::KAFKA_STORAGE_ERROR)
-                    }
-                    Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
-                }
+                tiering.offset_for_timestamp(&partition, Timestamp(timestamp), upper).await
+            }
+        };
+        match found {
+            Ok(found) => {
+                // Records that the client may not see yet do not count.
+                let found = found.filter(|found| found.offset < upper);
+                Ok(found.map_or(none, |found| (found.timestamp, found.offset, found.leader_epoch)))
+            }
+            Err(error) => {
+                tracing::error!(%partition, %error, "cannot search the log for a timestamp");
+                Err(ErrorCode::KAFKA_STORAGE_ERROR)
             }
         }
     }

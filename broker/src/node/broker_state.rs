@@ -29,6 +29,7 @@ use crate::security::{AuditLog, Authorizer, SecurityState};
 use crate::share::{ShareGroups, state_changes};
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+use crate::tiering::Tiering;
 use crate::zookeeper::ZooKeeperService;
 
 /// Memory for requests on all connections where `queued.max.request.bytes` sets no limit.
@@ -69,6 +70,7 @@ pub(super) fn new_broker(
     targets: PublishTargets,
     controller: &ControllerHandle,
     link: &WireContext,
+    tiering: Arc<Tiering>,
 ) -> Arc<Broker> {
     let PublishTargets { replicas, metadata, limits, users, metrics } = targets;
     let to_controller = || ActiveController::new(controller.clone(), &link.listener, config);
@@ -86,8 +88,8 @@ pub(super) fn new_broker(
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let tracer = tracer(config);
-    let share = ShareGroups::new(resources.node_id, config, &coordinators);
     let zookeeper = ZooKeeperService::new(config, coordinators.clone());
+    let share = ShareGroups::new(resources.node_id, config, &coordinators, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators =
         Coordinators::new(resources.node_id, config, coordinators, tracer.clone(), change_states);
@@ -95,6 +97,7 @@ pub(super) fn new_broker(
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
         replicas,
+        tiering,
         peers: InterBrokerClients::new(config, &metadata),
         controllers: Controllers {
             local: controller.clone(),

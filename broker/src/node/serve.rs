@@ -288,6 +288,7 @@ fn start_background_tasks(
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     maintenance::spawn_tasks(logs, tasks);
+    tasks.spawn("tiering", crate::tiering::drive_partitions(broker.tiering.clone()));
     let reporter = broker.clone();
     tasks.spawn("directory assignments", async move {
         let (replicas, controller) = (&reporter.replicas, &reporter.controllers.active);
@@ -338,6 +339,7 @@ fn maintenance_context(broker: &Broker) -> Arc<MaintenanceContext> {
         config: broker.config.clone(),
         metadata: broker.metadata.clone(),
         replicas: broker.replicas.clone(),
+        uploaded: broker.tiering.clone(),
         metrics: broker.metrics.clone(),
         clock: broker.clock,
     })

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::coordinator::placement::with_placement_flag;
@@ -44,6 +44,7 @@ use crate::security::initial_users;
 use crate::system::environment::{NodeEnvironment, ThreadingMode};
 use crate::system::private_file::is_open_to_all;
 use crate::system::tasks;
+use crate::tiering::Tiering;
 
 /// A node that holds its ports and its data. It serves clients from [`Node::serve_until`] on.
 pub struct Node {
@@ -137,7 +138,10 @@ impl Node {
         let registration = roles.broker.then(|| resources.registration(&config, incarnation_id));
         // A controller of an earlier release does not add the flag itself.
         let features = with_placement_flag(features::ranges(), driver.controller().image());
+        check_not_tiered_by_kafka(driver.controller().image(), roles.broker)?;
         let targets = publish_targets(&config, &resources);
+        let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone())
+            .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;
         let (deleted, deleted_topics) = unbounded_channel();
         let publisher = MetadataPublisher::new(
             resources.node_id,
@@ -159,7 +163,7 @@ impl Node {
         let lifecycle = registration.map(|registration| {
             broker_lifecycle(&config, &resources, &targets, registration, features, to_controller())
         });
-        let broker = new_broker(&config, &resources, targets, &controller, &link);
+        let broker = new_broker(&config, &resources, targets, &controller, &link, tiering);
         if environment.threads == ThreadingMode::None {
             tasks::spawn(maintain_directories(resources.directories));
         }
@@ -276,5 +280,17 @@ fn broker_lifecycle(
         heartbeat_interval: config.get(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),
         registration_timeout: config.get(broker_keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
         directory_failure_timeout: config.get(broker_keys::LOG_DIR_FAILURE_TIMEOUT_MS),
+    }
+}
+
+/// A broker would serve only the local part of such a topic, and silently lose the rest.
+fn check_not_tiered_by_kafka(image: &MetadataImage, is_broker: bool) -> Result<(), StartError> {
+    match TopicTiering::find_tiered_by_kafka(image).filter(|_| is_broker) {
+        None => Ok(()),
+        Some(topic) => Err(StartError::Unsupported(format!(
+            "Apache Kafka has tiered topic {topic}, and Milena cannot read its remote segments; \
+             copy the topic to a new cluster (docs/migration.md), or disable its remote storage \
+             in Kafka first"
+        ))),
     }
 }

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use super::event_digest::PartitionEventDigest;
 use super::replication_quotas::ReplicationQuotas;
+use super::tier_link::TierChanges;
 use super::unreachable_leaders::UnreachableLeaders;
 use crate::system::clock::SteadyClock;
 
@@ -45,6 +46,7 @@ pub struct ReplicaContext {
     absent: UnreachableLeaders,
     throttles: ReplicationQuotas,
     digest: PartitionEventDigest,
+    tier_changes: TierChanges,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -78,6 +80,7 @@ impl ReplicaContext {
             absent: UnreachableLeaders::default(),
             throttles: ReplicationQuotas::new(windows),
             digest: PartitionEventDigest::default(),
+            tier_changes: TierChanges::default(),
         }
     }
 
@@ -205,6 +208,12 @@ impl ReplicaContext {
     #[must_use]
     pub fn digest(&self) -> &PartitionEventDigest {
         &self.digest
+    }
+
+    /// The partitions whose tiering tasks have something to do.
+    #[must_use]
+    pub fn tier_changes(&self) -> &TierChanges {
+        &self.tier_changes
     }
 
     /// The quotas of throttled replicas.

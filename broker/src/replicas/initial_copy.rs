@@ -26,7 +26,7 @@ impl InitialCopyState {
         records: &[u8],
     ) -> Result<bool, StorageError> {
         let log_end_offset = log.log_end_offset();
-        let is_log_empty = log.log_start_offset() == log_end_offset;
+        let is_log_empty = log.local_start_offset() == log_end_offset;
         if self.is_loaded && self.copy.is_none() && !is_log_empty {
             return Ok(true);
         }
@@ -57,7 +57,7 @@ impl InitialCopyState {
 /// Marks a compacted log that other replicas may not have waited for: it may have lost
 /// records, or is left from an earlier assignment. Blocks.
 pub(super) fn mark_outdated(log: &mut Log) -> Result<(), StorageError> {
-    let has_records = log.log_start_offset() < log.log_end_offset();
+    let has_records = log.local_start_offset() < log.log_end_offset();
     if has_records && log.config().cleanup.compact && log.copy_source().is_none() {
         log.set_copy_source(Some(CopySource::default()))?;
     }

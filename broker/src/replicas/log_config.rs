@@ -23,6 +23,8 @@ use super::replication_quotas::ThrottledReplicaCache;
 pub struct TopicConfig {
     pub log: LogConfig,
     pub leader: LeaderSettings,
+    /// Whether the topic is tiered, or its objects in the remote tier are to be deleted.
+    pub uses_remote_tier: bool,
     /// The partitions that followers fetch from this broker at a limited rate.
     pub throttled_as_leader: Arc<ThrottledPartitions>,
     /// The partitions that this broker fetches at a limited rate.
@@ -121,6 +123,8 @@ fn resolve(
         lists.read(resolver.node, (topic, key.name()), resolver.topic(topic, key))
     };
     TopicConfig {
+        uses_remote_tier: log.local_retention.is_some()
+            || resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE),
         log,
         leader,
         throttled_as_leader: throttled(keys::LEADER_REPLICATION_THROTTLED_REPLICAS),

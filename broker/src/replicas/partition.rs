@@ -13,6 +13,7 @@
 //! | `follow` | fetches from the leader and applies its responses |
 //! | `completeness` | tracks a log that may lack records |
 //! | `deletion` | deletes the oldest records |
+//! | `remote_tier` | continues the log at the end of the bucket |
 //! | `relocation` | switches to a log in another directory |
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,6 +36,7 @@ use super::partition_waiters::PartitionWaiters;
 pub use super::pending_acks::{AckRequirement, NotAcknowledged};
 use super::replica_state::ReplicaState;
 use super::stable_offset::UndecidedFrom;
+use super::tier_link::TierLink;
 pub use super::transaction_gate::TxnMarker;
 use crate::system::thread_work::Work;
 use crate::system::watched_lock::WatchedLock;
@@ -48,6 +50,7 @@ pub mod deletion;
 mod follow;
 pub mod followers;
 mod relocation;
+mod remote_tier;
 mod role_changes;
 
 /// A partition's identity and initial directory.
@@ -76,6 +79,7 @@ pub struct Partition {
     context: Arc<ReplicaContext>,
     leadership: Leadership,
     throttle: PartitionThrottle,
+    tier: TierLink,
     reader: Arc<LogReader>,
     commit: Arc<GroupCommit>,
     undecided: UndecidedFrom,
@@ -105,6 +109,7 @@ impl Partition {
             place: RwLock::new(LogPlace { directory, announced: directory }),
             leadership: Leadership::default(),
             throttle: PartitionThrottle::new(Arc::clone(&context)),
+            tier: TierLink::default(),
             context,
             reader,
             commit,

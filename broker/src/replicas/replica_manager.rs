@@ -33,6 +33,7 @@ use super::replication_quotas::ThrottleRates;
 mod failures;
 mod incomplete;
 mod relocation;
+mod remote_tier;
 mod roles;
 
 /// The number of logs opened before a broker starts serving. The others are opened while it serves,
@@ -147,6 +148,12 @@ impl ReplicaManager {
             Some(partition) if partition.is_leading() => Ok(partition),
             _ => Err(self.missing_partition_error(topic_id, index)),
         }
+    }
+
+    /// A partition whose log is open.
+    #[must_use]
+    pub fn find(&self, key: TopicIdPartition) -> Option<Arc<Partition>> {
+        self.registry.find(&key.topic_id, key.partition)
     }
 
     /// A partition that this broker leads or follows.
@@ -350,6 +357,7 @@ impl ReplicaManager {
                 // Partitions whose records are all synced have lanes of their own.
                 self.lanes.reassign_lane(&partition);
                 self.throttle(&partition, &config);
+                self.configure_tiering(&partition, &config);
             }
         }
     }

@@ -158,9 +158,16 @@ impl FollowerState {
     }
 }
 
+/// Whether a log has no record on the disk, and knows of no earlier one.
+pub(super) fn is_blank(log: &Log) -> bool {
+    log.local_start_offset() == log.log_end_offset() && log.latest_epoch().is_none()
+}
+
 /// Returns the position of a follower's log.
 pub(super) fn position(log: &Log) -> LogPosition {
-    let (start_offset, end_offset) = (log.log_start_offset(), log.log_end_offset());
+    let end_offset = log.log_end_offset();
+    // Without its epochs, a log knows nothing about the records that it has in the remote tier.
+    let start_offset = if is_blank(log) { end_offset } else { log.log_start_offset() };
     // Even when all records are deleted the last epoch is known, and the leader uses it to detect
     // divergence.
     let last_epoch = match end_offset > start_offset {

@@ -11,6 +11,7 @@ use super::dead_letter_writer::DeadLetterWriter;
 use super::persister::SharePersister;
 use crate::metadata::MetadataCache;
 use crate::system::clock::{SteadyClock, WallClock};
+use crate::tiering::Tiering;
 
 /// State shared by all share partitions of a broker.
 pub struct ShareContext {
@@ -19,6 +20,8 @@ pub struct ShareContext {
     pub static_values: StaticValues,
     /// The metadata in effect.
     pub metadata: Arc<MetadataCache>,
+    /// Reads both tiers of a log.
+    pub tiering: Arc<Tiering>,
     /// Reads and writes the states.
     pub states: Arc<SharePersister>,
     /// Writes dead letters.

@@ -13,7 +13,6 @@ use super::context::ShareContext;
 use crate::replicas::error_codes::read_code;
 use crate::replicas::partition::Partition;
 use crate::replicas::partition_waiters::WaiterRegistration;
-use crate::system::blocking;
 
 /// Reads the state of a share partition that this broker leads in this epoch.
 ///
@@ -77,16 +76,13 @@ async fn first_offset(
     let ShareOffsetReset::NotOlderThan(age) = reset else { return Ok(latest) };
     let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
     let oldest = Timestamp(context.wall_clock.now().0.saturating_sub(age_ms));
-    let reader = Arc::clone(partition.reader());
-    let search = move || reader.offset_for_timestamp(oldest, latest);
-    match blocking::spawn(search).await {
+    match context.tiering.offset_for_timestamp(partition, oldest, latest).await {
         // Without such a record the group starts with the next one.
-        Ok(Ok(found)) => Ok(found.map_or(latest, |found| found.offset)),
-        Ok(Err(error)) => {
+        Ok(found) => Ok(found.map_or(latest, |found| found.offset)),
+        Err(error) => {
             tracing::error!(%partition, %error, "cannot search the log for a timestamp");
             Err(read_code(&error))
         }
-        Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }
 

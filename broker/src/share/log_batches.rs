@@ -10,6 +10,7 @@ use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};
 
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
+use crate::tiering::TieredSlice;
 
 /// A view of the log, and the batches in it.
 pub(super) struct LogBatches {
@@ -23,14 +24,22 @@ impl LogBatches {
     /// # Errors
     /// When the aborted transactions among them cannot be determined.
     pub(super) async fn new(
-        slice: ReadSlice,
+        TieredSlice { slice, aborted }: TieredSlice,
         partition: &Partition,
         upper: Offset,
         is_committed_only: bool,
     ) -> Result<Self, ReadError> {
-        let aborted = match is_committed_only && !slice.records.is_empty() {
-            true => aborted_in(partition, &slice, upper).await?,
-            false => Vec::new(),
+        let aborted = match aborted {
+            _ if !is_committed_only || slice.records.is_empty() => Vec::new(),
+            Some(aborted) => aborted,
+            None => {
+                let aborted = aborted_in(partition, &slice, upper).await?;
+                if partition.is_only_remote(slice.first_offset) {
+                    // The segment has left the disk meanwhile, and its index with it.
+                    return Ok(Self { records: Bytes::new(), batches: Vec::new() });
+                }
+                aborted
+            }
         };
         let records = slice.records;
         let mut batches = Vec::new();

@@ -26,8 +26,8 @@ use super::waiters::ShareWaiters;
 use crate::replicas::error_codes::read_code;
 use crate::replicas::partition::Partition;
 use crate::replicas::partition_waiters::WaiterRegistration;
-use crate::system::blocking;
 use crate::system::tasks;
+use crate::tiering::TieredSlice;
 
 /// The size of a read if the size of the records is not known.
 const LEAST_READ_BYTES: usize = 256 << 10;
@@ -159,11 +159,16 @@ impl LiveSharePartition {
             let Some(range) = range else { return Ok(AcquiredRecords::default()) };
             let from = range.offsets.start;
             let read = async {
-                let slice = self.read_range(range.offsets.clone(), upper, limits).await?;
-                LogBatches::new(slice, &self.partition, upper, self.is_committed_only()).await
+                let Some(slice) = self.read_range(range.offsets.clone(), upper, limits).await?
+                else {
+                    return Ok(None);
+                };
+                let is_committed_only = self.is_committed_only();
+                LogBatches::new(slice, &self.partition, upper, is_committed_only).await.map(Some)
             };
             let batches = match read.await {
-                Ok(batches) => batches,
+                Ok(Some(batches)) => batches,
+                Ok(None) => return Ok(AcquiredRecords::default()),
                 // The records were deleted meanwhile.
                 Err(ReadError::OutOfRange { .. }) if from < self.log_start() => {
                     self.step(ShareInput::LogStart(self.log_start()));
@@ -255,7 +260,8 @@ impl LiveSharePartition {
     /// Whether there is something to deliver.
     #[must_use]
     pub fn has_records(&self) -> bool {
-        self.next_offset(self.upper()).is_some()
+        let is_loading = |offset| self.context.tiering.is_loading(&self.partition, offset);
+        self.next_offset(self.upper()).is_some_and(|offset| !is_loading(offset))
     }
 
     /// The size of the log from the first deliverable record on.
@@ -263,7 +269,11 @@ impl LiveSharePartition {
     pub fn available_bytes(&self) -> u64 {
         let upper = self.upper();
         let from = self.next_offset(upper);
-        from.map_or(0, |from| self.partition.reader().bytes_between(from, upper))
+        from.map_or(0, |from| match self.partition.is_only_remote(from) {
+            // The size is unknown, and waiting would not add to it. The sum must not overflow.
+            true => u64::from(u32::MAX),
+            false => self.partition.reader().bytes_between(from, upper),
+        })
     }
 
     fn is_committed_only(&self) -> bool {
@@ -287,13 +297,13 @@ impl LiveSharePartition {
     }
 
     /// Reads the batches of a range. If compaction has left none, reads the next one, so that the
-    /// state machine learns of the gap.
+    /// state machine learns of the gap. Returns `None` while they are loaded from the remote tier.
     async fn read_range(
         &self,
         Range { start: from, end }: Range<Offset>,
         upper: Offset,
         limits: ShareFetchLimits,
-    ) -> Result<ReadSlice, ReadError> {
+    ) -> Result<Option<TieredSlice>, ReadError> {
         // A read checks that everything it may touch is in memory, so it should not request more
         // than it needs.
         let records = usize::try_from(end.0 - from.0).unwrap_or(usize::MAX);
@@ -304,11 +314,13 @@ impl LiveSharePartition {
             at_least_one_batch: limits.at_least_one_batch,
             skips_empty: false,
         };
-        let slice = self.read(from, limit).await?;
-        if !slice.records.is_empty() || end == upper || !limits.at_least_one_batch {
-            return Ok(slice);
+        let tiering = &self.context.tiering;
+        let found = tiering.try_read(&self.partition, from, limit).await?;
+        let is_gap = found.as_ref().is_some_and(|found| found.slice.records.is_empty());
+        if !is_gap || end == upper || !limits.at_least_one_batch {
+            return Ok(found);
         }
-        self.read(from, ReadLimit::new(upper, 1)).await
+        tiering.try_read(&self.partition, from, ReadLimit::new(upper, 1)).await
     }
 
     pub(super) async fn read(
@@ -316,16 +328,7 @@ impl LiveSharePartition {
         from: Offset,
         limit: ReadLimit,
     ) -> Result<ReadSlice, ReadError> {
-        let reader = self.partition.reader();
-        if !reader.may_block(from, limit)
-            && let Some(slice) = reader.read_in_memory(from, limit)?
-        {
-            return Ok(slice);
-        }
-        let reader = Arc::clone(reader);
-        let read = blocking::spawn(move || reader.read_blocking(from, limit)).await;
-        // The broker is shutting down.
-        read.unwrap_or(Ok(ReadSlice { records: bytes::Bytes::new(), first_offset: from }))
+        self.context.tiering.read(&self.partition, from, limit).await
     }
 
     /// Steps the state machine and executes its outputs. Returns the acquired records.

@@ -19,6 +19,7 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::ReplicaManager;
 use crate::system::clock::{SteadyClock, WallClock};
 use crate::system::named_task::TaskBoard;
+use crate::tiering::Tiering;
 
 /// The state of share groups on a broker. Their membership belongs to the group coordinators.
 pub struct ShareGroups {
@@ -35,7 +36,12 @@ pub struct ShareGroups {
 impl ShareGroups {
     /// Creates the state, without loading any coordinator or partition.
     #[must_use]
-    pub fn new(node: NodeId, config: &Config, resources: &CoordinatorResources) -> Self {
+    pub fn new(
+        node: NodeId,
+        config: &Config,
+        resources: &CoordinatorResources,
+        tiering: Arc<Tiering>,
+    ) -> Self {
         let metadata = &resources.metadata;
         let coordinators = Arc::new(share_coordinators(config, resources.clone()));
         let states = Arc::new(SharePersister::new(node, config, metadata, coordinators.clone()));
@@ -43,6 +49,7 @@ impl ShareGroups {
             node,
             static_values: config.static_values().clone(),
             metadata: metadata.clone(),
+            tiering,
             states: states.clone(),
             letters: DeadLetterWriter::new(
                 resources.controller.clone(),

@@ -8,9 +8,7 @@ use milena_admin::offsets::OffsetRange;
 use milena_client::consumer::Isolation;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::record::batch::Batch;
-use milena_storage::LogReader;
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use crate::broker::Broker;
 use crate::replicas::partition::Partition;
@@ -61,30 +59,17 @@ pub fn local_range(partition: &Partition, isolation: Isolation) -> OffsetRange {
 }
 
 /// Sets the age of a lag whose range is known. That reads one batch, or only its header if the
-/// group is at its start, and may block.
+/// group is at its start, and may block on the disk, but not on the remote tier.
 pub fn read_age(
+    broker: &Broker,
     lag: &mut PartitionLag,
     partition: &Partition,
     isolation: Isolation,
-    now: Timestamp,
 ) {
     let (Some(next), Some(range), None) = (lag.next(), lag.range, lag.age) else { return };
-    let reader = partition.reader();
-    let is_hidden =
-        |batch: &Batch<'_>| isolation == Isolation::ReadCommitted && is_aborted(reader, batch);
-    match reader.first_record_from(next, range.end, is_hidden) {
-        Ok(first) => lag.set_oldest(first.map(|first| first.timestamp), now),
+    let hides_aborted = isolation == Isolation::ReadCommitted;
+    match broker.tiering.first_timestamp_from(partition, (next, range.end), hides_aborted) {
+        Ok(oldest) => lag.set_oldest(oldest, broker.clock.now()),
         Err(error) => tracing::debug!(%partition, %error, "cannot determine the age of a lag"),
     }
-}
-
-/// Whether a batch belongs to an aborted transaction.
-fn is_aborted(reader: &LogReader, batch: &Batch<'_>) -> bool {
-    let at = batch.base_offset();
-    batch.attributes().is_transactional()
-        && reader.aborted_transactions(at, batch.next_offset()).iter().any(|aborted| {
-            aborted.producer_id == batch.producer_id()
-                && aborted.first_offset <= at
-                && at <= aborted.last_offset
-        })
 }

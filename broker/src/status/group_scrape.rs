@@ -190,7 +190,7 @@ fn partition_state(
     let mut lag = PartitionLag::new(partition, Some(committed.offset));
     lag.set_range(range);
     if let Some(local) = local.filter(|_| Instant::now() < until) {
-        read_age(&mut lag, &local, isolation, broker.clock.now());
+        read_age(broker, &mut lag, &local, isolation);
     }
     Some(GroupPartitionState {
         lag: lag.offsets()?,

@@ -115,6 +115,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         log_directories: log_directories(broker),
         replica_losses: broker.replicas.losses(),
         zookeeper: super::zookeeper::state(broker),
+        tiered: broker.tiering.status(),
         directory_moves: broker.replicas.moves().state(),
         certificates: certificates(&broker.config),
         partitions,

@@ -15,6 +15,7 @@ mod otlp;
 mod page;
 mod partitions;
 mod redpanda;
+mod tiering;
 mod zookeeper;
 
 use std::fmt;
@@ -98,6 +99,7 @@ impl MetricsCollector {
         self.certificates(&mut page)?;
         self.compaction(&mut page)?;
         self.damage(&mut page)?;
+        self.tiering(&mut page)?;
         self.process(&mut page)
     }
 

@@ -66,6 +66,8 @@ pub struct NodeState {
     pub replica_losses: ReplicaLosses,
     /// `None` if the node has no part in the ZooKeeper service.
     pub zookeeper: Option<ZooKeeperState>,
+    /// The tiered partitions, ordered by name.
+    pub tiered: Vec<super::tier_status::PartitionTierStatus>,
     pub certificates: Vec<CertificateState>,
     /// The partitions that this node hosts.
     pub partitions: Vec<PartitionState>,

@@ -8,5 +8,6 @@ mod lost_replicas;
 mod released_formats;
 mod repair;
 mod resurrection;
+mod tiering;
 mod upgrade;
 mod upgrade_support;

@@ -7,10 +7,16 @@ use super::key::ConfigKey;
 use super::resolve::ConfigResolver;
 use super::topic_keys as keys;
 use super::values::ConfigValue;
-use crate::metadata::image::{ConfigOverrides, ConfigResource, INTERNAL_TOPICS, OWN_FORMATS_LEVEL};
+use crate::metadata::image::{
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL,
+};
 
+/// The topic in which Apache Kafka lists its remote segments.
+const KAFKA_TIER_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// In `local.retention.*`: the same as `retention.*`.
 const AS_RETENTION: i64 = -2;
+/// The longest local retention of a compacted topic that does not set one.
+const COMPACTED_LOCAL_RETENTION_MS: i64 = 3_600_000;
 
 /// The effective settings of a tiered topic. Negative limits mean no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +74,17 @@ impl TopicTiering {
                 let (local, _) = values.local_and_total(local, total);
                 (local, Some(values.get(lag)).filter(|lag| *lag >= 0).unwrap_or(local))
             });
+        // Records are compacted only after they have left the disk.
+        let mut local_retention_ms = local_retention_ms;
+        if values.get(keys::CLEANUP_POLICY).compact {
+            let mut longest = values.get(keys::MAX_COMPACTION_LAG_MS);
+            if values.get(keys::LOCAL_RETENTION_MS) == AS_RETENTION {
+                longest = longest.min(COMPACTED_LOCAL_RETENTION_MS);
+            }
+            if !(0..longest).contains(&local_retention_ms) {
+                local_retention_ms = longest;
+            }
+        }
         Some(Self {
             local_retention_bytes,
             local_retention_ms,
@@ -75,6 +92,20 @@ impl TopicTiering {
             copy_lag_ms,
             is_copy_disabled: values.get(keys::REMOTE_LOG_COPY_DISABLE),
         })
+    }
+
+    /// Returns a topic whose older records a plug-in of Apache Kafka has moved off the disk.
+    #[must_use]
+    pub fn find_tiered_by_kafka(image: &MetadataImage) -> Option<&str> {
+        image
+            .topic(KAFKA_TIER_METADATA_TOPIC)
+            .filter(|_| image.milena_version() < OWN_FORMATS_LEVEL)?;
+        let is_enabled = |name: &&str| {
+            let value =
+                image.config_entry(ConfigResource::TOPIC, name, keys::REMOTE_STORAGE_ENABLE.name());
+            value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        };
+        image.topics().map(|topic| topic.name().as_str()).find(is_enabled)
     }
 
     /// Checks a change of a topic's overrides.
@@ -115,12 +146,12 @@ impl TopicTiering {
 }
 
 fn check_enabled(values: TopicValues<'_>) -> Result<(), String> {
-    if values.get(keys::CLEANUP_POLICY).compact {
-        let message = "Remote log storage only supports topics with cleanup.policy=delete or \
-                       an empty cleanup.policy.";
+    let is_copy_disabled = values.get(keys::REMOTE_LOG_COPY_DISABLE);
+    if is_copy_disabled && values.get(keys::CLEANUP_POLICY).compact {
+        let message = "A tiered topic is compacted in the remote tier, so cleanup.policy=compact \
+                       needs remote.log.copy.disable=false.";
         return Err(message.to_owned());
     }
-    let is_copy_disabled = values.get(keys::REMOTE_LOG_COPY_DISABLE);
     for [local_key, total_key, lag_key] in DIMENSIONS {
         let (local, total) = values.local_and_total(local_key, total_key);
         let (lag, lag_name) = (values.get(lag_key), lag_key.name());

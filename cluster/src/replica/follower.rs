@@ -347,6 +347,7 @@ fn is_retriable(code: ErrorCode) -> bool {
             | ErrorCode::REPLICA_NOT_AVAILABLE
             | ErrorCode::KAFKA_STORAGE_ERROR
             | ErrorCode::BROKER_NOT_AVAILABLE
+            | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
     )
 }
 

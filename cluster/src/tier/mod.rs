@@ -13,6 +13,7 @@ mod manifest;
 mod registry;
 mod saved_cluster;
 mod saved_topic;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -27,3 +28,4 @@ pub use registry::{
 pub(crate) use registry::{failure_record, replicas_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
+pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use milena_cluster::configs::TopicTiering;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::fetch::{
@@ -49,6 +50,8 @@ static PAGE_PERMITS: Semaphore = Semaphore::const_new(4);
 const BUDGET_UNIT_BYTES: usize = 1 << 10;
 /// How long to wait for a partition to get a new leader, or for the leader to know a new topic.
 const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for records from the remote tier.
+const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum delay before a retry.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -180,6 +183,35 @@ impl HttpRequestContext {
         }
     }
 
+    /// Fetches until records arrive that are being loaded from the remote tier. An empty page would
+    /// look like the end of the partition.
+    async fn fetch_available(
+        &self,
+        wanted: &ReadRequest,
+    ) -> Result<FetchPartitionResponse, Failure> {
+        let deadline = Instant::now() + REMOTE_READ_TIMEOUT;
+        loop {
+            let started_at = Instant::now();
+            let mut found = self.fetch(wanted).await?;
+            let is_pending = found.error_code.is_none()
+                && found.records.as_ref().is_none_or(|records| records.0.is_empty())
+                && wanted.offset < found.high_watermark.0
+                && self.is_tiered(&wanted.topic);
+            if !is_pending {
+                return Ok(found);
+            }
+            if Instant::now() >= deadline {
+                found.error_code = ErrorCode::KAFKA_STORAGE_ERROR;
+                return Ok(found);
+            }
+            tokio::time::sleep_until(started_at + MAX_RETRY_DELAY).await;
+        }
+    }
+
+    fn is_tiered(&self, topic: &str) -> bool {
+        TopicTiering::of(&self.broker.resolver(&self.broker.metadata.image()), topic).is_some()
+    }
+
     fn has_replica(&self, wanted: &ReadRequest) -> bool {
         let index = PartitionIndex(wanted.index);
         self.broker.replicas.hosting(&wanted.topic_id, index).is_ok()
@@ -204,7 +236,7 @@ impl HttpRequestContext {
     /// If the partition cannot be read at that offset, or its leader does not respond.
     pub async fn read(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
         let security_version = self.broker.metadata.security_version();
-        let partition = self.fetch(wanted).await?;
+        let partition = self.fetch_available(wanted).await?;
         if self.broker.metadata.security_version() != security_version {
             self.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(&wanted.topic)))?;
         }

@@ -12,9 +12,11 @@
 //! | `walk` | reads and checks the batches of a segment within the budget |
 //! | `output` | the files of a new segment |
 //! | `pass` | one pass over a log: map the keys, write new segments, swap them in |
+//! | `detached` | one pass over batches that are in no local log |
 //! | `run` | the handle through which a log is compacted |
 
 mod budget;
+mod detached;
 mod expiry;
 mod filter;
 mod offsets;
@@ -27,6 +29,7 @@ mod transactions;
 mod walk;
 
 pub use budget::{CompactionBudget, IoThrottle};
+pub use detached::{DetachedCompaction, DetachedPass, FilteredBatches};
 pub use pass::CompactionStats;
 pub use plan::CompactionAssessment;
 pub use run::CompactionHandle;

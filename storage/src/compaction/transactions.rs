@@ -42,6 +42,17 @@ impl TransactionTracker {
         Self { aborted, next: 0, open_aborted: HashMap::new(), open_committed: HashSet::new() }
     }
 
+    /// Adds the aborted transactions that overlap the next batches, some of which may be known.
+    pub(super) fn extend(&mut self, aborted: &[AbortedTransaction]) {
+        let known = self.aborted.last().map(|last| last.first_offset);
+        // The last one stays as the bound of those that are known.
+        let begun = self.next.saturating_sub(1);
+        self.aborted.drain(..begun);
+        self.next -= begun;
+        self.aborted.extend(aborted.iter().filter(|new| Some(new.first_offset) > known));
+        self.aborted.sort_by_key(|transaction| transaction.first_offset);
+    }
+
     fn begin_up_to(&mut self, offset: Offset) {
         while let Some(transaction) = self.aborted.get(self.next)
             && transaction.first_offset <= offset

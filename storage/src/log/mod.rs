@@ -9,7 +9,7 @@
 //! | `reader` | reading without a lock |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
 //! | `start_offset`, `retention`, `truncate` | removing its start and its end |
-//! | `remote_prefix`, `remote_bounds`, `cut` | the part of it that is in the remote tier |
+//! | `remote_prefix`, `remote_bounds`, `remote_batches`, `cut` | its part in the remote tier |
 //! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
 //! | `suspicion` | reporting damage that a reader meets |
 //! | `evidence`, `completeness`, `damage` | whether it has lost records |
@@ -33,6 +33,7 @@ pub(crate) mod preallocation;
 pub(crate) mod producer_replay;
 pub(crate) mod quarantine;
 pub(crate) mod reader;
+pub mod remote_batches;
 pub(crate) mod remote_bounds;
 pub(crate) mod remote_prefix;
 pub(crate) mod retention;

@@ -22,7 +22,7 @@ use crate::log::state::LogState;
 use crate::segment::{BatchPosition, Segment, TimestampOffset};
 use records::SearchOutcome;
 
-mod records;
+pub(super) mod records;
 
 /// The number of attempts of a read while segments are being removed.
 const READ_ATTEMPTS: usize = 4;
@@ -686,7 +686,7 @@ fn first_record_from(batch: &Batch<'_>, from: Offset) -> Option<(Offset, Timesta
 }
 
 /// Finds the first record of a batch at or after `start` whose timestamp satisfies `wanted`.
-fn first_record(
+pub(super) fn first_record(
     batch: &Batch<'_>,
     start: Offset,
     wanted: impl Fn(Timestamp) -> bool,

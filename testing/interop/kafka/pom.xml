@@ -45,6 +45,13 @@
       </exclusions>
     </dependency>
     <dependency>
+      <!-- A plug-in for tiered storage that stores into a directory. -->
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-storage</artifactId>
+      <version>${kafka.version}</version>
+      <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
       <version>1.7.36</version>

@@ -36,6 +36,7 @@ mod rdkafka;
 mod records;
 mod server;
 mod suite;
+mod tier_rules;
 mod tools;
 mod users;
 

@@ -12,7 +12,7 @@ use super::server::TestedBroker;
 use super::{
     acls, client, clients, configurations, connect, console, copies, delegation_tokens, disks,
     files, franz, handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka,
-    tools,
+    tier_rules, tools,
 };
 
 const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \
@@ -256,6 +256,13 @@ pub const SUITES: &[InteropSuite] = &[
         runs_on_kafka: true,
         is_on_request: false,
         run: holes::run,
+    },
+    InteropSuite {
+        name: "tier-rules",
+        about: "the settings, offsets and reads of tiered topics, with Java clients",
+        runs_on_kafka: true,
+        is_on_request: false,
+        run: tier_rules::run,
     },
     InteropSuite {
         name: "python",

@@ -57,7 +57,8 @@ impl FetchOperation {
             let offsets = partition.reader().offsets();
             let left = ResponseBudget::new(self.limits.max_bytes, QuotaAllowance::Unlimited);
             let limit = self.limit(partition, offsets, target.wanted, left);
-            partition.reader().may_block(target.wanted.fetch_offset, limit)
+            let from = target.wanted.fetch_offset;
+            from >= offsets.local_start_offset && partition.reader().may_block(from, limit)
         })
     }
 
@@ -156,6 +157,9 @@ impl FetchOperation {
             return found;
         }
         let mut limit = self.limit(partition, offsets, wanted, left);
+        if self.should_skip_uploaded(partition, wanted, offsets) {
+            return self.read_remote(partition, (wanted.fetch_offset, limit), found);
+        }
         match self.throttle(partition, limit, left) {
             ThrottleDecision::Unlimited => {}
             ThrottleDecision::Within(throttled) => {
@@ -182,6 +186,11 @@ impl FetchOperation {
             }
             slice => Ok(slice),
         });
+        // Checked last, because the segment and its transaction index may have just left the disk.
+        let is_in_doubt = read.is_err() || self.limits.committed_only;
+        if is_in_doubt && partition.is_only_remote(wanted.fetch_offset) {
+            return self.read_remote(partition, (wanted.fetch_offset, limit), found);
+        }
         match read {
             Ok(None) => PartitionReadResult { is_on_disk: true, ..found },
             Ok(Some(slice)) => PartitionReadResult { records: slice.records, ..found },
@@ -297,7 +306,7 @@ impl FetchOperation {
     }
 
     /// Clients before version 6 do not know KAFKA_STORAGE_ERROR.
-    fn downgraded(&self, code: ErrorCode) -> ErrorCode {
+    pub(super) fn downgraded(&self, code: ErrorCode) -> ErrorCode {
         if code == ErrorCode::KAFKA_STORAGE_ERROR && self.context.version <= 5 {
             ErrorCode::NOT_LEADER_OR_FOLLOWER
         } else {

@@ -6,6 +6,7 @@ use milena_cluster::replica::quota::QuotaAllowance;
 use milena_storage::LogOffsets;
 
 use super::read::ReadAttempt;
+use super::remote::awaits_remote;
 use super::*;
 use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
 use crate::system::task_timer;
@@ -21,6 +22,7 @@ impl FetchOperation {
         times: &mut Option<FetchTimes>,
     ) -> Vec<PartitionReadResult> {
         let results = self.read(targets, ReadAttempt::First).await;
+        let deadline = self.remote_deadline(&results, deadline);
         if (targets.is_empty() && idle.is_none()) || self.is_enough(&results, deadline) {
             return results;
         }
@@ -109,7 +111,7 @@ impl FetchOperation {
         let (visible_end, log_end) = match self.fetcher {
             FetcherKind::Consumer => (true, false),
             FetcherKind::Follower(..) => (self.broker.config.is_read_by_rack, true),
-            FetcherKind::Tool => (false, true),
+            FetcherKind::Tool => (true, true),
         };
         let partition = target.partition.as_ref().ok();
         let progress = partition.filter(|_| visible_end).map(|it| it.progress());
@@ -120,7 +122,9 @@ impl FetchOperation {
     fn is_enough(&self, results: &[PartitionReadResult], deadline: Instant) -> bool {
         let bytes: usize = results.iter().map(|found| found.records.len()).sum();
         bytes >= self.limits.min_bytes.max(1)
-            || self.limits.min_bytes == 0
+            || (self.limits.min_bytes == 0 && !awaits_remote(results))
+            // A remote read is bounded by its block, so waiting would not add to it.
+            || (bytes > 0 && results.iter().any(|found| found.remote.is_some()))
             || results.iter().any(|found| found.must_include() || found.has_new_high_watermark)
             || Instant::now() >= deadline
     }

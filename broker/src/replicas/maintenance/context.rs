@@ -2,15 +2,28 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Offset};
 
 use crate::config::Config;
 use crate::metadata::MetadataCache;
+use crate::replicas::partition::Partition;
 use crate::replicas::replica_manager::ReplicaManager;
 use crate::system::clock::WallClock;
 use crate::telemetry::metrics::Metrics;
+
+/// The remote tier, as a source of repairs. Tiering depends on this module, so it is a trait.
+pub trait UploadedCopies: Send + Sync {
+    /// Reads batches of the local log from an offset on; `None` if they are not uploaded.
+    fn read_uploaded<'a>(
+        &'a self,
+        partition: &'a Partition,
+        from: Offset,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, String>>;
+}
 
 /// The parts of a node that the maintenance tasks use.
 pub struct MaintenanceContext {
@@ -18,6 +31,7 @@ pub struct MaintenanceContext {
     pub config: Config,
     pub metadata: Arc<MetadataCache>,
     pub replicas: Arc<ReplicaManager>,
+    pub uploaded: Arc<dyn UploadedCopies>,
     pub metrics: Metrics,
     pub clock: WallClock,
 }

@@ -9,5 +9,5 @@ mod retention;
 pub mod scrubber;
 mod tasks;
 
-pub use context::MaintenanceContext;
+pub use context::{MaintenanceContext, UploadedCopies};
 pub use tasks::spawn_tasks;

@@ -94,6 +94,12 @@ impl Partition {
         let bytes = records_of(responded).len();
         self.throttle.record_received(bytes);
         self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
+        if responded.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
+            self.tier.request_cut();
+            self.notify_tiering();
+        } else if responded.error_code.is_none() {
+            self.tier.note_followed();
+        }
         if self.is_durable() && self.commit.flushed_offset() < end {
             follow_up.sync_to = Some(end);
         }

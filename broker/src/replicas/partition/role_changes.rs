@@ -136,6 +136,7 @@ impl Partition {
         if self.leadership.set(self.context.node(), leadership) {
             self.context.leadership_changed();
         }
+        self.notify_tiering();
     }
 
     fn wake_all(&self) {

@@ -44,6 +44,7 @@ impl ReplicaManager {
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
+        let awaits_bucket = hosted.is_unchecked_against_bucket(partition.leader_epoch);
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
             let tracked = replicas.entry(key).or_insert_with(new);
@@ -57,6 +58,7 @@ impl ReplicaManager {
                 IncompleteAction::HandOver { .. } if is_due => {
                     (tracked.proposed_at, tracked.has_reported_loss) = (Some(now), true);
                 }
+                IncompleteAction::Lead if awaits_bucket => {}
                 IncompleteAction::Lead | IncompleteAction::Complete => drop(replicas.remove(&key)),
                 _ => {}
             }
@@ -75,6 +77,8 @@ impl ReplicaManager {
                 let (topic_id, index, proposal) = (key.topic_id, key.partition, proposal.clone());
                 self.shared.propose(PartitionProposal { topic_id, index, proposal });
             }
+            // The bucket may have what the log has lost.
+            IncompleteAction::Lead if awaits_bucket => {}
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
                     hosted.report_loss(own.extent.end_offset, true);

@@ -159,6 +159,15 @@ impl ReplicaManager {
             let (topic_id, partition) = (topic.id(), *index);
             self.shared.report_directory(DirectoryAssignment { directory, topic_id, partition });
         }
+        let standing =
+            (leader == self.node).then(|| PartitionEpochState::of(image, topic.id(), *index));
+        let standing = standing.flatten();
+        let awaits_bucket = match &incomplete {
+            // It leads only after the comparison with the bucket.
+            Some(action) => *action == IncompleteAction::Lead,
+            None => standing.as_ref().is_some_and(|it| Self::must_await_bucket(hosted, it)),
+        };
+        hosted.tier().set_awaited_epoch(awaits_bucket.then_some(epoch));
         if leader != self.node {
             hosted.throttle().set_in_sync(partition.isr.contains(&self.node));
             if hosted.follow(LeaderAndEpoch { leader, epoch })? {
@@ -167,8 +176,8 @@ impl ReplicaManager {
             return Ok(());
         }
         self.lanes.remove(hosted.topic_id(), hosted.index());
-        match PartitionEpochState::of(image, topic.id(), *index) {
-            _ if incomplete.is_some() => {
+        match standing {
+            _ if incomplete.is_some() || awaits_bucket => {
                 hosted.follow(LeaderAndEpoch { leader: NodeId::NONE, epoch }).map(drop)
             }
             Some(standing) => hosted.lead(standing, config.leader),
@@ -262,7 +271,10 @@ impl ReplicaManager {
         failed.extend(opened.failed);
         drop(failed);
         if !opened.partitions.is_empty() {
+            let tiered = opened.partitions.iter().filter(|partition| partition.tier().is_managed());
+            let tiered: Vec<Arc<Partition>> = tiered.cloned().collect();
             self.registry.insert(opened.partitions);
+            tiered.iter().for_each(|partition| partition.notify_tiering());
         }
         opened.without_room
     }
@@ -308,6 +320,7 @@ impl ReplicaManager {
         let (topic, topic_id, index) = (topic.name().clone(), topic.id(), *index);
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
+        hosted.tier().set_managed(config.uses_remote_tier);
         if is_orphan {
             hosted.mark_incomplete();
         }

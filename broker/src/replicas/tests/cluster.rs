@@ -259,14 +259,16 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         replicas: replicas.clone(),
         controller: Arc::new(ActiveController::disconnected(node)),
     };
-    let share = ShareGroups::new(node, &config, &ground);
     let zookeeper = ZooKeeperService::new(&config, ground.clone());
+    let tiering = crate::tiering::Tiering::new(node, &config, replicas.clone()).unwrap();
+    let share = ShareGroups::new(node, &config, &ground, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators = Coordinators::new(node, &config, ground, None, change_states);
     Broker::new(Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),
         replicas,
+        tiering,
         controllers: Controllers {
             local: controller,
             active: ActiveController::disconnected(node),

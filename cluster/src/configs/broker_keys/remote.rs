@@ -10,12 +10,19 @@ use super::super::secret::Secret;
 keys! { REMOTE_KEYS =>
     /// The object store for tiered topics: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX,
     /// az://CONTAINER/PREFIX or file:///DIRECTORY. It must be the same on all nodes.
-    MILENA_TIER_URL: Option<String> = string("milena.tier.url").not_empty().unlisted();
+    MILENA_TIER_URL: Option<String> = string("milena.tier.url").unlisted();
     /// The access key id for milena.tier.url. Without it, the cloud's usual credentials apply.
     MILENA_TIER_ACCESS_KEY_ID: Option<String> = string("milena.tier.access.key.id").unlisted();
     /// The secret key for milena.tier.url.
     MILENA_TIER_SECRET_ACCESS_KEY: Option<Secret<String>> =
         password("milena.tier.secret.access.key").unlisted();
+    /// The memory for records that are read from the object store.
+    MILENA_TIER_CACHE_BYTES: u64 = long("milena.tier.cache.bytes").default("268435456")
+        .at_least(4_194_304).unlisted();
+    /// Keeps a partition whose leader may have lost records unavailable until the object store
+    /// responds. If false, it leads at once, and uploaded records that it lacks are deleted.
+    MILENA_TIER_WAIT_FOR_STORE: bool = boolean("milena.tier.wait.for.store").default("true")
+        .at_run_time().unlisted();
     /// The longest time that committed records of a tiered topic wait for their upload.
     MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
         .default("300000").at_least(100).at_run_time().unlisted();

@@ -248,7 +248,7 @@ fn measure_locally(
         match broker.replicas.hosting(&topic.id(), index) {
             Ok(local) => {
                 lag.set_range(local_range(&local, isolation));
-                read_age(&mut lag, &local, isolation, broker.clock.now());
+                read_age(broker, &mut lag, &local, isolation);
                 measured.push(lag);
             }
             Err(_) => remote.push(lag),

@@ -56,7 +56,7 @@ pub(super) fn search(
 
 /// Returns whether a batch that reaches `from` has a record at or after it. The header suffices,
 /// unless compaction removed records from the batch and `from` is inside it.
-fn holds_record_from(batch: &Batch<'_>, from: Offset) -> bool {
+pub(crate) fn holds_record_from(batch: &Batch<'_>, from: Offset) -> bool {
     let count = batch.record_count();
     let is_whole = count == batch.last_offset_delta().saturating_add(1);
     if count > 0 && (is_whole || batch.base_offset() >= from) {
@@ -68,7 +68,7 @@ fn holds_record_from(batch: &Batch<'_>, from: Offset) -> bool {
 }
 
 /// Returns the batches up to the next empty one, always including the first.
-pub(super) fn until_empty(records: Bytes) -> Bytes {
+pub(crate) fn until_empty(records: Bytes) -> Bytes {
     let mut batches = Batches::new(&records);
     batches.next();
     let mut end = batches.position();

@@ -1,4 +1,4 @@
-//! Fetches a damaged range from the other replicas of a partition.
+//! Fetches a damaged range from the other replicas of a partition, or from its remote tier.
 //!
 //! The requests use the debugging replica id (-2), which leaders and followers of every release and
 //! of Apache Kafka serve. `milena_storage` decides which batches are accepted.
@@ -93,6 +93,13 @@ impl<'a> RepairSources<'a> {
             }
             failures.extend(failure.map(|failure| (replica, failure)));
         }
+        let mut remote_failure = None;
+        if self.partition.reader().uploaded_end().is_some() {
+            (repair, remote_failure) = self.copy_uploaded(repair).await?;
+            if repair.can_commit() {
+                return commit(repair, "the remote tier".to_owned()).await;
+            }
+        }
         for (replica, failure) in &mut failures {
             if matches!(failure, SourceFailure::CompactedDifferently) {
                 match self.copy(*replica, LogRepair::rebuild(self.partition.reader())).await? {
@@ -105,7 +112,9 @@ impl<'a> RepairSources<'a> {
             let skipped = skip.map(|lost| repair.skip(&lost)).transpose()?.flatten();
             skipped.map(|offsets| repair.commit().map(|_| offsets)).transpose()
         });
-        Ok(skipped.await?.map_or_else(|| no_copy(&failures), RepairOutcome::Skipped))
+        Ok(skipped
+            .await?
+            .map_or_else(|| no_copy(&failures, remote_failure), RepairOutcome::Skipped))
     }
 
     /// Returns the other replicas, in-sync replicas first.
@@ -141,6 +150,30 @@ impl<'a> RepairSources<'a> {
                 Err(error) => return Err(error),
             };
             return Ok((repair, Some(failure)));
+        }
+        Ok((repair, None))
+    }
+
+    /// Adds uploaded batches to a repair. Also returns why they did not complete it.
+    async fn copy_uploaded(
+        &self,
+        mut repair: LogRepair,
+    ) -> Result<(LogRepair, Option<String>), RepairError> {
+        while let Some(offset) = repair.next_offset().filter(|_| !repair.is_segment_full()) {
+            let records = match self.context.uploaded.read_uploaded(self.partition, offset).await {
+                Ok(Some(records)) => records,
+                Ok(None) => return Ok((repair, Some("it does not have these offsets".to_owned()))),
+                Err(reason) => return Ok((repair, Some(reason))),
+            };
+            let accepted;
+            (accepted, repair) = on_disk(move || Ok((repair.accept(&records), repair))).await?;
+            match accepted {
+                Ok(()) => {}
+                Err(error @ (RepairError::Rejected(_) | RepairError::CompactedDifferently)) => {
+                    return Ok((repair, Some(error.to_string())));
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok((repair, None))
     }
@@ -208,7 +241,7 @@ impl<'a> RepairSources<'a> {
     }
 }
 
-fn no_copy(failures: &BTreeMap<NodeId, SourceFailure>) -> RepairOutcome {
+fn no_copy(failures: &BTreeMap<NodeId, SourceFailure>, remote: Option<String>) -> RepairOutcome {
     let (mut reasons, mut unavailable) = (Vec::new(), Vec::new());
     for (replica, failure) in failures {
         match failure {
@@ -223,6 +256,7 @@ fn no_copy(failures: &BTreeMap<NodeId, SourceFailure>) -> RepairOutcome {
     if failures.is_empty() {
         reasons.push("the partition has no other replica".to_owned());
     }
+    reasons.extend(remote.map(|reason| format!("the remote tier: {reason}")));
     RepairOutcome::NoCopy { reasons: reasons.join("; "), unavailable }
 }
 

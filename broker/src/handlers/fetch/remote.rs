@@ -1,0 +1,100 @@
+//! The part of a fetch that is below the local start of a tiered partition.
+//!
+//! Consumers get those records from the bucket, and never OFFSET_OUT_OF_RANGE, which would reset
+//! them. Followers do not copy them, but continue at the end of the bucket.
+
+use milena_cluster::configs::broker_keys;
+use milena_storage::{LogOffsets, ReadLimit};
+
+use super::*;
+use crate::replicas::error_codes::read_code;
+use crate::tiering::{RemoteRead, TieredSlice};
+
+impl FetchOperation {
+    /// Completes `found` from the remote tier, without waiting for it.
+    pub(super) fn read_remote(
+        &self,
+        partition: &Partition,
+        (from, limit): (Offset, ReadLimit),
+        found: PartitionReadResult,
+    ) -> PartitionReadResult {
+        let fault = |code| PartitionReadResult {
+            high_watermark: found.high_watermark,
+            log_start_offset: found.log_start_offset,
+            ..PartitionReadResult::fault(code)
+        };
+        if matches!(self.fetcher, FetcherKind::Follower(..)) {
+            return fault(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+        }
+        match self.broker.tiering.poll_remote(partition, from, limit) {
+            Ok(RemoteRead::Ready(TieredSlice { slice, aborted })) => {
+                let aborted = aborted.iter().flatten().map(|it| FetchAbortedTransaction {
+                    producer_id: it.producer_id,
+                    first_offset: it.first_offset,
+                });
+                PartitionReadResult {
+                    aborted: self.limits.committed_only.then(|| aborted.collect()),
+                    records: slice.records,
+                    remote: Some(RemoteProgress::Done),
+                    ..found
+                }
+            }
+            Ok(RemoteRead::Pending { is_failing }) => {
+                let progress =
+                    if is_failing { RemoteProgress::Failing } else { RemoteProgress::Loading };
+                PartitionReadResult { remote: Some(progress), ..found }
+            }
+            Err(error) => fault(self.downgraded(read_code(&error))),
+        }
+    }
+
+    /// Whether the fetcher is a new replica that should skip what is uploaded. While the store is
+    /// away it copies from the disk instead.
+    pub(super) fn should_skip_uploaded(
+        &self,
+        partition: &Partition,
+        wanted: PartitionFetchParams,
+        offsets: LogOffsets,
+    ) -> bool {
+        let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
+        wanted.last_fetched_epoch == LeaderEpoch::NONE
+            && wanted.fetch_offset >= offsets.log_start_offset
+            && self
+                .broker
+                .tiering
+                .tiered_end(partition)
+                .is_some_and(|it| wanted.fetch_offset < it.0)
+            && self.broker.tiering.is_store_reachable(partition)
+            && !partition.gates_high_watermark(follower)
+    }
+
+    /// Gives a fetch that has only pending remote reads at least `remote.fetch.max.wait.ms`.
+    pub(super) fn remote_deadline(
+        &self,
+        results: &[PartitionReadResult],
+        deadline: Instant,
+    ) -> Instant {
+        if !awaits_remote(results) {
+            return deadline;
+        }
+        deadline.max(
+            Instant::now() + self.broker.tiering.setting(broker_keys::REMOTE_FETCH_MAX_WAIT_MS),
+        )
+    }
+
+    /// Reports the failing store to a fetch that has waited in vain. Clients retry this error.
+    pub(super) fn report_failing_store(&self, results: &mut [PartitionReadResult]) {
+        if !awaits_remote(results) {
+            return;
+        }
+        for found in results.iter_mut().filter(|it| it.remote == Some(RemoteProgress::Failing)) {
+            found.error_code = self.downgraded(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
+    }
+}
+
+/// Whether a remote read is pending, and there are no other records to respond with.
+pub(super) fn awaits_remote(results: &[PartitionReadResult]) -> bool {
+    results.iter().any(|found| found.remote.is_some_and(|it| it != RemoteProgress::Done))
+        && results.iter().all(|found| found.records.is_empty())
+}

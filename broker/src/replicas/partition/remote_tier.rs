@@ -1,0 +1,165 @@
+//! What tiering does to a partition: it moves the log start, and continues the log at a cut.
+
+use milena_cluster::replica::LeaderInput;
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::control::{ControlType, end_transaction_marker};
+use milena_storage::{
+    ActiveProducer, AppendContext, AppendError, AppendOrigin, LogCut, StartHandle, StorageError,
+};
+
+use super::super::replica_state::ReplicaState;
+use super::super::role::{FollowerState, ReplicaRole, is_blank};
+use super::super::tier_link::TierLink;
+use super::Partition;
+use crate::system::clock::WallClock;
+use crate::system::thread_work::Work;
+
+impl Partition {
+    /// The flags that it shares with its tiering task.
+    #[must_use]
+    pub fn tier(&self) -> &TierLink {
+        &self.tier
+    }
+
+    /// Whether the record at an offset has left the disk, and must be read from the remote tier.
+    #[must_use]
+    pub fn is_only_remote(&self, offset: Offset) -> bool {
+        let offsets = self.reader.offsets();
+        (offsets.log_start_offset..offsets.local_start_offset).contains(&offset)
+    }
+
+    /// The leader epoch, if this broker leads.
+    #[must_use]
+    pub fn own_epoch(&self) -> Option<LeaderEpoch> {
+        // Without the lock, the epoch could be that of the next leader.
+        let state = self.state.lock_unless_stuck(Work::Describe)?;
+        state.leader().ok().map(|leader| leader.leader_epoch())
+    }
+
+    /// Whether the log is empty and knows of no earlier record.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        is_blank(&self.state.lock(Work::Describe).log)
+    }
+
+    /// The log, for moving its start outside the partition's lock.
+    #[must_use]
+    pub fn start_handle(&self) -> StartHandle {
+        self.state.lock(Work::Delete).log.start_handle()
+    }
+
+    /// Starts or wakes the tiering task, if the partition has one.
+    pub(in crate::replicas) fn notify_tiering(&self) {
+        if self.tier.is_managed() {
+            self.context.tier_changes().note(self.key());
+        }
+    }
+
+    /// Whether this replica would have to compare its log with the bucket before it may lead with
+    /// a log that is in doubt.
+    pub(in crate::replicas) fn is_unchecked_against_bucket(&self, epoch: LeaderEpoch) -> bool {
+        self.reader.uploaded_end().is_some()
+            && !self.tier.is_cleared(epoch)
+            && self.own_epoch() != Some(epoch)
+    }
+
+    /// Raises the log start, at most to the high watermark. Blocks.
+    ///
+    /// # Errors
+    /// If the offset cannot be persisted.
+    pub fn raise_log_start(&self, offset: Offset) -> Result<(), StorageError> {
+        let offsets = self.reader.offsets();
+        let offset = offset.min(offsets.high_watermark);
+        if offset > offsets.log_start_offset {
+            let start = self.start_handle();
+            start.advance(offset)?;
+            self.free_space(&start);
+        }
+        // Opening the bucket may have lowered it.
+        let log_start = self.reader.offsets().log_start_offset;
+        self.state.lock(Work::Delete).step(&self.context, LeaderInput::LogStart(log_start));
+        if log_start != offsets.log_start_offset {
+            self.progress.wake();
+        }
+        Ok(())
+    }
+
+    /// Continues a follower's log at a cut, unless it has got that far. Returns whether it did.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn follow_from_cut(&self, cut: &LogCut) -> Result<bool, StorageError> {
+        let mut state = self.state.lock(Work::Follow);
+        let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
+            return Ok(false);
+        };
+        let Some(leadership) = following.machine.as_ref().map(|it| it.leadership()) else {
+            return Ok(false);
+        };
+        if log.log_end_offset() >= cut.end && !is_blank(log) {
+            return Ok(false);
+        }
+        let started = log.start_at_cut(cut, WallClock.now());
+        *following = FollowerState::begin(log, leadership);
+        state.log_changed();
+        state.high_watermark_moved();
+        drop(state);
+        self.progress.wake();
+        started.map(|()| true)
+    }
+
+    /// Replaces the log of a replica that is about to lead in `epoch` with a cut, and aborts the
+    /// `open` transactions in their order. Its records from `diverged` on are quarantined. Blocks.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn lead_from_cut(
+        &self,
+        epoch: LeaderEpoch,
+        diverged: Offset,
+        cut: &LogCut,
+        open: &[ActiveProducer],
+    ) -> Result<(), StorageError> {
+        let (mut state, now) = (self.state.lock(Work::ChangeRole), WallClock.now());
+        let is_waiting = state.following().is_some_and(|following| following.machine.is_none());
+        if !is_waiting || self.tier.awaited_epoch() != Some(epoch) {
+            return Ok(());
+        }
+        let log = &mut state.log;
+        if let Some(kept) = log.quarantine_from(diverged, now)? {
+            let (from, last) = (kept.from, kept.end.plus(-1));
+            let loss =
+                format!("offsets {from} to {last} differ from the bucket, and are quarantined");
+            tracing::warn!(partition = %self, "{loss}");
+            if kept.is_committed {
+                log.report_loss(&loss)?;
+            }
+        }
+        log.start_at_cut(cut, now)?;
+        let context = AppendContext { leader_epoch: epoch, now, origin: AppendOrigin::Coordinator };
+        for producer in open {
+            let (id, coordinator_epoch) = (producer.producer_id, producer.coordinator_epoch.max(0));
+            let abort = ControlType::Abort;
+            let marker =
+                end_transaction_marker(abort, id, producer.producer_epoch, coordinator_epoch, now);
+            if let Ok(marker) = marker
+                && let Err(AppendError::Storage(error)) = log.append_as_leader(&marker, context)
+            {
+                return Err(error);
+            }
+        }
+        state.log_changed();
+        state.high_watermark_moved();
+        Ok(())
+    }
+
+    /// Reports records that were deleted from the bucket, as the log reports its own losses.
+    ///
+    /// # Errors
+    /// If the report cannot be written.
+    pub fn report_tier_loss(&self, description: &str) -> Result<(), StorageError> {
+        tracing::error!(partition = %self, "{description}");
+        self.state.lock(Work::Describe).log.report_loss(description)
+    }
+}

@@ -1,0 +1,48 @@
+//! Keeps a replica of a tiered partition from leading while the bucket may be ahead of its log.
+//!
+//! Such a leader would give new records the offsets of uploaded ones. It waits until its tiering
+//! task has claimed the manifest and, if necessary, continued the log at the bucket's end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_cluster::replica::PartitionEpochState;
+use milena_protocol::ids::{LeaderEpoch, Offset};
+
+use super::super::log_config::TopicConfig;
+use super::super::partition::Partition;
+use super::ReplicaManager;
+
+impl ReplicaManager {
+    /// Starts, wakes or ends a partition's tiering task after a change of its configuration.
+    pub(super) fn configure_tiering(&self, hosted: &Partition, config: &TopicConfig) {
+        if hosted.tier().set_managed(config.uses_remote_tier) || config.uses_remote_tier {
+            self.shared.tier_changes().note(hosted.key());
+        }
+        if let Some(epoch) = hosted.tier().awaited_epoch()
+            && config.log.local_retention.is_none()
+        {
+            self.stop_awaiting_bucket(hosted, epoch);
+        }
+    }
+
+    /// Whether a new leader must compare its log with the bucket: after an unclean election, and
+    /// with an empty log that no leader has confirmed.
+    pub(super) fn must_await_bucket(hosted: &Partition, standing: &PartitionEpochState) -> bool {
+        let is_unconfirmed = || {
+            let has_history = standing.leader_epoch > LeaderEpoch(0)
+                || hosted.reader().offsets().log_end_offset > Offset::ZERO;
+            has_history && !hosted.tier().has_followed() && hosted.is_blank()
+        };
+        hosted.is_unchecked_against_bucket(standing.leader_epoch)
+            && (standing.is_recovering || is_unconfirmed())
+    }
+
+    /// Lets a replica lead in an epoch for which it has waited. Blocks.
+    pub fn stop_awaiting_bucket(&self, hosted: &Partition, epoch: LeaderEpoch) {
+        hosted.tier().clear(epoch);
+        let mut unopened = self.unopened.lock();
+        let partitions = BTreeMap::from([(hosted.topic_id(), BTreeSet::from([hosted.index()]))]);
+        self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);
+        self.lanes.announce();
+    }
+}

@@ -1,0 +1,102 @@
+//! What a partition and the tiering task that serves it tell each other.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+
+use milena_protocol::ids::LeaderEpoch;
+use milena_protocol::partition::TopicIdPartition;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// The partitions whose tiering tasks must be started or woken.
+#[derive(Debug, Default)]
+pub struct TierChanges {
+    partitions: Mutex<BTreeSet<TopicIdPartition>>,
+    changed: Notify,
+}
+
+impl TierChanges {
+    pub(super) fn note(&self, partition: TopicIdPartition) {
+        self.partitions.lock().insert(partition);
+        self.changed.notify_one();
+    }
+
+    /// Waits for changes, and takes them.
+    pub async fn take(&self) -> BTreeSet<TopicIdPartition> {
+        self.changed.notified().await;
+        std::mem::take(&mut *self.partitions.lock())
+    }
+}
+
+/// The flags of one partition.
+#[derive(Debug)]
+pub struct TierLink {
+    is_managed: AtomicBool,
+    needs_cut: AtomicBool,
+    has_followed: AtomicBool,
+    awaited_epoch: AtomicI32,
+    cleared_epoch: AtomicI32,
+}
+
+impl Default for TierLink {
+    fn default() -> Self {
+        Self {
+            is_managed: AtomicBool::new(false),
+            needs_cut: AtomicBool::new(false),
+            has_followed: AtomicBool::new(false),
+            awaited_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
+            cleared_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
+        }
+    }
+}
+
+impl TierLink {
+    /// Whether the topic is tiered, or may have objects that must be deleted.
+    #[must_use]
+    pub fn is_managed(&self) -> bool {
+        self.is_managed.load(Ordering::Acquire)
+    }
+
+    /// Returns the previous value.
+    pub(super) fn set_managed(&self, is_managed: bool) -> bool {
+        self.is_managed.swap(is_managed, Ordering::AcqRel)
+    }
+
+    /// Notes that the leader has referred this follower to the bucket.
+    pub(super) fn request_cut(&self) {
+        self.needs_cut.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the follower must continue at the end of the bucket, and clears the flag.
+    pub fn take_cut_request(&self) -> bool {
+        self.needs_cut.swap(false, Ordering::AcqRel)
+    }
+
+    /// Notes that a leader has accepted this replica's log as a prefix of its own.
+    pub(super) fn note_followed(&self) {
+        self.has_followed.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_followed(&self) -> bool {
+        self.has_followed.load(Ordering::Acquire)
+    }
+
+    /// The epoch in which this replica leads once it has compared its log with the bucket.
+    #[must_use]
+    pub fn awaited_epoch(&self) -> Option<LeaderEpoch> {
+        Some(LeaderEpoch(self.awaited_epoch.load(Ordering::Acquire))).filter(|epoch| epoch.0 >= 0)
+    }
+
+    pub(super) fn set_awaited_epoch(&self, epoch: Option<LeaderEpoch>) {
+        self.awaited_epoch.store(epoch.unwrap_or(LeaderEpoch::NONE).0, Ordering::Release);
+    }
+
+    /// Whether the comparison with the bucket is done for this epoch.
+    pub(super) fn is_cleared(&self, epoch: LeaderEpoch) -> bool {
+        self.cleared_epoch.load(Ordering::Acquire) == epoch.0
+    }
+
+    pub(super) fn clear(&self, epoch: LeaderEpoch) {
+        self.cleared_epoch.store(epoch.0, Ordering::Release);
+    }
+}

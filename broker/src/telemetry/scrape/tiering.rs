@@ -1,0 +1,74 @@
+//! Metrics of tiered storage. They appear once the broker has a tiered partition.
+
+use std::fmt;
+
+use prometheus_client::metrics::MetricType;
+
+use super::super::tier_status::PartitionTierStatus;
+use super::page::NO_LABELS;
+use super::{MetricsCollector, MetricsPage};
+
+/// A metric's name, its help, and its value for one partition.
+type TierMetric = (&'static str, &'static str, fn(&PartitionTierStatus) -> u64);
+
+const COUNTERS: [TierMetric; 10] = [
+    ("remotecopybytes", "Bytes uploaded to the remote tier", |it| it.copy.bytes),
+    ("remotecopyrequests", "Uploads to the remote tier", |it| it.copy.requests),
+    ("remotecopyerrors", "Failed uploads", |it| it.copy.errors),
+    ("remotefetchbytes", "Bytes served from the remote tier", |it| it.fetch.bytes),
+    ("remotefetchrequests", "Reads from the remote tier", |it| it.fetch.requests),
+    ("remotefetcherrors", "Failed reads from the remote tier", |it| it.fetch.errors),
+    ("remotedeleterequests", "Deletions in the remote tier", |it| it.delete.requests),
+    ("remotedeleteerrors", "Failed deletions in the remote tier", |it| it.delete.errors),
+    ("buildremotelogauxstaterequests", "Starts of replicas at the bucket's end", |it| {
+        it.cuts.requests
+    }),
+    ("buildremotelogauxstateerrors", "Failed starts at the bucket's end", |it| it.cuts.errors),
+];
+
+/// Only leaders count, so that a sum over the brokers is right.
+const GAUGES: [TierMetric; 6] = [
+    ("remotecopylagbytes", "Committed bytes that are not uploaded", |it| it.lag_bytes),
+    ("remotecopylagsegments", "Full objects that wait for their upload", |it| {
+        it.lag_bytes / milena_tier::MAX_OBJECT_BYTES as u64
+    }),
+    ("remotedeletelagbytes", "Bytes in the bucket below the log start", |it| it.expired_bytes),
+    ("remotedeletelagsegments", "Objects below the log start", |it| it.expired_objects as u64),
+    ("remotelogsizebytes", "Bytes in the remote tier", |it| it.remote_bytes),
+    ("remotelogmetadatacount", "Objects in the remote tier", |it| it.objects as u64),
+];
+
+impl MetricsCollector {
+    pub(super) fn tiering(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let all = &self.state.tiered;
+        if all.is_empty() {
+            return Ok(());
+        }
+        let topics = || all.chunk_by(|left, right| left.topic == right.topic);
+        for (metrics, is_counter) in [(&COUNTERS[..], true), (&GAUGES[..], false)] {
+            for (name, help, value) in metrics {
+                let sum = |partitions: &[PartitionTierStatus]| -> u64 {
+                    partitions.iter().filter(|it| is_counter || it.is_leader).map(value).sum()
+                };
+                let name = format!("kafka_server_brokertopicmetrics_{name}");
+                let kind = if is_counter { MetricType::Counter } else { MetricType::Gauge };
+                let mut family = page.family(&name, help, kind)?;
+                family.add(NO_LABELS, sum(all))?;
+                for topic in topics() {
+                    family.add(&[("topic", topic[0].topic.as_str())], sum(topic))?;
+                }
+            }
+        }
+        let lags = topics().map(|topic| {
+            let lag_ms = topic.iter().map(|it| it.lag_ms).max().unwrap_or(0);
+            ([("topic", topic[0].topic.as_str())], lag_ms as f64 / 1000.0)
+        });
+        let help = "How long the oldest committed record has been waiting for its upload";
+        page.rows("milena_tier_upload_lag_seconds", help, lags)?;
+        let failing = all.iter().filter(|it| it.error.is_some()).count();
+        page.gauge("milena_tier_failing_partitions", "Partitions whose tiering fails", failing)?;
+        let damaged = all.iter().filter(|it| it.damage.is_some()).count();
+        let help = "Partitions with unreadable records in the remote tier";
+        page.gauge("milena_tier_damaged_partitions", help, damaged)
+    }
+}

@@ -1,0 +1,85 @@
+//! Continues a log at the end of the bucket, instead of copying the records before it.
+
+use std::sync::Arc;
+
+use milena_cluster::tier::{AbortedRange, Change, Manifest, TierObject};
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_storage::{LogCut, ProducerSnapshot};
+use milena_tier::{TierError, TierWriter, layout};
+
+use super::error::{TieringError, on_disk};
+use super::remote_log::{RemoteLog, epoch_entries};
+use super::state::Tiering;
+
+/// Starts a follower after the newest object that has a producer state.
+pub(super) async fn start_follower(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+) -> Result<(), TieringError> {
+    let Some(object) = manifest.newest_with_producers() else { return Ok(()) };
+    let cut = load_cut(tiering, log, manifest, Some(object)).await?;
+    let (partition, end) = (Arc::clone(&log.partition), cut.end);
+    if on_disk(move || Ok(partition.follow_from_cut(&cut)?)).await? {
+        tracing::debug!(partition = %log.partition, %end, "following from the end of the bucket");
+    }
+    Ok(())
+}
+
+/// Replaces the log of a leader that lacks or contradicts the bucket from `diverged` on. The
+/// transactions that are open at the bucket's end have lost their outcome, and are aborted.
+pub(super) async fn restart_leader(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+    (epoch, diverged): (LeaderEpoch, Offset),
+) -> Result<(), TieringError> {
+    let manifest = Arc::clone(writer.manifest());
+    let cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
+    let mut open = cut.producers.producers();
+    open.retain(|producer| producer.transaction_start_offset.is_some());
+    let transactions = open.iter().zip(0..).filter_map(|(producer, number)| {
+        Some(AbortedRange {
+            producer_id: producer.producer_id,
+            first_offset: producer.transaction_start_offset?,
+            last_offset: cut.end.plus(number),
+        })
+    });
+    writer.commit(&Change::Abort { transactions: transactions.collect() }).await?;
+    let partition = Arc::clone(&log.partition);
+    on_disk(move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
+}
+
+/// Loads the state at the end of an object, or at the end of a manifest without objects.
+async fn load_cut(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+    object: Option<&TierObject>,
+) -> Result<LogCut, TieringError> {
+    let producers = match object {
+        Some(object) => load_producers(tiering, log, object).await,
+        None => Ok(ProducerSnapshot::default()),
+    };
+    log.cuts.count(producers.is_ok().then_some(0));
+    Ok(LogCut {
+        log_start_offset: manifest.log_start,
+        end: object.map_or(manifest.end_offset, |object| object.end_offset),
+        epochs: epoch_entries(manifest),
+        producers: producers?,
+    })
+}
+
+async fn load_producers(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    object: &TierObject,
+) -> Result<ProducerSnapshot, TieringError> {
+    let Some(bytes) = tiering.bucket()?.reader.producers(log.id(), object).await? else {
+        return Ok(ProducerSnapshot::default());
+    };
+    ProducerSnapshot::decode(&bytes).ok_or_else(|| {
+        let key = layout::object_key(log.id(), object.id);
+        TierError::Damaged { key, reason: "its producer state is malformed".to_owned() }.into()
+    })
+}

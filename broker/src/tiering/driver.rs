@@ -1,0 +1,139 @@
+//! Runs one task for each partition that has, or had, a remote tier.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_protocol::partition::TopicIdPartition;
+
+use super::error::TieringError;
+use super::follower::TierFollower;
+use super::leader::TierLeader;
+use super::remote_log::RemoteLog;
+use super::state::Tiering;
+use crate::system::log_suppressor::LogSuppressor;
+use crate::system::tasks;
+
+/// The pause after a failed step. It doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// How often blocks that nobody reads are dropped from the cache.
+const CACHE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Starts and wakes the tasks of partitions as their roles and settings change, until the runtime
+/// shuts down.
+pub async fn drive_partitions(tiering: Arc<Tiering>) {
+    if let Ok(bucket) = tiering.bucket() {
+        let reader = bucket.reader.clone();
+        tasks::spawn(async move {
+            loop {
+                tokio::time::sleep(CACHE_INTERVAL).await;
+                reader.drop_idle();
+            }
+        });
+    }
+    let warning = Arc::default();
+    loop {
+        for key in tiering.replicas.shared().tier_changes().take().await {
+            start_or_wake(&tiering, key, &warning);
+        }
+    }
+}
+
+/// Limits the warnings of all partitions, which fail together when the store does.
+type SharedWarning = Arc<parking_lot::Mutex<LogSuppressor>>;
+
+fn start_or_wake(tiering: &Arc<Tiering>, key: TopicIdPartition, warning: &SharedWarning) {
+    let mut partitions = tiering.partitions.write();
+    let known = partitions.get(&key).inspect(|log| log.changed.notify_one());
+    let hosted = tiering.replicas.find(key).filter(|partition| partition.tier().is_managed());
+    let Some(partition) = hosted else { return };
+    if known.is_some_and(|log| Arc::ptr_eq(&log.partition, &partition)) {
+        return;
+    }
+    let log = Arc::new(RemoteLog::new(partition));
+    partitions.insert(key, Arc::clone(&log));
+    drop(partitions);
+    // Readers may have come before the task.
+    log.partition.progress().wake();
+    tasks::spawn(drive(Arc::clone(tiering), log, Arc::clone(warning)));
+}
+
+async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarning) {
+    let (mut leader, mut follower) = (None, TierFollower::default());
+    let mut backoff = FIRST_BACKOFF;
+    while !forget_if_done(&tiering, &log) {
+        let result = step(&tiering, &log, &mut leader, &mut follower).await;
+        note_result(&log, result.as_ref().err(), &warning);
+        let pause = match result {
+            Ok(pause) => {
+                backoff = FIRST_BACKOFF;
+                pause
+            }
+            Err(_) => {
+                let doubled = (backoff * 2).min(MAX_BACKOFF);
+                std::mem::replace(&mut backoff, doubled)
+            }
+        };
+        if pause.is_zero() {
+            tokio::task::yield_now().await;
+        } else {
+            let _ = tokio::time::timeout(pause, log.changed.notified()).await;
+        }
+    }
+}
+
+async fn step(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+    leader: &mut Option<TierLeader>,
+    follower: &mut TierFollower,
+) -> Result<Duration, TieringError> {
+    let partition = &log.partition;
+    let settings = tiering.topic_settings(partition);
+    // The partition gets a new configuration shortly after the image, and then wakes this task.
+    let is_settled = settings.is_some() == partition.reader().uploaded_end().is_some()
+        && tiering.replicas.image().topic_by_id(partition.topic_id()).is_some();
+    if !is_settled {
+        return Ok(MAX_BACKOFF);
+    }
+    let Some(epoch) = partition.tier().awaited_epoch().or_else(|| partition.own_epoch()) else {
+        *leader = None;
+        return match settings {
+            Some(settings) => follower.step(tiering, log, settings).await,
+            None => Ok(Duration::MAX),
+        };
+    };
+    leader.take_if(|leader| leader.epoch != epoch);
+    leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await
+}
+
+/// Removes a partition that is deleted, or needs no task any more. Returns whether it did.
+fn forget_if_done(tiering: &Tiering, log: &Arc<RemoteLog>) -> bool {
+    let partition = &log.partition;
+    let is_done = || partition.is_retired() || !partition.tier().is_managed();
+    if !is_done() {
+        return false;
+    }
+    // Check again under the lock, with which `start_or_wake` decides that this task goes on.
+    let mut partitions = tiering.partitions.write();
+    let is_done = is_done();
+    if is_done && partitions.get(&partition.key()).is_some_and(|it| Arc::ptr_eq(it, log)) {
+        partitions.remove(&partition.key());
+    }
+    is_done
+}
+
+fn note_result(log: &RemoteLog, failure: Option<&TieringError>, warning: &SharedWarning) {
+    let before = std::mem::replace(&mut log.state.lock().error, failure.cloned());
+    let (Some(error), partition) = (failure, &log.partition) else { return };
+    if partition.is_retired() {
+        return;
+    }
+    if error.is_damage() {
+        if before.as_ref() != Some(error) {
+            tracing::error!(%partition, %error, "tiering has stopped for this partition");
+        }
+    } else if warning.lock().is_news() {
+        tracing::warn!(%partition, %error, "tiering is delayed; records stay on the local disk");
+    }
+}

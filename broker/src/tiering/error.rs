@@ -1,0 +1,86 @@
+//! Why a step of tiering has failed.
+
+use std::fmt;
+use std::ops::Range;
+
+use milena_protocol::ids::Offset;
+use milena_storage::{ReadError, StorageError};
+use milena_tier::TierError;
+
+use crate::system::blocking;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum TieringError {
+    /// This node has no `milena.tier.url`.
+    NoStore,
+    Bucket(TierError),
+    /// The local log cannot be read or changed.
+    Log(String),
+    /// These offsets are neither on the disk nor in the bucket.
+    Missing(Range<Offset>),
+}
+
+impl TieringError {
+    /// Whether records are damaged or lost, so that a retry will not help.
+    pub(super) fn is_damage(&self) -> bool {
+        match self {
+            Self::Missing(_) => true,
+            Self::Bucket(error) => {
+                error.is_not_found()
+                    || matches!(error, TierError::Damaged { .. } | TierError::NewerFormat { .. })
+            }
+            Self::NoStore | Self::Log(_) => false,
+        }
+    }
+
+    /// The error for a reader at `offset`. Clients retry both kinds, and are never reset.
+    pub(super) fn to_read_error(&self, offset: Offset) -> ReadError {
+        if self.is_damage() {
+            return ReadError::Corrupt { segment: offset, position: 0 };
+        }
+        let (operation, reason) = ("read the remote tier", self.to_string());
+        StorageError::Exhausted { operation, reason }.into()
+    }
+}
+
+impl fmt::Display for TieringError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoStore => f.write_str("the topic is tiered; set milena.tier.url on this node"),
+            Self::Bucket(error) => error.fmt(f),
+            Self::Log(reason) => write!(f, "local log: {reason}"),
+            Self::Missing(Range { start, end }) => write!(
+                f,
+                "offsets {start} to {} are neither in the bucket nor on this disk; check \
+                 milena.tier.url, or give them up by deleting the records before offset {end}",
+                end.plus(-1)
+            ),
+        }
+    }
+}
+
+impl From<TierError> for TieringError {
+    fn from(error: TierError) -> Self {
+        Self::Bucket(error)
+    }
+}
+
+impl From<StorageError> for TieringError {
+    fn from(error: StorageError) -> Self {
+        Self::Log(error.to_string())
+    }
+}
+
+impl From<ReadError> for TieringError {
+    fn from(error: ReadError) -> Self {
+        Self::Log(error.to_string())
+    }
+}
+
+/// Runs work on a thread that may block.
+pub(super) async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, TieringError> + Send + 'static,
+) -> Result<T, TieringError> {
+    let done = blocking::spawn(work).await;
+    done.unwrap_or_else(|_| Err(TieringError::Log("the broker is stopping".to_owned())))
+}

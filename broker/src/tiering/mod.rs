@@ -1,0 +1,35 @@
+//! Tiered storage on a broker. `milena_cluster::tier` has the rules, and `milena_tier` the formats
+//! and the stores.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `state` | the store, and the tiered partitions of this broker |
+//! | `remote_log` | what this broker knows about one partition in the bucket |
+//! | `quota` | limits the rates of uploads and remote reads |
+//! | `reader`, `search` | read both tiers by offset and by timestamp |
+//! | `driver` | runs one task for each tiered partition |
+//! | `leader` | claims a manifest, applies retention, and deletes objects |
+//! | `upload` | copies records from the log into the bucket |
+//! | `compaction` | compacts the objects in the bucket |
+//! | `follower` | learns what is uploaded, so that local retention can remove it |
+//! | `cut` | continues a log at the end of the bucket |
+//! | `repair` | reads uploaded batches for the repair of a local segment |
+//! | `error` | why a step has failed |
+
+mod compaction;
+mod cut;
+mod driver;
+mod error;
+mod follower;
+mod leader;
+mod quota;
+mod reader;
+mod remote_log;
+mod repair;
+mod search;
+mod state;
+mod upload;
+
+pub use driver::drive_partitions;
+pub use reader::{RemoteRead, TieredSlice};
+pub use state::Tiering;

@@ -1,0 +1,219 @@
+//! What a broker knows about one of its partitions in the bucket.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use milena_cluster::tier::{EpochStart, LocalLog, Manifest, TierPartition};
+use milena_protocol::ids::Offset;
+use milena_storage::EpochEntry;
+use milena_tier::TierWriter;
+use milena_tier::store::Store;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::error::TieringError;
+use crate::replicas::partition::Partition;
+use crate::system::log_suppressor::LogSuppressor;
+use crate::telemetry::tier_status::{PartitionTierStatus, TransferCounts};
+
+#[derive(Debug, Default)]
+pub(super) struct TransferMeter([AtomicU64; 3]);
+
+impl TransferMeter {
+    /// Counts a request, with its size if it has succeeded.
+    pub(super) fn count(&self, bytes: Option<u64>) {
+        let amounts = [1, u64::from(bytes.is_none()), bytes.unwrap_or(0)];
+        for (counter, amount) in self.0.iter().zip(amounts) {
+            counter.fetch_add(amount, Ordering::Relaxed);
+        }
+    }
+
+    fn counts(&self) -> TransferCounts {
+        let [requests, errors, bytes] = self.0.each_ref().map(|it| it.load(Ordering::Relaxed));
+        TransferCounts { requests, errors, bytes }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RemoteLogState {
+    /// The failure of the partition's task.
+    pub(super) error: Option<TieringError>,
+    /// The failure of the last remote read, until one succeeds.
+    pub(super) read_error: Option<TieringError>,
+    /// The offset at which a reader met damage.
+    pub(super) damage: Option<(Offset, TieringError)>,
+    /// The offsets that background tasks are loading for readers.
+    pub(super) loading: BTreeSet<Offset>,
+    /// Since when the leader's oldest committed record has been waiting for its upload.
+    pub(super) pending_since: Option<Instant>,
+    read_warning: LogSuppressor,
+}
+
+#[derive(Debug)]
+pub(super) struct RemoteLog {
+    pub(super) partition: Arc<Partition>,
+    manifest: ArcSwapOption<Manifest>,
+    /// When the last successful read of the manifest started. Held during a read.
+    reloaded_at: tokio::sync::Mutex<Option<Instant>>,
+    pub(super) state: Mutex<RemoteLogState>,
+    /// Wakes the partition's task.
+    pub(super) changed: Notify,
+    pub(super) copy: TransferMeter,
+    pub(super) fetch: TransferMeter,
+    pub(super) delete: TransferMeter,
+    pub(super) cuts: TransferMeter,
+}
+
+impl RemoteLog {
+    pub(super) fn new(partition: Arc<Partition>) -> Self {
+        Self {
+            partition,
+            manifest: ArcSwapOption::empty(),
+            reloaded_at: tokio::sync::Mutex::default(),
+            state: Mutex::default(),
+            changed: Notify::new(),
+            copy: TransferMeter::default(),
+            fetch: TransferMeter::default(),
+            delete: TransferMeter::default(),
+            cuts: TransferMeter::default(),
+        }
+    }
+
+    pub(super) fn id(&self) -> TierPartition {
+        TierPartition { topic_id: self.partition.topic_id(), index: self.partition.index() }
+    }
+
+    /// The newest manifest that this broker has seen.
+    pub(super) fn manifest(&self) -> Option<Arc<Manifest>> {
+        self.manifest.load_full()
+    }
+
+    /// Makes a manifest available to readers, unless a newer one is.
+    pub(super) fn publish(&self, manifest: &Arc<Manifest>) {
+        self.manifest.rcu(|known| {
+            let newer = known.as_ref().filter(|known| known.sequence > manifest.sequence);
+            Some(Arc::clone(newer.unwrap_or(manifest)))
+        });
+    }
+
+    /// Reads the manifest from the store. Concurrent callers share a request.
+    pub(super) async fn reload(&self, store: &dyn Store) -> Result<Arc<Manifest>, TieringError> {
+        let called_at = Instant::now();
+        let mut reloaded_at = self.reloaded_at.lock().await;
+        if reloaded_at.is_none_or(|at| at <= called_at) {
+            let (started_at, known) = (Instant::now(), self.manifest());
+            let loaded = milena_tier::load_manifest(store, self.id(), known.as_deref()).await?;
+            self.publish(&Arc::new(loaded.unwrap_or_else(|| Manifest::empty(self.id()))));
+            *reloaded_at = Some(started_at);
+        }
+        Ok(self.manifest().unwrap_or_default())
+    }
+
+    /// Deletes the objects that commits have removed, once readers no longer look for them.
+    pub(super) async fn delete_removed(&self, writer: &mut TierWriter) -> Result<(), TieringError> {
+        self.publish(writer.manifest());
+        let deleted = writer.delete_removed().await;
+        if deleted != Ok(0) {
+            self.delete.count(deleted.is_ok().then_some(0));
+        }
+        Ok(deleted.map(drop)?)
+    }
+
+    /// The leader epochs of the local log.
+    pub(super) fn local_epochs(&self) -> Vec<EpochStart> {
+        let convert = |EpochEntry { epoch, start_offset }| EpochStart { epoch, start_offset };
+        self.partition.reader().epochs().into_iter().map(convert).collect()
+    }
+
+    /// Calls `compare` with the local log as the rules of the tier see it.
+    pub(super) fn with_local_log<T>(&self, compare: impl FnOnce(&LocalLog<'_>) -> T) -> T {
+        let (offsets, epochs) = (self.partition.reader().offsets(), self.local_epochs());
+        compare(&LocalLog {
+            log_start: offsets.log_start_offset,
+            local_start: offsets.local_start_offset,
+            end_offset: offsets.log_end_offset,
+            epochs: &epochs,
+        })
+    }
+
+    /// Reports to the log what it shares with a manifest, so that local retention may remove it.
+    /// Blocks.
+    pub(super) fn report_uploaded(&self, manifest: &Manifest) -> Result<(), TieringError> {
+        let start = self.partition.start_handle();
+        // What has left the disk was uploaded. Its epochs are needed for the comparison.
+        let offloaded = self.partition.reader().offsets().local_start_offset;
+        let known = self.partition.reader().uploaded_end().unwrap_or(Offset::ZERO);
+        if known < offloaded && manifest.sequence > 0 {
+            let uploaded = manifest.log_start..offloaded.min(manifest.end_offset);
+            start.set_uploaded(uploaded, &epoch_entries(manifest))?;
+        }
+        let end = self.with_local_log(|log| milena_cluster::tier::uploaded_end(manifest, log));
+        Ok(start.set_uploaded(manifest.log_start..end, &[])?)
+    }
+
+    /// Records the result of a remote read at an offset.
+    pub(super) fn note_read(&self, offset: Offset, failure: Option<&TieringError>) {
+        let (mut state, partition) = (self.state.lock(), &self.partition);
+        let Some(error) = failure else {
+            state.read_error = None;
+            state.damage.take_if(|(at, _)| *at == offset);
+            return;
+        };
+        self.fetch.count(None);
+        if !error.is_damage() {
+            state.read_error = Some(error.clone());
+            if state.read_warning.is_news() {
+                tracing::warn!(%partition, %error, "cannot read from the remote tier; retrying");
+            }
+        } else if state.damage.replace((offset, error.clone())).is_none_or(|it| it.1 != *error) {
+            tracing::error!(%partition, %error, "records in the remote tier are unreadable");
+        }
+    }
+
+    pub(super) fn status(&self) -> PartitionTierStatus {
+        let (partition, manifest) = (&self.partition, self.manifest().unwrap_or_default());
+        let (reader, is_leader) = (partition.reader(), partition.is_leading());
+        let offsets = reader.offsets();
+        let pending = manifest.end_offset.max(offsets.local_start_offset);
+        let lag_bytes = match is_leader {
+            true => reader.bytes_between(pending, offsets.high_watermark),
+            false => 0,
+        };
+        let expired =
+            manifest.objects.len() - manifest.objects_from(offsets.log_start_offset).len();
+        let mut state = self.state.lock();
+        state.damage.take_if(|(offset, _)| *offset < offsets.log_start_offset);
+        let lag =
+            state.pending_since.filter(|_| is_leader).map_or(Duration::ZERO, |it| it.elapsed());
+        let lost = state.error.as_ref().filter(|error| error.is_damage());
+        PartitionTierStatus {
+            topic: partition.topic().clone(),
+            index: partition.index(),
+            is_leader,
+            uploaded_end: manifest.end_offset,
+            remote_bytes: manifest.records_bytes(),
+            objects: manifest.objects.len(),
+            expired_objects: expired,
+            expired_bytes: manifest.objects[..expired].iter().map(|it| it.records_bytes).sum(),
+            lag_bytes,
+            lag_ms: lag.as_millis() as u64,
+            error: state.error.as_ref().map(ToString::to_string),
+            damage: state.damage.as_ref().map(|it| &it.1).or(lost).map(ToString::to_string),
+            is_awaiting_bucket: partition.tier().awaited_epoch().is_some(),
+            copy: self.copy.counts(),
+            fetch: self.fetch.counts(),
+            delete: self.delete.counts(),
+            cuts: self.cuts.counts(),
+        }
+    }
+}
+
+/// A manifest's leader epochs, as a log takes them.
+pub(super) fn epoch_entries(manifest: &Manifest) -> Vec<EpochEntry> {
+    let convert = |it: &EpochStart| EpochEntry { epoch: it.epoch, start_offset: it.start_offset };
+    manifest.epochs.iter().map(convert).collect()
+}

@@ -1,0 +1,154 @@
+//! The object store of a node, and the tiered partitions of its broker.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use milena_cluster::configs::{
+    ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys,
+};
+use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicIdPartition;
+use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
+use milena_tier::{TierError, TierReader};
+use parking_lot::RwLock;
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+
+use super::error::TieringError;
+use super::quota::TransferQuota;
+use super::remote_log::RemoteLog;
+use crate::config::Config;
+use crate::replicas::ReplicaManager;
+use crate::replicas::partition::Partition;
+use crate::telemetry::tier_status::PartitionTierStatus;
+
+/// The size of all objects that are being uploaded at one time, in MiB.
+const UPLOAD_BUDGET_MIB: usize = 256;
+/// The least that an operation takes from that budget, which bounds the concurrent requests.
+const LEAST_SHARE_MIB: u64 = 4;
+
+pub(super) struct Bucket {
+    pub(super) store: Arc<CountedStore>,
+    pub(super) reader: TierReader,
+    probed: OnceCell<()>,
+}
+
+/// Tiered storage on one node. Without `milena.tier.url` it holds nothing.
+pub struct Tiering {
+    node: NodeId,
+    static_values: StaticValues,
+    pub(super) replicas: Arc<ReplicaManager>,
+    bucket: Option<Bucket>,
+    pub(super) partitions: RwLock<HashMap<TopicIdPartition, Arc<RemoteLog>>>,
+    pub(super) copy_quota: TransferQuota,
+    pub(super) fetch_quota: TransferQuota,
+    budget: Semaphore,
+    pub(super) compaction_turn: Arc<Semaphore>,
+}
+
+impl Tiering {
+    /// Opens the configured store, without sending a request.
+    ///
+    /// # Errors
+    /// If the URL or the credentials are malformed.
+    pub fn new(
+        node: NodeId,
+        config: &Config,
+        replicas: Arc<ReplicaManager>,
+    ) -> Result<Arc<Self>, TierError> {
+        let url = config.get(broker_keys::MILENA_TIER_URL);
+        Ok(Arc::new(Self {
+            node,
+            static_values: config.static_values().clone(),
+            replicas,
+            bucket: url.map(|url| open_bucket(&url, config)).transpose()?,
+            partitions: RwLock::default(),
+            copy_quota: TransferQuota::default(),
+            fetch_quota: TransferQuota::default(),
+            budget: Semaphore::new(UPLOAD_BUDGET_MIB),
+            compaction_turn: Arc::new(Semaphore::new(1)),
+        }))
+    }
+
+    /// The store, if one is configured. Write only to [`Tiering::probed_store`].
+    #[must_use]
+    pub fn store(&self) -> Option<Arc<CountedStore>> {
+        self.bucket.as_ref().map(|bucket| Arc::clone(&bucket.store))
+    }
+
+    /// Returns the store once it has shown that it honours conditional writes.
+    ///
+    /// # Errors
+    /// If none is configured, or the probe fails. The next call probes again.
+    pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
+        let unset = || TierError::Configuration(TieringError::NoStore.to_string());
+        let bucket = self.bucket.as_ref().ok_or_else(unset)?;
+        let name = self.node.to_string();
+        bucket.probed.get_or_try_init(|| store::probe(&*bucket.store, &name)).await?;
+        Ok(bucket.store.clone())
+    }
+
+    /// Describes the tiered partitions of this broker, ordered by name. May read the disk.
+    #[must_use]
+    pub fn status(&self) -> Vec<PartitionTierStatus> {
+        let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
+        let tiered = logs.iter().filter(|log| log.partition.reader().uploaded_end().is_some());
+        let mut all: Vec<PartitionTierStatus> = tiered.map(|log| log.status()).collect();
+        all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
+        all
+    }
+
+    /// Whether the partition's last request to the store has succeeded.
+    #[must_use]
+    pub fn is_store_reachable(&self, partition: &Partition) -> bool {
+        self.find(partition).is_some_and(|log| log.state.lock().error.is_none())
+    }
+
+    pub(super) fn bucket(&self) -> Result<&Bucket, TieringError> {
+        self.bucket.as_ref().ok_or(TieringError::NoStore)
+    }
+
+    pub(super) fn find(&self, partition: &Partition) -> Option<Arc<RemoteLog>> {
+        let partitions = self.partitions.read();
+        partitions
+            .get(&partition.key())
+            .filter(|it| std::ptr::eq(&*it.partition, partition))
+            .cloned()
+    }
+
+    /// Calls `read` with the current configuration.
+    pub(super) fn resolve<T>(&self, read: impl FnOnce(&ConfigResolver<'_>) -> T) -> T {
+        let image = self.replicas.image();
+        read(&ConfigResolver { node: self.node, static_values: &self.static_values, image: &image })
+    }
+
+    /// The current value of a broker setting.
+    pub fn setting<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
+        self.resolve(|resolver| resolver.broker(key))
+    }
+
+    /// The upload quota, in bytes per second.
+    pub(super) fn copy_rate(&self) -> i64 {
+        self.setting(broker_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND)
+    }
+
+    pub(super) fn topic_settings(&self, partition: &Partition) -> Option<TopicTiering> {
+        self.resolve(|resolver| TopicTiering::of(resolver, partition.topic()))
+    }
+
+    /// Waits until a background operation that holds `bytes` may start.
+    pub(super) async fn admit(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let share = (bytes >> 20).clamp(LEAST_SHARE_MIB, UPLOAD_BUDGET_MIB as u64);
+        self.budget.acquire_many(share as u32).await.ok()
+    }
+}
+
+fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
+    let secret = config.get(broker_keys::MILENA_TIER_SECRET_ACCESS_KEY);
+    let credentials = Credentials {
+        key_id: config.get(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
+        secret: secret.map(|secret| secret.reveal().clone()),
+    };
+    let store = Arc::new(CountedStore::new(store::open(&StoreUrl::parse(url)?, &credentials)?));
+    let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
+    Ok(Bucket { store, reader, probed: OnceCell::new() })
+}

@@ -1,0 +1,165 @@
+//! Copies a leader's records into the bucket, one object at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
+use milena_protocol::ids::Offset;
+use milena_protocol::record::run::Batches;
+use milena_storage::{AbortedTransaction, LogReader, ProducerSnapshot, ReadLimit};
+use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
+
+use super::error::{TieringError, on_disk};
+use super::remote_log::RemoteLog;
+use super::state::Tiering;
+use crate::system::clock::WallClock;
+
+/// Under a quota, an object holds what the quota allows in a second, but at least this much.
+const LEAST_THROTTLED_BYTES: u64 = 1 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Uploader {
+    backlog: UploadBacklog,
+    /// The producers as of the end of the last upload.
+    producers: Option<(Offset, ProducerSnapshot)>,
+}
+
+impl Uploader {
+    /// Notes the committed records that the bucket lacks, and publishes their age.
+    pub(super) fn observe(&mut self, tiering: &Tiering, log: &RemoteLog) {
+        let (clock, offsets) =
+            (tiering.replicas.shared().clock(), log.partition.reader().offsets());
+        let uploaded = log.manifest().map_or(Offset::ZERO, |manifest| manifest.end_offset);
+        let pending = uploaded.max(offsets.local_start_offset)..offsets.high_watermark;
+        self.backlog.observe(clock.now(), pending);
+        log.state.lock().pending_since = self.backlog.oldest().map(|since| clock.at(since));
+    }
+
+    /// Uploads and commits one object if one is due, and returns the time until the next step.
+    pub(super) async fn step(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+        writer: &mut TierWriter,
+        topic: TopicTiering,
+    ) -> Result<Duration, TieringError> {
+        let rate = tiering.copy_rate();
+        let policy = UploadPolicy {
+            topic,
+            interval: tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS),
+            task_interval: tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+            object_bytes: rate.unsigned_abs().clamp(LEAST_THROTTLED_BYTES, MAX_OBJECT_BYTES as u64),
+        };
+        let (from, offsets) = (writer.manifest().end_offset, log.partition.reader().offsets());
+        // Only what is synced: after a power loss the log must not be shorter than the bucket.
+        let upper = log.partition.last_stable_offset().min(offsets.flushed_offset);
+        if from >= upper || from < offsets.local_start_offset {
+            return Ok(policy.check_interval());
+        }
+        let reader = Arc::clone(log.partition.reader());
+        let bytes = on_disk(move || Ok(reader.bytes_between(from, upper))).await?;
+        let now = tiering.replicas.shared().clock().now();
+        let Some(plan) = self.backlog.plan(now, &policy, from..upper, bytes) else {
+            return Ok(policy.check_interval());
+        };
+        let _turn = tiering.admit(plan.max_bytes.min(bytes)).await;
+        let wait = tiering.copy_quota.wait(rate);
+        if !wait.is_zero() {
+            return Ok(wait);
+        }
+        tiering.copy_quota.charge(plan.max_bytes.min(bytes), rate);
+        let uploaded = self.upload(tiering, log, writer, plan).await;
+        log.copy.count(uploaded.as_ref().ok().copied());
+        uploaded.map(|_| Duration::ZERO)
+    }
+
+    /// Returns the size of the uploaded batches.
+    async fn upload(
+        &mut self,
+        tiering: &Tiering,
+        log: &RemoteLog,
+        writer: &mut TierWriter,
+        plan: UploadPlan,
+    ) -> Result<u64, TieringError> {
+        let (from, reader) = (writer.manifest().end_offset, Arc::clone(log.partition.reader()));
+        let known = self.producers.take().filter(|(offset, _)| *offset == from);
+        let expiration_ms = tiering.setting(broker_keys::PRODUCER_ID_EXPIRATION_MS);
+        let (content, producers) = on_disk(move || {
+            let mut producers = match known {
+                Some((_, producers)) => producers,
+                None => reader.producers_at(from)?,
+            };
+            let mut content = read_content(&reader, from, plan)?;
+            content.records.iter().for_each(|batches| producers.apply(batches));
+            producers.expire(WallClock.now(), expiration_ms);
+            content.producers = Some(producers.encode().into());
+            Ok((content, producers))
+        })
+        .await?;
+        // Read now: if this broker still leads afterwards, no truncation has changed the records.
+        let (views, epochs) = (content.records.clone(), log.local_epochs());
+        let is_leading = log.partition.is_leading()
+            && log.partition.leader_epoch() == writer.manifest().fence.leader_epoch;
+        if !is_leading {
+            return Ok(0);
+        }
+        let mut object = writer.upload(content).await?;
+        if !views.iter().all(|view| milena_storage::is_intact(view)) {
+            return Err(TieringError::Log("a segment failed during its upload".to_owned()));
+        }
+        drop(views);
+        if object.max_timestamp.0 < 0 && object.records_bytes > 0 {
+            // Retention counts from here, as it counts from the time of a segment's file.
+            object.max_timestamp = WallClock.now();
+        }
+        writer.commit(&Change::Append { objects: vec![object], epochs }).await?;
+        self.producers = Some((object.end_offset, producers));
+        Ok(object.records_bytes)
+    }
+}
+
+/// Reads the whole batches of the next object, as views of the log. Blocks.
+fn read_content(
+    reader: &LogReader,
+    from: Offset,
+    plan: UploadPlan,
+) -> Result<ObjectContent, TieringError> {
+    let mut content = ObjectContent { base_offset: from, end_offset: from, ..Default::default() };
+    let mut left = usize::try_from(plan.max_bytes).unwrap_or(usize::MAX);
+    while content.end_offset < plan.upper {
+        let at_least_one_batch = content.records.is_empty();
+        let limit = ReadLimit { at_least_one_batch, ..ReadLimit::new(plan.upper, left) };
+        let slice = reader.read_blocking(content.end_offset, limit)?;
+        let Some((records, end)) = whole_batches(&slice.records) else {
+            slice.ensure_intact()?;
+            if at_least_one_batch {
+                // Compaction has left no batch in the range.
+                content.end_offset = plan.upper;
+            }
+            break;
+        };
+        content.aborted.extend(reader.aborted_in(&slice, plan.upper)?.iter().map(aborted_range));
+        slice.ensure_intact()?;
+        left = left.saturating_sub(records.len());
+        content.records.push(records);
+        content.end_offset = end;
+    }
+    content.aborted.retain(|aborted| aborted.first_offset < content.end_offset);
+    content.aborted.sort_unstable_by_key(|aborted| aborted.last_offset);
+    content.aborted.dedup();
+    Ok(content)
+}
+
+pub(super) fn aborted_range(aborted: &AbortedTransaction) -> AbortedRange {
+    let AbortedTransaction { producer_id, first_offset, last_offset, .. } = *aborted;
+    AbortedRange { producer_id, first_offset, last_offset }
+}
+
+/// The batches without a partial last one, and their end offset.
+fn whole_batches(records: &Bytes) -> Option<(Bytes, Offset)> {
+    let mut batches = Batches::new(records);
+    let end = batches.by_ref().last()?.next_offset();
+    Some((records.slice(..batches.position()), end))
+}

@@ -1,0 +1,80 @@
+//! A store that is away, and damage in either tier.
+
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use milena_harness::process::broker::{batch, large, records_of, until};
+use milena_protocol::error_code::ErrorCode;
+
+use super::fixture::{
+    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, metric, offsets, segments,
+};
+
+fn flip(path: &Path, position: usize) {
+    let byte = std::fs::read(path).unwrap()[position] ^ 0x40;
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    file.write_all_at(&[byte], position as u64).unwrap();
+}
+
+#[test]
+fn an_outage_stops_neither_producers_nor_the_tail_and_resets_no_consumer() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    tiered.set_store_away(true);
+    tiered.cluster.node(1).kill();
+    tiered.cluster.node(1).start();
+    assert_eq!(tiered.write(batch(&[2])), 1);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 1)), [1]);
+    assert_eq!(tiered.fetch(0).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    let lag = "milena_tier_upload_lag_seconds{topic=\"t\"}";
+    until("upload lag", || metric(tiered.elected(), lag) > 1.0);
+    assert_eq!((tiered.offset(EARLIEST), tiered.offset(EARLIEST_LOCAL)), (0, 1));
+    tiered.set_store_away(false);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+    until("no lag", || metric(tiered.elected(), lag) < 0.001);
+}
+
+#[test]
+fn a_damaged_or_missing_object_is_reported_and_later_ones_are_served() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    let mut objects = Vec::new();
+    for timestamp in 0..3 {
+        tiered.write(batch(&[timestamp]));
+        tiered.until_offloaded();
+        objects.extend(tiered.objects().into_iter().find(|object| !objects.contains(object)));
+    }
+    flip(&objects[0], 70);
+    std::fs::remove_file(&objects[1]).unwrap();
+    for offset in [0, 1] {
+        until("an error", || {
+            let response = tiered.fetch(offset);
+            assert!(records_of(&response).is_empty());
+            response.error_code == ErrorCode::KAFKA_STORAGE_ERROR
+        });
+    }
+    assert!(metric(tiered.elected(), "milena_tier_damaged_partitions") > 0.0);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 2)), [2]);
+}
+
+#[test]
+fn the_scrubber_repairs_the_only_replica_from_the_bucket() {
+    let scrubber =
+        ["milena.log.scrub.bytes.per.second=1000000000", "milena.log.scrub.interval.ms=300"];
+    let tiered = Tiered::start(1, &scrubber);
+    let small = ("segment.bytes", "1048576");
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1"), small]);
+    for _ in 0..5 {
+        tiered.write(large(300_000));
+    }
+    until("the upload", || tiered.offset(LATEST_TIERED) == 4);
+    let written = consume(&mut tiered.connect(), 0);
+    let files = segments(tiered.elected());
+    until("a sealed segment", || files[1].with_extension("snapshot").exists());
+    flip(&files[0], 400_000);
+    until("the repair", || metric(tiered.elected(), "milena_log_repairs_total") > 0.0);
+    assert!(consume(&mut tiered.connect(), 0) == written);
+}

@@ -1,0 +1,162 @@
+//! Every kind of reader gets the records that have left the disk.
+
+use std::time::{Duration, Instant};
+
+use milena_harness::group_client::{
+    commit_without_membership, find, init_producer, write_in_open_transaction,
+};
+use milena_harness::process::broker::{
+    BROKER, alter, batch, fetch_request, large, now_ms, records_of, until,
+};
+use milena_harness::process::cluster::topic;
+use milena_harness::rest_client::{call, cluster_path};
+use milena_protocol::api::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
+use milena_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
+use milena_protocol::error_code::ErrorCode;
+
+use super::fixture::{
+    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, metric, offsets,
+};
+
+/// The resource type of a group.
+const GROUP: i8 = 32;
+
+fn offloaded(timestamps: &[i64]) -> Tiered {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    for timestamp in timestamps {
+        tiered.write(batch(&[*timestamp]));
+    }
+    tiered.until_offloaded();
+    tiered
+}
+
+#[test]
+fn both_tiers_serve_the_same_bytes_also_after_a_restart() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
+    for _ in 0..12 {
+        tiered.write(large(300_000));
+    }
+    let written = consume(&mut tiered.connect(), 0);
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    assert!(consume(&mut tiered.connect(), 0) == written);
+    let served = "kafka_server_brokertopicmetrics_remotefetchbytes_total{topic=\"t\"}";
+    assert!(metric(tiered.elected(), served) >= 3_600_000.0);
+    tiered.cluster.node(1).kill();
+    tiered.cluster.node(1).start();
+    assert_eq!((tiered.offset(EARLIEST), tiered.offset(EARLIEST_LOCAL)), (0, 12));
+    assert_eq!(tiered.write(large(10)), 12);
+    assert!(consume(&mut tiered.connect(), 5)[..7] == written[5..]);
+}
+
+#[test]
+fn offsets_are_listed_in_both_tiers() {
+    let tiered = offloaded(&[100, 900, 300]);
+    let stop = [("remote.log.copy.disable", "true"), ("local.retention.bytes", "-2")];
+    assert_eq!(tiered.alter(&stop), ErrorCode::NONE);
+    tiered.write(batch(&[500]));
+    let queries = [EARLIEST, -3, EARLIEST_LOCAL, LATEST_TIERED, -6, 0, 200, 901];
+    assert_eq!(queries.map(|timestamp| tiered.offset(timestamp)), [0, 1, 3, 2, 3, 0, 1, -1]);
+    tiered.write(batch(&[1000]));
+    assert_eq!([-3, 901].map(|timestamp| tiered.offset(timestamp)), [4, 4]);
+}
+
+#[test]
+fn an_open_transaction_stops_uploads_and_its_abort_reaches_the_bucket() {
+    let tiered = offloaded(&[1]);
+    write_in_open_transaction(&mut tiered.connect(), "id", "t", 2);
+    tiered.write(batch(&[3]));
+    let lag = "milena_tier_upload_lag_seconds{topic=\"t\"}";
+    until("an overdue upload", || metric(tiered.elected(), lag) > 2.0);
+    assert_eq!(tiered.offset(LATEST_TIERED), 0);
+    init_producer(&mut tiered.connect(), "id");
+    until("the marker", || tiered.offset(-1) == 4);
+    tiered.until_offloaded();
+    let aborted = fetch(&mut tiered.connect(), 1, 1).aborted_transactions.unwrap();
+    assert_eq!(aborted.iter().map(|it| it.first_offset.0).collect::<Vec<_>>(), [1]);
+}
+
+#[test]
+fn a_fetch_with_a_large_minimum_does_not_wait_for_remote_records() {
+    let tiered = offloaded(&[1]);
+    let mut request = fetch_request("t", 0, 60_000);
+    request.min_bytes = 1 << 20;
+    let response = tiered.connect().ask(&request, 12);
+    assert!(!records_of(&response.responses[0].partitions[0]).is_empty());
+}
+
+#[test]
+fn http_reads_records_and_their_age_from_the_bucket() {
+    let hour_ago = now_ms() - 3_600_000;
+    let tiered = offloaded(&[hour_ago, hour_ago + 1_800_000]);
+    let get = |path: &str| {
+        let node = tiered.elected();
+        call(node, "GET", &format!("{}{path}", cluster_path(node)), "").json()
+    };
+    commit_without_membership(&mut tiered.connect(), "g", ("t", 0, 0));
+    until("the exact age", || {
+        let age = get("/consumer-groups/g/lags/t/partitions/0")["lag_seconds"].as_f64();
+        age.is_some_and(|seconds| (3600.0..3700.0).contains(&seconds))
+    });
+    assert_eq!(get("/topics/t/partitions/0/records")["data"][0]["offset"], 0);
+}
+
+#[test]
+fn a_share_group_gets_the_records_from_the_bucket() {
+    let tiered = offloaded(&[1]);
+    let mut connection = tiered.connect();
+    let earliest = [("share.auto.offset.reset", "earliest")];
+    assert_eq!(alter(&mut connection, GROUP, "queue", &earliest), ErrorCode::NONE);
+    find(&mut connection, "queue", 0);
+    let mut heartbeat = ShareGroupHeartbeatRequest {
+        group_id: "queue".into(),
+        member_id: "member".into(),
+        subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
+    };
+    until("an assignment", || {
+        let response = connection.ask(&heartbeat, 1);
+        heartbeat.member_epoch = response.member_epoch;
+        response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
+    });
+    let topic_id = topic(&mut connection, "t").topic_id;
+    let request = ShareFetchRequest {
+        group_id: Some("queue".into()),
+        member_id: Some("member".into()),
+        max_wait_ms: 15_000,
+        max_records: 10,
+        batch_size: 10,
+        topics: vec![ShareFetchTopic {
+            topic_id,
+            partitions: vec![ShareFetchPartition::default()],
+        }],
+        ..Default::default()
+    };
+    let started_at = Instant::now();
+    let response = connection.ask(&request, 1);
+    assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset.0, 0);
+    assert!(started_at.elapsed() < Duration::from_secs(10), "the load did not wake the fetch");
+}
+
+#[test]
+fn quotas_limit_uploads_and_remote_reads() {
+    let tiered = Tiered::start(1, &[]);
+    let limit = |direction: &str| {
+        let key = format!("remote.log.manager.{direction}.max.bytes.per.second");
+        assert_eq!(alter(&mut tiered.connect(), BROKER, "", &[(&key, "1000000")]), ErrorCode::NONE);
+        Instant::now()
+    };
+    tiered.create(&[("retention.ms", "-1")]);
+    for _ in 0..4 {
+        tiered.write(large(1_000_000));
+    }
+    let limited_at = limit("copy");
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    assert!(limited_at.elapsed() >= Duration::from_millis(2900));
+    let limited_at = limit("fetch");
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2, 3]);
+    assert!(limited_at.elapsed() >= Duration::from_millis(2900));
+}

@@ -1,0 +1,108 @@
+//! Replicas that start at the end of the bucket.
+
+use milena_harness::process::broker::{batch, create_replicated, idempotent, produce, until};
+use milena_harness::process::cluster::topic;
+use milena_protocol::error_code::ErrorCode;
+
+use super::fixture::{
+    EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, first_segment, metric, offsets,
+};
+
+fn until_in_sync(tiered: &Tiered, count: usize) {
+    until("the ISR", || topic(&mut tiered.connect(), "t").partitions[0].isr_nodes.len() == count);
+}
+
+fn lose_log(tiered: &mut Tiered, id: i32) {
+    let node = tiered.cluster.node(id);
+    node.stop();
+    std::fs::remove_dir_all(node.directory().join("t-0")).unwrap();
+}
+
+#[test]
+fn followers_free_their_disks_and_serve_the_bucket_after_a_failover() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    until("empty disks", || tiered.cluster.up().all(|node| first_segment(node) == Some(2)));
+    for node in tiered.cluster.up() {
+        assert_eq!(offsets(&consume(&mut node.connect(), 0)), [0]);
+    }
+    let leader = tiered.elected().id;
+    tiered.cluster.node(leader).kill();
+    assert_eq!(tiered.write(batch(&[3])), 2);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+}
+
+#[test]
+fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    // The leader keeps everything on its disk, so the replica could copy it.
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    let leader = tiered.elected().id;
+    let (empty, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    for sequence in 0..3 {
+        tiered.write(idempotent(7, 0, sequence));
+    }
+    until("the upload", || tiered.offset(LATEST_TIERED) == 2);
+    lose_log(&mut tiered, empty);
+    until_in_sync(&tiered, 2);
+    tiered.cluster.node(empty).start();
+    until_in_sync(&tiered, 3);
+    assert_eq!(first_segment(tiered.cluster.node(empty)), Some(3));
+
+    // Each stop hands the partition to a replica that is in sync.
+    for _ in 0..4 {
+        let leading = tiered.elected().id;
+        if leading != empty {
+            tiered.cluster.node(leading).stop();
+            tiered.connect();
+            tiered.cluster.node(leading).start();
+            until_in_sync(&tiered, 3);
+        }
+    }
+    assert_eq!(tiered.elected().id, empty, "brokers {leader} and {other} kept leading");
+    assert_eq!(tiered.write(idempotent(7, 0, 1)), 1, "the retry was stored again");
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}
+
+#[test]
+fn a_leader_that_has_lost_its_log_waits_for_the_bucket_and_continues_it() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    lose_log(&mut tiered, 1);
+    tiered.set_store_away(true);
+    tiered.cluster.node(1).start();
+    let node = tiered.elected();
+    until("a failed claim", || metric(node, "milena_tier_failing_partitions") > 0.0);
+    let rejected = produce(&mut node.connect(), "t", batch(&[3]), -1);
+    assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    tiered.set_store_away(false);
+    assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+}
+
+#[test]
+fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    let unclean = [("unclean.leader.election.enable", "true")];
+    let configs = [&OFFLOADED[..], &unclean].concat();
+    let mut connection = tiered.cluster.connect();
+    let created = create_replicated(&mut connection, "t", 1, 2, &configs);
+    assert_eq!(created, ErrorCode::NONE);
+    tiered.write(batch(&[1]));
+    let leader = tiered.elected().id;
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let behind = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    tiered.cluster.node(behind).stop();
+    until_in_sync(&tiered, 1);
+    tiered.write(batch(&[2]));
+    tiered.until_offloaded();
+    tiered.cluster.node(leader).kill();
+    tiered.cluster.node(behind).start();
+    assert_eq!(tiered.write(batch(&[3])), 2);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}

@@ -1,0 +1,86 @@
+//! Enabling and disabling tiering, retention, and deleting records.
+
+use milena_harness::process::broker::{batch, create, large, now_ms, until};
+use milena_protocol::api::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex};
+
+use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, offsets};
+
+#[test]
+fn tiering_waits_for_its_feature_level() {
+    let tiered = Tiered::start_without_level(1, &[]);
+    let created = create(&mut tiered.cluster.connect(), "t", 1, &OFFLOADED);
+    assert_eq!(created, ErrorCode::INVALID_CONFIG);
+}
+
+#[test]
+fn contradictory_settings_are_rejected() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "1000")]);
+    for configs in [
+        &[("local.retention.ms", "1001")][..],
+        &[("local.retention.ms", "-1")],
+        &[("retention.bytes", "10"), ("local.retention.bytes", "11")],
+        &[("local.retention.ms", "10"), ("remote.copy.lag.ms", "11")],
+        &[("local.retention.ms", "10"), ("remote.log.copy.disable", "true")],
+        &[("cleanup.policy", "compact"), ("remote.log.copy.disable", "true")],
+        &[("remote.storage.enable", "false")],
+    ] {
+        assert_eq!(tiered.alter(configs), ErrorCode::INVALID_CONFIG, "{configs:?}");
+    }
+    assert_eq!(tiered.alter(&[("local.retention.ms", "1000")]), ErrorCode::NONE);
+}
+
+#[test]
+fn deleted_records_go_at_once_and_their_objects_follow() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    for _ in 0..2 {
+        tiered.write(batch(&[1, 2]));
+        tiered.until_offloaded();
+    }
+    let partition =
+        DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(3) };
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] }];
+    let response = tiered.connect().ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    assert_eq!(response.topics[0].partitions[0].low_watermark, Offset(3));
+    assert_eq!(tiered.fetch(2).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!((tiered.offset(EARLIEST), tiered.offset(0)), (3, 3));
+    until("one object", || tiered.objects().len() == 1);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [2]);
+}
+
+#[test]
+fn retention_removes_objects_by_time_and_by_size() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    for records in [large(1000), batch(&[now_ms()]), batch(&[now_ms()])] {
+        tiered.write(records);
+        tiered.until_offloaded();
+    }
+    assert_eq!(tiered.alter(&[("retention.ms", "3600000")]), ErrorCode::NONE);
+    until("expiry by time", || tiered.objects().len() == 2);
+    assert_eq!(tiered.offset(EARLIEST), 1);
+    assert_eq!(tiered.alter(&[("retention.bytes", "10")]), ErrorCode::NONE);
+    until("expiry by size", || tiered.objects().len() == 1);
+    assert_eq!(tiered.offset(EARLIEST), 2);
+}
+
+#[test]
+fn tiering_is_switched_off_and_on_again() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    until("an empty bucket", || tiered.objects().is_empty());
+    assert_eq!((tiered.offset(EARLIEST), tiered.offset(LATEST_TIERED)), (2, -1));
+    tiered.write(batch(&[3]));
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), tiered.offset(EARLIEST))), [2]);
+}

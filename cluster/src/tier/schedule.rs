@@ -1,0 +1,253 @@
+//! When a leader uploads records, and which objects retention removes or compaction rewrites.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_protocol::ids::{Offset, Timestamp};
+
+use super::manifest::{Manifest, TierObject};
+use crate::configs::TopicTiering;
+use crate::time::MonotonicTime;
+
+/// The most times that a backlog remembers. With more, every second one is forgotten.
+const MAX_MARKS: usize = 128;
+const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
+
+/// The settings that decide when records are uploaded.
+#[derive(Clone, Copy, Debug)]
+pub struct UploadPolicy {
+    pub topic: TopicTiering,
+    /// `milena.tier.upload.interval.ms`.
+    pub interval: Duration,
+    /// `remote.log.manager.task.interval.ms`: the wait of records that local retention is due for.
+    pub task_interval: Duration,
+    /// The size of a full object.
+    pub object_bytes: u64,
+}
+
+impl UploadPolicy {
+    /// How often a leader looks for new records.
+    #[must_use]
+    pub fn check_interval(&self) -> Duration {
+        let shortest = self.interval.min(self.task_interval);
+        (shortest / 8).clamp(CHECK_INTERVALS.start, CHECK_INTERVALS.end)
+    }
+}
+
+/// The next object: whole batches below `upper`, up to `max_bytes` but at least one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UploadPlan {
+    pub upper: Offset,
+    pub max_bytes: u64,
+}
+
+/// The committed records of a leader that are not uploaded, and since when.
+#[derive(Clone, Debug, Default)]
+pub struct UploadBacklog {
+    /// When the high watermark was first seen at an offset. Both ascend.
+    marks: VecDeque<(Offset, MonotonicTime)>,
+    /// The end of the records from before this leadership, which have waited for an unknown time.
+    inherited_end: Option<Offset>,
+}
+
+impl UploadBacklog {
+    /// Notes the offsets that are committed and not uploaded.
+    pub fn observe(&mut self, now: MonotonicTime, pending: Range<Offset>) {
+        self.inherited_end.get_or_insert(pending.end);
+        self.marks.retain(|(end, _)| *end > pending.start);
+        if self.marks.back().map_or(pending.start, |(end, _)| *end) >= pending.end {
+            return;
+        }
+        if self.marks.len() == MAX_MARKS {
+            self.marks = self.marks.iter().copied().step_by(2).collect();
+        }
+        self.marks.push_back((pending.end, now));
+    }
+
+    /// When the oldest record was first seen.
+    #[must_use]
+    pub fn oldest(&self) -> Option<MonotonicTime> {
+        self.marks.front().map(|(_, at)| *at)
+    }
+
+    /// Plans an upload from `ready`, the stable and synced offsets, whose size is `bytes`.
+    #[must_use]
+    pub fn plan(
+        &self,
+        now: MonotonicTime,
+        policy: &UploadPolicy,
+        ready: Range<Offset>,
+        bytes: u64,
+    ) -> Option<UploadPlan> {
+        let (topic, age) = (&policy.topic, now.since(self.oldest()?));
+        let exceeds = |value: u64, limit: i64| u64::try_from(limit).is_ok_and(|it| value >= it);
+        let blocks_retention = exceeds(bytes, topic.local_retention_bytes)
+            || exceeds(age.as_millis() as u64, topic.local_retention_ms);
+        // Two checks may pass: one until the records are seen, and one until they are found due.
+        let is_due = age + 2 * policy.check_interval() >= policy.interval
+            || self.inherited_end > Some(ready.start)
+            || (blocks_retention && age >= policy.task_interval);
+        if !is_due && bytes < policy.object_bytes {
+            return None;
+        }
+        let whole = UploadPlan { upper: ready.end, max_bytes: policy.object_bytes };
+        if topic.copy_lag_ms == 0 || topic.copy_lag_bytes == 0 {
+            return Some(whole);
+        }
+        let is_old =
+            |at: MonotonicTime| exceeds(now.since(at).as_millis() as u64, topic.copy_lag_ms);
+        let old_end = self.marks.iter().take_while(|(_, at)| is_old(*at)).last();
+        let surplus =
+            u64::try_from(topic.copy_lag_bytes).map_or(0, |lag| bytes.saturating_sub(lag));
+        match old_end {
+            _ if surplus >= policy.object_bytes => Some(whole),
+            // Without the wait, every check would upload the few records that have come of age.
+            Some((end, _)) if age >= lag(topic) + policy.task_interval => {
+                Some(UploadPlan { upper: ready.end.min(*end), ..whole })
+            }
+            _ if is_due && surplus >= policy.object_bytes.min(bytes / 2).max(1) => {
+                Some(UploadPlan { max_bytes: surplus, ..whole })
+            }
+            _ => None,
+        }
+    }
+}
+
+fn lag(topic: &TopicTiering) -> Duration {
+    Duration::from_millis(topic.copy_lag_ms.unsigned_abs())
+}
+
+/// `retention.bytes` and `retention.ms` of a tiered topic. Negative values mean no limit.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteRetention {
+    pub bytes: i64,
+    pub ms: i64,
+}
+
+impl RemoteRetention {
+    /// Returns the end of the objects that have expired. `pending_bytes` is the size of the records
+    /// that are only on the disk, which count towards the limit too.
+    #[must_use]
+    pub fn expired_end(self, manifest: &Manifest, pending_bytes: u64, now: Timestamp) -> Offset {
+        let (mut end, mut left) = (manifest.log_start, manifest.records_bytes() + pending_bytes);
+        for object in &manifest.objects {
+            left -= object.records_bytes;
+            let is_over_size = u64::try_from(self.bytes).is_ok_and(|limit| left >= limit);
+            let is_too_old = self.ms >= 0 && now.0.saturating_sub(object.max_timestamp.0) > self.ms;
+            if !is_over_size && !is_too_old {
+                break;
+            }
+            end = object.end_offset;
+        }
+        end
+    }
+}
+
+/// The compaction settings of a tiered topic.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteCompaction {
+    /// `min.cleanable.dirty.ratio`.
+    pub min_dirty_ratio: f64,
+    /// `min.compaction.lag.ms`.
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`.
+    pub max_lag_ms: i64,
+    pub delete_retention_ms: i64,
+}
+
+impl RemoteCompaction {
+    /// Returns the objects of the next pass, which all end at or below `local_start`; none if no
+    /// pass is due. `has_expired` says that a tombstone may have passed its horizon.
+    #[must_use]
+    pub fn plan(
+        self,
+        manifest: &Manifest,
+        local_start: Offset,
+        has_expired: bool,
+        now: Timestamp,
+    ) -> &[TierObject] {
+        let age = |object: &TierObject| now.0.saturating_sub(object.max_timestamp.0);
+        let is_cleanable = |object: &&TierObject| {
+            object.end_offset <= local_start
+                && (self.min_lag_ms == 0 || age(object) >= self.min_lag_ms)
+        };
+        let objects = &manifest.objects[..manifest.objects.iter().take_while(is_cleanable).count()];
+        let dirty =
+            &objects[objects.partition_point(|it| it.end_offset <= manifest.compacted_end)..];
+        let bytes =
+            |objects: &[TierObject]| objects.iter().map(|it| it.records_bytes as f64).sum::<f64>();
+        let is_due = has_expired
+            || bytes(dirty) > self.min_dirty_ratio * bytes(objects)
+            || dirty.first().is_some_and(|oldest| age(oldest) > self.max_lag_ms);
+        if is_due { objects } else { &[] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POLICY: UploadPolicy = UploadPolicy {
+        topic: TopicTiering {
+            local_retention_bytes: -1,
+            local_retention_ms: -1,
+            copy_lag_bytes: -1,
+            copy_lag_ms: 0,
+            is_copy_disabled: false,
+        },
+        interval: Duration::from_secs(300),
+        task_interval: Duration::from_secs(30),
+        object_bytes: 1000,
+    };
+
+    /// Plans at a time in seconds, with offsets 0 to 9 from second 1 and 10 to 19 from second 100.
+    fn plan(topic: TopicTiering, second: u64, bytes: u64) -> Option<(i64, u64)> {
+        let mut backlog = UploadBacklog::default();
+        for (at, end) in [(0, 0), (1, 10), (100, 20)].into_iter().filter(|(at, _)| *at <= second) {
+            backlog.observe(MonotonicTime(at * 1000), Offset(0)..Offset(end));
+        }
+        let (now, policy) = (MonotonicTime(second * 1000), UploadPolicy { topic, ..POLICY });
+        let plan = backlog.plan(now, &policy, Offset(0)..Offset(20), bytes)?;
+        Some((plan.upper.0, plan.max_bytes))
+    }
+
+    #[test]
+    fn records_wait_for_a_full_object_or_the_interval() {
+        assert_eq!(plan(POLICY.topic, 200, 999), None);
+        assert_eq!(plan(POLICY.topic, 2, 1000), Some((20, 1000)));
+        assert_eq!(plan(POLICY.topic, 299, 1), Some((20, 1000)));
+    }
+
+    #[test]
+    fn local_retention_shortens_the_wait() {
+        let topic = TopicTiering { local_retention_ms: 1000, ..POLICY.topic };
+        assert_eq!((plan(topic, 30, 1), plan(topic, 31, 1)), (None, Some((20, 1000))));
+    }
+
+    #[test]
+    fn a_copy_lag_holds_back_the_newest_records() {
+        let by_time = TopicTiering { copy_lag_ms: 400_000, ..POLICY.topic };
+        assert_eq!((plan(by_time, 400, 5000), plan(by_time, 440, 1)), (None, Some((10, 1000))));
+        let by_size = TopicTiering { copy_lag_bytes: 4000, ..by_time };
+        assert_eq!((plan(by_size, 2, 4999), plan(by_size, 2, 5000)), (None, Some((20, 1000))));
+    }
+
+    #[test]
+    fn retention_counts_both_tiers_and_stops_at_the_first_object_that_stays() {
+        let object = |(number, timestamp): (i64, i64)| TierObject {
+            end_offset: Offset(number + 1),
+            max_timestamp: Timestamp(timestamp),
+            records_bytes: 100,
+            ..TierObject::default()
+        };
+        let objects = (0..).zip([10, 90, 20]).map(object).collect();
+        let manifest = Manifest { objects, ..Manifest::default() };
+        let end =
+            |bytes, ms| RemoteRetention { bytes, ms }.expired_end(&manifest, 50, Timestamp(100));
+        assert_eq!(
+            [end(-1, -1), end(-1, 50), end(150, -1), end(151, -1)].map(|it| it.0),
+            [0, 1, 2, 1]
+        );
+    }
+}

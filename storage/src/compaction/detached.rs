@@ -1,0 +1,160 @@
+//! A compaction pass over batches that are in no local log, such as those of the remote tier.
+//!
+//! The caller feeds the dirty batches to [`DetachedCompaction::learn`], and then all batches from
+//! the log's start to [`DetachedCompaction::filter`]. It must store the results in their order: a
+//! tombstone may go only after the older values of its key have gone.
+
+use std::collections::HashMap;
+
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::batch::Batch;
+use milena_protocol::record::run::Batches;
+
+use super::budget::CompactionBudget;
+use super::expiry::{ExpiryBounds, delete_horizon};
+use super::filter::{BatchRetention, FilterBuffers, FilterContext, FilterState};
+use super::offsets::OffsetMap;
+use super::selection::UnreadableBatch;
+use super::transactions::TransactionTracker;
+use crate::error::ReadError;
+use crate::index::AbortedTransaction;
+
+/// What a pass covers.
+#[derive(Clone, Debug)]
+pub struct DetachedPass {
+    /// The offsets that no complete pass has covered. Their end is the end of this pass.
+    pub dirty: std::ops::Range<Offset>,
+    pub now: Timestamp,
+    /// `delete.retention.ms`.
+    pub delete_retention_ms: i64,
+    /// The offsets of abort markers that must stay.
+    pub pinned_markers: Vec<Offset>,
+}
+
+/// What is retained of consecutive batches.
+#[derive(Clone, Debug, Default)]
+pub struct FilteredBatches {
+    pub records: Vec<u8>,
+    /// The aborted transactions of which records are retained.
+    pub aborted: Vec<AbortedTransaction>,
+    pub is_changed: bool,
+}
+
+/// A pass in progress.
+#[derive(Debug)]
+pub struct DetachedCompaction {
+    pass: DetachedPass,
+    offsets: OffsetMap,
+    learning: TransactionTracker,
+    walk: FilterState,
+    buffers: FilterBuffers,
+    next_horizon: Option<Timestamp>,
+}
+
+impl DetachedCompaction {
+    /// Begins a pass, with an offset map within the budget.
+    #[must_use]
+    pub fn new(pass: DetachedPass, budget: &CompactionBudget) -> Self {
+        let (entries, most) = budget.entries(pass.dirty.end.0.abs_diff(pass.dirty.start.0));
+        let mut offsets = OffsetMap::new(entries, most);
+        offsets.set_end(pass.dirty.start);
+        let walk = FilterState {
+            transactions: TransactionTracker::new(Vec::new()),
+            expiry: ExpiryBounds::new(pass.dirty.end, pass.dirty.start),
+            // Epochs and producers are stored beside the batches, so no empty batch must show them.
+            last_epoch: LeaderEpoch(i32::MAX),
+        };
+        let (learning, buffers) = (TransactionTracker::new(Vec::new()), FilterBuffers::default());
+        Self { pass, offsets, learning, walk, buffers, next_horizon: None }
+    }
+
+    /// Notes the keys of the next dirty batches, with the aborted transactions that overlap them.
+    /// Returns whether the map has room for more.
+    ///
+    /// # Errors
+    /// If a batch cannot be decoded.
+    pub fn learn(
+        &mut self,
+        batches: &[u8],
+        aborted: &[AbortedTransaction],
+    ) -> Result<bool, ReadError> {
+        self.learning.extend(aborted);
+        for batch in Batches::new(batches) {
+            if batch.attributes().is_control() {
+                self.learning.marker(&batch);
+            } else if !self.learning.records(&batch) {
+                let from = self.pass.dirty.start;
+                let fits = self.buffers.record_key_offsets(&batch, from, &mut self.offsets);
+                if !fits.map_err(|UnreadableBatch| unreadable(&batch))? {
+                    return Ok(false);
+                }
+            }
+            self.offsets.set_end(batch.next_offset());
+        }
+        Ok(true)
+    }
+
+    /// Notes that the dirty part has no further batch.
+    pub fn finish_learning(&mut self) {
+        self.offsets.set_end(self.pass.dirty.end);
+    }
+
+    /// The offset below which the records are clean once all results are stored.
+    #[must_use]
+    pub fn clean_end(&self) -> Offset {
+        self.offsets.end()
+    }
+
+    /// The earliest time at which another pass could remove a retained tombstone or marker.
+    #[must_use]
+    pub fn next_horizon(&self) -> Option<Timestamp> {
+        self.next_horizon
+    }
+
+    /// Appends what is retained of the next batches to `out`.
+    ///
+    /// # Errors
+    /// If a batch cannot be decoded.
+    pub fn filter(
+        &mut self,
+        batches: &[u8],
+        aborted: &[AbortedTransaction],
+        out: &mut FilteredBatches,
+    ) -> Result<(), ReadError> {
+        self.walk.transactions.extend(aborted);
+        let rules = FilterContext {
+            offsets: &self.offsets,
+            last_traces: &HashMap::new(),
+            now: self.pass.now,
+            delete_retention_ms: self.pass.delete_retention_ms,
+            bound: self.pass.dirty.end,
+        };
+        for batch in Batches::new(batches) {
+            let result = self.buffers.filter_batch(&batch, &mut self.walk, &rules);
+            let retention = result.map_err(|UnreadableBatch| unreadable(&batch))?.retention;
+            let offset = batch.base_offset();
+            let is_pinned = self.pass.pinned_markers.contains(&offset);
+            out.is_changed |= !is_pinned && retention != BatchRetention::Retain;
+            let kept = match retention {
+                BatchRetention::Rewrite(bytes) if !is_pinned => bytes,
+                BatchRetention::Delete if !is_pinned => continue,
+                _ => batch.bytes(),
+            };
+            out.records.extend_from_slice(kept);
+            let is_its_own = |it: &&AbortedTransaction| {
+                it.producer_id == batch.producer_id()
+                    && (it.first_offset..it.last_offset).contains(&offset)
+            };
+            out.aborted.extend(aborted.iter().find(is_its_own));
+            // The last record of a pass stays whatever its horizon.
+            let horizon = Batches::new(kept).next().and_then(|kept| delete_horizon(&kept));
+            let horizon = horizon.filter(|at| *at >= self.pass.now && !is_pinned);
+            self.next_horizon = self.next_horizon.into_iter().chain(horizon).min();
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(batch: &Batch<'_>) -> ReadError {
+    ReadError::Corrupt { segment: batch.base_offset(), position: 0 }
+}
