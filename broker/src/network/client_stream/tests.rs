@@ -130,6 +130,8 @@ async fn bytes_below_the_low_water_mark_are_readable_only_after_it_is_reset() {
     let listener = TcpListener::from_std(listener).unwrap();
     let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let mut stream = ClientStream::Plain(listener.accept().await.unwrap().0);
+    // An accepted socket counts as readable until a read finds nothing.
+    assert!(is_temporary(&stream.try_read_buf(&mut BytesMut::with_capacity(1)).unwrap_err()));
     assert!(stream.set_low_water(200_000));
     client.write_all(&[7; 1_000]).unwrap();
     let wait = Duration::from_millis(50);
