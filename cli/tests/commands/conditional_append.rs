@@ -8,7 +8,7 @@ use crate::shell::{Shell, assert_failed, succeeded};
 fn input_that_cannot_be_appended_as_a_whole_is_not_written() {
     let shell = Shell::start();
     enable_own_formats(&shell.node.address);
-    shell.out("topic create t --partitions 2 --set milena.conditional.append=required");
+    shell.out("topic create t --partitions 2 --config milena.conditional.append=required");
     shell.out("topic create plain");
     let produce = |options: &str, input: &str| {
         shell.run_with_input(&format!("topic produce {options} --expect-offset 0"), input)
