@@ -10,6 +10,14 @@ const PORT: u16 = 9092;
 /// # Errors
 /// When it is not an address.
 pub fn with_port(text: &str) -> Result<String, String> {
+    with_default_port(text, PORT)
+}
+
+/// As [`with_port`], for a protocol with another default port.
+///
+/// # Errors
+/// When it is not an address.
+pub fn with_default_port(text: &str, port: u16) -> Result<String, String> {
     if text.contains('@') || milena_auth::redact::may_contain_secret(text) {
         return Err(
             "an address must be HOST:PORT; credentials belong in --command-config".to_owned()
@@ -19,7 +27,7 @@ pub fn with_port(text: &str) -> Result<String, String> {
     // protocol.
     let given = text.trim().strip_prefix("PLAINTEXT://").unwrap_or(text.trim());
     if given.parse::<Ipv6Addr>().is_ok() {
-        return Ok(format!("[{given}]:{PORT}"));
+        return Ok(format!("[{given}]:{port}"));
     }
     let is_host = |host: &str| !host.is_empty() && !host.contains(['/', ' ']);
     let is_whole = given.starts_with('[') && given.ends_with(']');
@@ -28,9 +36,9 @@ pub fn with_port(text: &str) -> Result<String, String> {
             let is_port = port.parse::<u16>().is_ok_and(|port| port > 0);
             (is_host(host) && is_port).then(|| given.to_owned())
         }
-        _ => is_host(given).then(|| format!("{given}:{PORT}")),
+        _ => is_host(given).then(|| format!("{given}:{port}")),
     }
-    .ok_or_else(|| format!("{text:?} is not an address; use HOST:PORT, such as 127.0.0.1:{PORT}"))
+    .ok_or_else(|| format!("{text:?} is not an address; use HOST:PORT, such as 127.0.0.1:{port}"))
 }
 
 /// Parses addresses separated by commas, and adds the default port where there is none.

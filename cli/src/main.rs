@@ -16,6 +16,7 @@ mod connect;
 mod debug;
 mod group;
 mod local_node;
+mod lock;
 mod log_dump;
 mod manifest;
 mod outage;
@@ -37,6 +38,7 @@ mod usage_error;
 mod user;
 mod wait_notice;
 mod watch;
+mod zookeeper;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -50,6 +52,7 @@ use crate::cluster::ClusterCommand;
 use crate::config_explain::ConfigExplain;
 use crate::debug::Debug;
 use crate::group::GroupCommand;
+use crate::lock::Lock;
 use crate::log_dump::LogCommand;
 use crate::manifest::apply::{self, Apply};
 use crate::manifest::export::{self, Export};
@@ -67,6 +70,7 @@ use crate::topic::TopicCommand;
 use crate::txn::TxnCommand;
 use crate::user::UserCommand;
 use crate::watch::Watch;
+use crate::zookeeper::ZooKeeperCommand;
 use clap::builder::FalseyValueParser;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use milena_broker::monitoring::logging;
@@ -162,6 +166,21 @@ Examples:
     /// Transactions: list, describe, find hanging ones, abort.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// Run a command while it holds a lock, and stop it before the lock can be lost.
+    #[command(after_help = "\
+Examples:
+  milena lock billing -- ./billing-service
+  milena lock backup --wait 0 --server kafka1,kafka2,kafka3 -- ./backup.sh
+
+The command gets a fencing token in MILENA_LOCK_TOKEN, and the path of its znode in
+MILENA_LOCK_ZNODE. Exit codes: that of the command, 3 if the lock is not free, 4 if it was lost.")]
+    Lock(Lock),
+    /// Kill the command of `milena lock` if that process cannot.
+    #[command(hide = true)]
+    LockGuard,
+    /// Znodes: list, get, set, delete, watch, import from Apache ZooKeeper.
+    #[command(subcommand, visible_alias = "zk")]
+    Zookeeper(ZooKeeperCommand),
     /// Users that authenticate with a password: add, list, remove, change the password.
     #[command(subcommand)]
     User(UserCommand),
@@ -231,6 +250,9 @@ impl Command {
             self,
             Self::Serve(_)
                 | Self::Debug(_)
+                | Self::Lock(_)
+                | Self::LockGuard
+                | Self::Zookeeper(_)
                 | Self::Profile(_)
                 | Self::Quorum(_)
                 | Self::Restore(_)
@@ -352,6 +374,16 @@ fn main() -> ExitCode {
             return exit_code_of(shell_docs::write_man_pages(&man, Line::command(), &mut out()));
         }
         Some(Command::Txn(command)) => return exit_code_of(txn::run(command, &mut out())),
+        Some(Command::Lock(lock)) => {
+            return lock::run(&lock).map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
+        }
+        Some(Command::LockGuard) => {
+            lock::guard::run();
+            Ok(())
+        }
+        Some(Command::Zookeeper(command)) => {
+            return exit_code_of(zookeeper::run(command, &mut out()));
+        }
         Some(Command::User(command)) => return exit_code_of(user::run(command, &mut out())),
         Some(Command::Quota(command)) => return exit_code_of(quota::run(command, &mut out())),
         Some(Command::Token(command)) => return exit_code_of(token::run(command, &mut out())),

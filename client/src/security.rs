@@ -11,6 +11,7 @@ use milena_auth::tls::{
     AllowedChanges, CertificateStore, HostCheck, Identity, KeyStoreFile, LiveIdentity,
     LiveTruststore, StorePasswords, TlsError, TlsVersions, TruststoreFiles, live_client_config,
 };
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -105,6 +106,21 @@ impl Security {
 
     pub(crate) fn into_tls(self) -> Option<Arc<ClientConfig>> {
         self.tls
+    }
+
+    /// Opens a connection to `HOST:PORT` for another protocol than Kafka's: with TLS if that is
+    /// configured, and never with SASL.
+    ///
+    /// # Errors
+    /// When the connection or the TLS handshake fails.
+    pub async fn connect(
+        &self,
+        address: &str,
+    ) -> io::Result<(impl AsyncRead + Unpin + use<>, impl AsyncWrite + Unpin + use<>)> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (read, write, _) = self.encrypt(address, stream).await.map_err(io::Error::other)?;
+        Ok((read, write))
     }
 
     fn reload_files(&self) {

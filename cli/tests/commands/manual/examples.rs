@@ -31,6 +31,11 @@ fn the_conditional_append_examples_work() {
 }
 
 #[test]
+fn the_lock_and_znode_examples_work() {
+    Session::with_zookeeper_listener().follow(&Page::read("docs/locks.md"));
+}
+
+#[test]
 fn the_acl_and_quota_examples_work() {
     let session = Session::single_node(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

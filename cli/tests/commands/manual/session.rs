@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use milena_harness::milena;
 use milena_harness::process::Process;
+use milena_harness::process::cluster::free_ports;
 
 use super::markdown::{Page, shell_words};
 
@@ -15,19 +16,28 @@ pub struct Session {
     /// Each address in the manual, with the actual address of that node.
     addresses: Vec<(String, String)>,
     bootstrap: String,
+    /// The address of the ZooKeeper listener, or empty.
+    zookeeper: String,
     directory: tempfile::TempDir,
 }
 
 impl Session {
     fn empty() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        Self { nodes: Vec::new(), addresses: Vec::new(), bootstrap: String::new(), directory }
+        let (bootstrap, zookeeper) = Default::default();
+        Self { nodes: Vec::new(), addresses: Vec::new(), bootstrap, zookeeper, directory }
     }
 
     pub fn single_node(settings: &[&str]) -> Self {
         let mut session = Self::empty();
         session.bootstrap = session.start_node(&[], settings);
         session
+    }
+
+    pub fn with_zookeeper_listener() -> Self {
+        let zookeeper = format!("127.0.0.1:{}", free_ports(1)[0]);
+        let session = Self::single_node(&[&format!("milena.zookeeper.listeners={zookeeper}")]);
+        Self { zookeeper, ..session }
     }
 
     /// Follows "Run three nodes on one machine", including the examples that create its topic.
@@ -85,6 +95,7 @@ impl Session {
             .args(["120", "sh", "-c", &self.translate(script)])
             .env("PATH", path)
             .env("MILENA_BOOTSTRAP", &self.bootstrap)
+            .env("MILENA_ZOOKEEPER", &self.zookeeper)
             .env("XDG_CONFIG_HOME", self.directory.path())
             .env("DATA", self.directory.path().join("1"))
             .current_dir(self.directory.path())

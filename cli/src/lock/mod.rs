@@ -1,0 +1,9 @@
+//! `milena lock NAME -- COMMAND`: runs a command while it holds a ZooKeeper lock.
+
+pub mod guard;
+mod processes;
+mod recipe;
+mod run;
+mod signals;
+
+pub use run::{Lock, run};

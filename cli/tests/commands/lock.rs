@@ -1,0 +1,161 @@
+//! `milena lock`: mutual exclusion, and the end of the command whenever the lock is in doubt.
+
+use std::fs;
+use std::process::Command;
+
+use milena_harness::process::broker::until;
+
+use crate::shell::assert_failed;
+use crate::zookeeper_node::{Background, ZooKeeperNode};
+
+const SHORT_SESSION: &str = "l --session-timeout 4";
+/// Ignores SIGTERM in a child process, whose id is in the file `pid`.
+const STUBBORN: &str = "sh -c 'trap \"\" TERM; echo $$ > pid; exec sleep 600' & \
+                        trap 'echo TERM >> log' TERM; wait; wait";
+
+fn signal(name: &str, pid: impl ToString) {
+    let kill = Command::new("kill").args([format!("-{name}"), pid.to_string()]).status();
+    assert!(kill.unwrap().success());
+}
+
+/// Waits until the command has written its process id.
+fn pid_of_command(node: &ZooKeeperNode) -> String {
+    node.until_file_has("pid", "\n");
+    node.read("pid").trim().to_owned()
+}
+
+fn is_running(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+/// Prints whether the first holder's process is still running when the next holder starts.
+fn successor(node: &ZooKeeperNode) -> String {
+    node.out("milena lock l --wait 15 -- sh -c 'grep -c \") [^Z] \" /proc/$(cat pid)/stat || true'")
+}
+
+#[test]
+fn contenders_run_one_at_a_time_with_growing_tokens() {
+    let node = ZooKeeperNode::start();
+    let script =
+        "mkdir busy && echo $MILENA_LOCK_TOKEN >> tokens && milena zk list / >&2 && rmdir busy";
+    let contenders: Vec<Background> = (0..6).map(|_| node.hold("l", script)).collect();
+    for mut contender in contenders {
+        assert_eq!(contender.exit_code(), Some(0), "{}", node.read("log"));
+    }
+    let tokens: Vec<i64> = node.read("tokens").lines().map(|it| it.parse().unwrap()).collect();
+    assert!(tokens.len() == 6 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
+#[test]
+fn input_and_exit_status_pass_through() {
+    let node = ZooKeeperNode::start();
+    assert_eq!(node.out("echo text | milena lock l -- cat"), "text\n");
+    assert_failed(&node.run("milena lock l -- sh -c 'exit 42'"), 42, &[]);
+    assert_failed(&node.run("milena lock l -- sh -c 'kill -9 $$'"), 137, &[]);
+    assert_failed(&node.run("milena lock l -- ./missing"), 127, &["cannot run"]);
+    node.out("milena lock l --wait 0 -- true");
+}
+
+#[test]
+fn a_signal_reaches_the_command_and_ends_a_waiting_contender() {
+    let node = ZooKeeperNode::start();
+    let mut holder = node.hold("l", "trap 'exit 7' TERM; sleep 600 & echo $! > pid; wait");
+    let left_behind = pid_of_command(&node);
+    assert_failed(&node.run("milena lock l --wait 1 -- true"), 3, &["is not free"]);
+    let mut waiter = node.hold("l", "touch ran");
+    node.until_file_has("log", "waiting for /locks/l");
+    signal("TERM", waiter.0.id());
+    assert_eq!(waiter.exit_code(), Some(143));
+    assert_eq!(node.out("milena zk list /locks/l").lines().count(), 1);
+    signal("TERM", holder.0.id());
+    assert_eq!(holder.exit_code(), Some(7));
+    until("the background process ends", || !is_running(&left_behind));
+}
+
+#[test]
+fn the_lock_survives_a_restart_of_the_server() {
+    let mut node = ZooKeeperNode::start();
+    let mut holder = node.hold("l --session-timeout 30", "echo $$ > pid; exec sleep 600");
+    let pid = pid_of_command(&node);
+    let mut waiter = node.hold("l", "true");
+    node.until_file_has("log", "waiting");
+    node.restart();
+    assert_failed(&node.run("milena lock l --wait 1 -- true"), 3, &["is not free"]);
+    signal("TERM", pid);
+    assert_eq!((holder.exit_code(), waiter.exit_code()), (Some(143), Some(0)));
+}
+
+#[test]
+fn the_command_is_stopped_when_no_server_responds() {
+    let node = ZooKeeperNode::start();
+    let mut holder = node.hold(SHORT_SESSION, STUBBORN);
+    let pid = pid_of_command(&node);
+    node.process().pause();
+    assert_eq!(holder.exit_code(), Some(4));
+    assert!(node.read("log").contains("TERM\n"), "{}", node.read("log"));
+    assert!(node.read("log").contains("was not renewed"), "{}", node.read("log"));
+    assert!(!is_running(&pid));
+}
+
+#[test]
+fn the_command_is_killed_when_its_znode_is_deleted() {
+    let node = ZooKeeperNode::start();
+    let mut holder = node.hold("l", STUBBORN);
+    let pid = pid_of_command(&node);
+    node.out("milena zk delete $(milena zk list /locks/l)");
+    assert_eq!(holder.exit_code(), Some(4));
+    until("the command ends", || !is_running(&pid));
+}
+
+#[test]
+fn the_command_ends_before_the_successor_starts_if_milena_lock_is_killed_or_suspended() {
+    for name in ["KILL", "STOP"] {
+        let node = ZooKeeperNode::start();
+        let holder = node.hold(SHORT_SESSION, STUBBORN);
+        pid_of_command(&node);
+        signal(name, holder.0.id());
+        assert_ne!(successor(&node), "1\n", "after SIG{name}");
+    }
+}
+
+#[test]
+fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
+    let node = ZooKeeperNode::start();
+    node.write("job.sh", &format!("read line < /dev/tty; echo $PPID $line > parent; {STUBBORN}"));
+    node.write("input", "typed\n");
+    let line = format!("milena lock {SHORT_SESSION} -- sh job.sh; exec sleep 600");
+    let mut terminal = node.command(&format!("exec script -qc '{line}' /dev/null <input >screen"));
+    let _terminal = Background(terminal.spawn().unwrap());
+    pid_of_command(&node);
+    let parent = node.read("parent");
+    signal("KILL", parent.strip_suffix(" typed\n").unwrap());
+    assert_ne!(successor(&node), "1\n");
+}
+
+#[test]
+fn a_paused_leader_of_the_manual_cannot_write_after_the_standby_has_taken_over() {
+    let page = include_str!("../../../docs/locks.md");
+    let script = page.split("```sh\n").find(|block| block.starts_with("# leader.sh")).unwrap();
+    let node = ZooKeeperNode::start();
+    node.write("leader.sh", script.split("```").next().unwrap());
+    node.out("milena topic create journal --config milena.conditional.append=required");
+    let journal = || node.out("milena topic consume journal --exit");
+    let ann = node.hold(SHORT_SESSION, "echo $$ > pid; exec sh leader.sh ann > ann.out");
+    until("ann works", || journal().contains("ann works"));
+    let _bob = node.hold("l", "exec sh leader.sh bob");
+
+    // Her whole machine pauses: `milena lock`, its guard and the script.
+    let id = ann.0.id();
+    let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+    signal("STOP", id);
+    children.split_whitespace().for_each(|child| signal("STOP", child));
+    until("bob works", || journal().contains("bob works"));
+    let script = pid_of_command(&node);
+    signal("CONT", &script);
+    node.until_file_has("ann.out", "ann is fenced");
+    children.split_whitespace().for_each(|child| signal("CONT", child));
+
+    assert!(node.read("log").contains("offset conflict"), "{}", node.read("log"));
+    let journal = journal();
+    assert!(!journal.split_once("bob takes over").unwrap().1.contains("ann"), "{journal}");
+}
