@@ -10,7 +10,7 @@ const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 /// Starts a cluster with the conditional topics `t` and `wide`, and the topic `plain`.
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, &["http.listeners=http://127.0.0.1:0"]);
-    enable_own_formats(&cluster.up().next().unwrap().address());
+    enable_own_formats(&cluster.up().next().unwrap().process().address);
     let conditional = [("milena.conditional.append", "optional")];
     for (name, partitions, configs) in
         [("t", 1, &conditional[..]), ("wide", 2, &conditional), ("plain", 1, &[])]
