@@ -69,6 +69,8 @@ fn every_page_shows_names_and_records_as_text() {
         ("/console/groups", "&lt;b onclick="),
         ("/console/groups/%3Cb%20onclick%3D%22x%22%3E%26%27", "&lt;b onclick="),
         ("/console/transactions", "transactional producers"),
+        ("/console/locks", "No locks are held"),
+        ("/console/locks/sessions", "No sessions"),
         ("/console/nodes", "Metadata quorum"),
         ("/console/clients", " connection"),
         ("/console/access", "every client may do everything"),

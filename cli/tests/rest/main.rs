@@ -7,6 +7,7 @@ mod conditional_append;
 mod console;
 mod console_cluster;
 mod console_commands;
+mod console_locks;
 mod console_records;
 mod console_topics;
 mod errors;

@@ -159,7 +159,14 @@ fn the_console_checks_permissions() {
     let permissions = get(&rest, "/console/access?user=alice&kind=TOPIC&name=orders");
     assert!(permissions.body.contains("no entry allows it"), "{}", permissions.body);
     log_in(&mut rest, "alice", "canary2");
-    for path in ["/console", "/console/topics/orders", "/console/nodes", "/console/clients"] {
+    for path in [
+        "/console",
+        "/console/topics/orders",
+        "/console/nodes",
+        "/console/clients",
+        "/console/locks",
+        "/console/locks/sessions",
+    ] {
         let rejected = get(&rest, path);
         assert!([403, 404].contains(&rejected.status), "{path}: {rejected:?}");
     }

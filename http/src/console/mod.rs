@@ -9,6 +9,7 @@ mod dead_letters;
 mod fields;
 mod groups;
 mod health;
+mod locks;
 mod overview;
 mod records;
 mod series;
@@ -75,6 +76,8 @@ pub fn router() -> Router<Arc<Broker>> {
             "/console/transactions",
             get(erased!(transactions::show)).post(erased!(transactions::abort)),
         )
+        .route("/console/locks", get(erased!(locks::show)))
+        .route("/console/locks/sessions", get(erased!(locks::show_sessions)))
         .route("/console/cluster", get(erased!(cluster::metrics::show)))
         .route("/console/cluster/disks", get(erased!(cluster::disks::show)))
         .route("/console/cluster/repairs", get(erased!(cluster::repairs::show)))

@@ -8,6 +8,7 @@ pub const TOPICS: &str = "M10 2.5l7.5 4-7.5 4-7.5-4zM2.5 10l7.5 4 7.5-4M2.5 13.5
 pub const GROUPS: &str = "M7.5 9a2.7 2.7 0 100-5.4 2.7 2.7 0 000 5.4zM2 16.5c0-6 11-6 11 0\
                           M13 3.8a2.7 2.7 0 010 5M15 12.3c2 .7 3 2.2 3 4.2";
 pub const TRANSACTIONS: &str = "M3 6.5h13M13 3l3.5 3.5L13 10M17 13.5H4M7 10l-3.5 3.5L7 17";
+pub const LOCKS: &str = "M4.5 9h11v8h-11zM7 9V6a3 3 0 016 0v3M10 12v2";
 pub const CLIENTS: &str = "M3 4h14v9.5H3zM7 17h6M10 13.5V17";
 pub const CLUSTER: &str = "M2 10.5h3.5L8 4l4 12 2.5-5.5H18";
 pub const NODES: &str = "M3 3.5h14V9H3zM3 11h14v5.5H3zM6 6.2h.1M6 13.8h.1";

@@ -14,6 +14,7 @@ pub enum Section {
     Topics,
     Groups,
     Transactions,
+    Locks,
     Clients,
     Cluster,
     Nodes,
@@ -22,11 +23,12 @@ pub enum Section {
 
 impl Section {
     /// All sections, in the sidebar's order.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Overview,
         Self::Topics,
         Self::Groups,
         Self::Transactions,
+        Self::Locks,
         Self::Clients,
         Self::Cluster,
         Self::Nodes,
@@ -44,6 +46,7 @@ impl Section {
             Self::Topics => ("/console/topics", "Topics", icon::TOPICS),
             Self::Groups => ("/console/groups", "Groups", icon::GROUPS),
             Self::Transactions => ("/console/transactions", "Transactions", icon::TRANSACTIONS),
+            Self::Locks => ("/console/locks", "Locks", icon::LOCKS),
             Self::Clients => ("/console/clients", "Clients", icon::CLIENTS),
             Self::Cluster => ("/console/cluster", "Cluster", icon::CLUSTER),
             Self::Nodes => ("/console/nodes", "Nodes", icon::NODES),
