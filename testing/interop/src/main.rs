@@ -15,6 +15,7 @@ mod cluster;
 mod configurations;
 mod connect;
 mod console;
+mod coordination;
 mod copies;
 mod delegation_tokens;
 mod disks;

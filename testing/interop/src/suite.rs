@@ -10,7 +10,7 @@ use milena_programs::parallel;
 
 use super::server::TestedBroker;
 use super::{
-    acls, client, clients, configurations, connect, console, copies, delegation_tokens, disks,
+    acls, client, clients, configurations, connect, console, coordination, copies, delegation_tokens, disks,
     files, franz, handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka,
     tier_rules, tools,
 };
@@ -298,6 +298,27 @@ pub const SUITES: &[InteropSuite] = &[
         runs_on_kafka: true,
         is_on_request: false,
         run: franz::run,
+    },
+    InteropSuite {
+        name: "racing-writers",
+        about: "conditional appends of ten Java and librdkafka writers, kill -9 of leaders",
+        runs_on_kafka: false,
+        is_on_request: false,
+        run: coordination::racing_writers,
+    },
+    InteropSuite {
+        name: "zookeeper",
+        about: "random requests compared with Apache ZooKeeper, zkCli, and locks under faults",
+        runs_on_kafka: false,
+        is_on_request: false,
+        run: coordination::zookeeper,
+    },
+    InteropSuite {
+        name: "zookeeper-own",
+        about: "the tests of kazoo, go-zookeeper and Curator, and a Patroni failover",
+        runs_on_kafka: false,
+        is_on_request: true,
+        run: coordination::foreign_tests,
     },
     InteropSuite {
         name: "librdkafka-own",

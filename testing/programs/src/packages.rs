@@ -21,15 +21,21 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub fn kafka(place: &TestEnvironment) -> TaskResult<String> {
     let jars = place.installed.join("kafka");
     let pom = pom(place);
-    install_if_changed(place, &jars, &read(&pom)?, || {
-        ExternalProgram::new("mvn", LIMIT)
-            .args(["--quiet", "--batch-mode", "--file"])
-            .arg(&pom)
-            .arg("dependency:copy-dependencies")
-            .arg(format!("-DoutputDirectory={}", jars.display()))
-            .run_for_stdout()
-    })?;
+    install_if_changed(place, &jars, &read(&pom)?, || copy_jars(&pom, &jars))?;
     Ok(format!("{}/*", jars.display()))
+}
+
+/// Copies the dependencies of a Maven project into a directory, and returns Maven's output.
+///
+/// # Errors
+/// When Maven is missing or cannot fetch them.
+pub fn copy_jars(pom: &Path, directory: &Path) -> TaskResult<String> {
+    ExternalProgram::new("mvn", LIMIT)
+        .args(["--quiet", "--batch-mode", "--file"])
+        .arg(pom)
+        .arg("dependency:copy-dependencies")
+        .arg(format!("-DoutputDirectory={}", directory.display()))
+        .run_for_stdout()
 }
 
 /// Returns the file that pins the versions of Kafka and its jars.
@@ -43,8 +49,16 @@ pub fn pom(place: &TestEnvironment) -> PathBuf {
 /// # Errors
 /// When there is no Python with `venv`, or the packages cannot be fetched.
 pub fn python(place: &TestEnvironment) -> TaskResult<PathBuf> {
-    let environment = place.installed.join("python");
-    let requirements = place.sources("python").join("requirements.txt");
+    python_with(place, "python")
+}
+
+/// Installs a Python environment with the `requirements.txt` of a folder of sources.
+///
+/// # Errors
+/// As [`python`].
+pub fn python_with(place: &TestEnvironment, folder: &str) -> TaskResult<PathBuf> {
+    let environment = place.installed.join(folder);
+    let requirements = place.sources(folder).join("requirements.txt");
     let python = environment.join("bin/python");
     install_if_changed(place, &environment, &read(&requirements)?, || {
         ExternalProgram::new("python3", LIMIT)

@@ -1,0 +1,238 @@
+"""Servers of ZooKeeper's protocol on loopback: Milena or Apache ZooKeeper."""
+
+import argparse
+import contextlib
+import functools
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TypeVar
+
+from relay import start_relay
+from wire import Session
+
+# The user `super` with the password `test`, which the foreign suites expect.
+SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
+JAVA = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR"]
+# Below the ephemeral range, so that a port is still free when its server restarts.
+UNTRIED_PORTS = iter(range(20000 + os.getpid() * 1009 % 9000, 32000))
+
+T = TypeVar("T")
+
+
+def argument_parser(description: str | None) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("--binary", help="the milena binary")
+    parser.add_argument("--class-path", help="the jars of pom.xml, and the classes of java/")
+    parser.add_argument("--server", choices=["milena", "apache"], default="milena")
+    parser.add_argument("--nodes", type=int, default=3)
+    return parser
+
+
+def check(name: str, expected: object, actual: object) -> None:
+    if expected != actual:
+        sys.exit(f"failed: {name}\nexpected: {expected!r}\nactual:   {actual!r}")
+    print(f"ok: {name}", flush=True)
+
+
+def until(what: str, attempt: Callable[[], T | None], seconds: float = 90) -> T:
+    """Polls for a true value. A failed connection counts as a false one."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError):
+            if value := attempt():
+                return value
+        time.sleep(0.1)
+    sys.exit(f"failed: timed out waiting until {what}")
+
+
+def free_port() -> int:
+    for port in UNTRIED_PORTS:
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    sys.exit("failed: there is no free port")
+
+
+class Server:
+    """One server process, which is killed if this program is."""
+
+    def __init__(self, port: int, command: list[str], log: Path) -> None:
+        self.port, self.command, self.log = port, command, log
+        self.start()
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            command = ["setpriv", "--pdeathsig", "KILL", *self.command]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def freeze(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
+
+    def is_leader(self) -> bool:
+        with socket.create_connection(("127.0.0.1", self.port), 2) as connection:
+            connection.sendall(b"srvr")
+            report = connection.makefile().read()
+        return "Mode: leader" in report or "Mode: standalone" in report
+
+    def accepts_sessions(self) -> bool:
+        Session(10).connect(self.port, 5).close()
+        return True
+
+    def owns_port(self, port: int) -> bool:
+        """Returns whether the process has a TCP socket with this local port."""
+        rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
+        sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+        for descriptor in Path(f"/proc/{self.process.pid}").glob("fd/*"):
+            with contextlib.suppress(OSError):
+                if os.readlink(descriptor) in sockets:
+                    return True
+        return False
+
+
+class Ensemble:
+    """The servers, and the directory that holds their data."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.servers: list[Server] = []
+        self.bootstrap = ""
+        # The server that cannot exchange data with the others. Its clients still reach it.
+        self.isolated: Server | None = None
+
+    @property
+    def addresses(self) -> str:
+        return ",".join(f"127.0.0.1:{server.port}" for server in self.servers)
+
+    def leader(self) -> Server:
+        return until(
+            "there is a leader", lambda: next(filter(Server.is_leader, self.servers), None)
+        )
+
+    def wait_until_serving(self) -> None:
+        for server in self.servers:
+            until(f"port {server.port} accepts sessions", server.accepts_sessions)
+
+    def relay_to(self, index: int, target: int) -> int:
+        """Returns a port that leads to a port of a server, unless either end is isolated."""
+
+        def rule(port: int) -> Callable[[], bool]:
+            # The lookup is slow, so it waits until the result matters.
+            @functools.cache
+            def source() -> Server | None:
+                return next((server for server in self.servers if server.owns_port(port)), None)
+
+            def is_stalled() -> bool:
+                isolated = self.isolated
+                if isolated is None or source() is None:
+                    return False
+                return (source() is isolated) != (self.servers[index] is isolated)
+
+            return is_stalled
+
+        port = free_port()
+        start_relay(port, target, rule)
+        return port
+
+    def start_milena(self, binary: str, nodes: int, container_ms: int, has_relays: bool) -> None:
+        listening = [(free_port(), free_port()) for _ in range(nodes)]
+        advertised = [
+            [self.relay_to(index, port) if has_relays else port for port in ports]
+            for index, ports in enumerate(listening)
+        ]
+        voters = ",".join(f"{index}@127.0.0.1:{ports[1]}" for index, ports in enumerate(advertised))
+        listeners = "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}"
+        for index in range(nodes):
+            port = free_port()
+            settings = {
+                "node.id": index,
+                "log.dirs": self.directory / str(index),
+                "listeners": listeners.format(*listening[index]),
+                "advertised.listeners": listeners.format(*advertised[index]),
+                "controller.listener.names": "CONTROLLER",
+                "controller.quorum.voters": voters,
+                "http.listeners": "",
+                "milena.zookeeper.listeners": f"127.0.0.1:{port}",
+                "milena.zookeeper.super.digest": SUPER_DIGEST,
+                "milena.zookeeper.container.check.interval.ms": container_ms,
+            }
+            command = [
+                binary,
+                "serve",
+                *(f"--set={key}={value}" for key, value in settings.items()),
+            ]
+            self.servers.append(Server(port, command, self.directory / f"{index}.log"))
+        self.bootstrap = ",".join(f"127.0.0.1:{ports[0]}" for ports in advertised)
+        upgrade = [
+            binary,
+            "cluster",
+            "features",
+            "upgrade",
+            "milena.version=3",
+            "-b",
+            self.bootstrap,
+        ]
+        until(
+            "the feature level is raised",
+            lambda: subprocess.run(upgrade, capture_output=True, check=False).returncode == 0,
+        )
+
+    def start_apache(self, class_path: str, nodes: int, container_ms: int) -> None:
+        peers = [f"server.{n + 1}=127.0.0.1:{free_port()}:{free_port()}" for n in range(nodes)]
+        properties = {
+            "zookeeper.DigestAuthenticationProvider.superDigest": SUPER_DIGEST,
+            "zookeeper.extendedTypesEnabled": "true",
+            "znode.container.checkIntervalMs": container_ms,
+        }
+        for index in range(nodes):
+            port, data = free_port(), self.directory / str(index)
+            data.mkdir()
+            (data / "myid").write_text(str(index + 1))
+            settings = [
+                *("tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0"),
+                *("admin.enableServer=false", "4lw.commands.whitelist=*"),
+                *(f"dataDir={data}", "clientPortAddress=127.0.0.1", f"clientPort={port}"),
+                *(peers if nodes > 1 else []),
+            ]
+            (data / "zoo.cfg").write_text("\n".join(settings))
+            command = [
+                *("java", "-cp", class_path),
+                *(f"-D{key}={value}" for key, value in properties.items()),
+                *("org.apache.zookeeper.server.quorum.QuorumPeerMain", str(data / "zoo.cfg")),
+            ]
+            self.servers.append(Server(port, command, self.directory / f"{index}.log"))
+
+
+@contextlib.contextmanager
+def running(
+    arguments: argparse.Namespace, container_ms: int = 600_000, has_relays: bool = False
+) -> Iterator[Ensemble]:
+    """Starts servers, and prints the ends of their logs if the caller fails."""
+    with tempfile.TemporaryDirectory(prefix="ensemble-") as directory:
+        ensemble = Ensemble(Path(directory))
+        try:
+            if arguments.server == "milena":
+                ensemble.start_milena(arguments.binary, arguments.nodes, container_ms, has_relays)
+            else:
+                ensemble.start_apache(arguments.class_path, arguments.nodes, container_ms)
+            ensemble.wait_until_serving()
+            yield ensemble
+        except BaseException:
+            for server in ensemble.servers:
+                print(*server.log.read_text().splitlines()[-12:], sep="\n", file=sys.stderr)
+            raise
+        finally:
+            for server in ensemble.servers:
+                server.kill()
