@@ -10,9 +10,9 @@ use milena_programs::parallel;
 
 use super::server::TestedBroker;
 use super::{
-    acls, client, clients, configurations, connect, console, coordination, copies, delegation_tokens, disks,
-    files, franz, handshakes, holes, keystores, logins, migration, mixed, nodes, operator, rdkafka,
-    tier_rules, tools,
+    acls, client, clients, configurations, connect, console, coordination, copies,
+    delegation_tokens, disks, files, franz, handshakes, holes, keystores, logins, migration, mixed,
+    nodes, operator, rdkafka, tier_rules, tools,
 };
 
 const USAGE: &str = "usage: cargo xtask interop [--list] [--on milena|cluster|kafka] \
