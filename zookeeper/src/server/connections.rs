@@ -133,7 +133,7 @@ impl Server {
             Request::SetWatches(watches) => self.restore_watches(caller, watches),
             Request::Ping => self.respond_to_read(caller, 0, Ok(Response::Empty)),
             Request::Sync { path } if is_planted!(self, SyncWithoutRound) => {
-                self.respond_to_read(caller, i64::MAX, Ok(Response::Path(path)));
+                self.respond_to_read(caller, 0, Ok(Response::Path(path)));
             }
             Request::Sync { path } => self.respond_after_commit(caller, Ok(Response::Path(path))),
             Request::Auth { scheme, credential } => self.authenticate(caller, scheme, credential),

@@ -154,6 +154,8 @@ impl World {
             1 => self.leaders[current].ends_at_ms = self.now_ms,
             _ => {
                 self.leaders[current].ends_at_ms = until_ms;
+                // One writer moves to the successor while the old lease is still valid.
+                self.hosts[0].link = None;
                 for host in &mut self.hosts[RELIABLE_CLIENTS..] {
                     host.confined_to = self.random.one_in(2).then_some(current);
                 }
