@@ -13,6 +13,8 @@ use crate::environment::write_options::WriteOptions;
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";
+/// The table's name while the files are removed, which tells that from a lost table.
+const REMOVED_TABLE: &str = "write-buffer-table.deleted";
 /// The version of an entry's layout.
 const VERSION: u8 = 1;
 /// The largest table that is read, in bytes.
@@ -49,13 +51,16 @@ impl BufferFiles {
 
 /// Whether a directory has the files of a buffer.
 pub(crate) fn exists(root: &Path) -> bool {
-    [TABLE, CHUNKS].iter().any(|name| root.join(name).exists())
+    [TABLE, CHUNKS, REMOVED_TABLE].iter().any(|name| root.join(name).exists())
 }
 
 /// Removes the files durably.
 pub(super) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
-    disk.remove_if_present(&root.join(TABLE))?;
+    if root.join(TABLE).exists() {
+        disk.rename(&root.join(TABLE), &root.join(REMOVED_TABLE))?;
+    }
     disk.remove_if_present(&root.join(CHUNKS))?;
+    disk.remove_if_present(&root.join(REMOVED_TABLE))?;
     disk.sync_directory(root)
 }
 
@@ -75,14 +80,16 @@ pub(super) fn describe(start: usize, address: &SegmentAddress<'_>) -> Vec<u8> {
 }
 
 /// Calls `visit` with every chunk that a previous process had not finished writing, in the order of
-/// their addresses. Returns the number of those that are damaged.
+/// their addresses. Returns the number of damaged ones, at least 1 if entries are missing.
 pub(crate) fn read_unwritten(
     root: &Path,
     mut visit: impl FnMut(SegmentAddress<'_>, &[u8]) -> io::Result<()>,
 ) -> io::Result<usize> {
-    let Some(table) = open_if_present(&root.join(TABLE))? else { return Ok(0) };
     let chunks = open_if_present(&root.join(CHUNKS))?;
     let chunks_len = chunks.as_ref().map(File::metadata).transpose()?.map_or(0, |it| it.len());
+    let Some(table) = open_if_present(&root.join(TABLE))? else {
+        return Ok(usize::from(chunks_len > 0 && !root.join(REMOVED_TABLE).exists()));
+    };
     let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
     table.read_exact_at(&mut entries, 0)?;
     let is_used = |entry: &&[u8]| entry.iter().take(WORD_BYTES).any(|byte| *byte != 0);
@@ -104,7 +111,10 @@ pub(crate) fn read_unwritten(
             visit(entry.address, &bytes)?;
         }
     }
-    Ok(used().count() - intact)
+    // The table is complete before the first slot gets blocks.
+    let slots = chunks_len.div_ceil(WriteOptions::default().chunk_bytes as u64);
+    let is_truncated = ((entries.len() / ENTRY_BYTES) as u64) < slots;
+    Ok(used().count() - intact + usize::from(is_truncated))
 }
 
 fn open_if_present(path: &Path) -> io::Result<Option<File>> {

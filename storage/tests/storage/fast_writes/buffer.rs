@@ -49,6 +49,23 @@ fn a_damaged_buffer_counts_as_a_power_loss() {
     assert!(directory.has_lost_buffer() && !directory.is_lossless_restart());
 }
 
+#[test]
+fn a_missing_or_empty_table_counts_as_a_power_loss() {
+    for is_removed in [true, false] {
+        let root = tempfile::tempdir().unwrap();
+        let directory = open(root.path(), Arc::new(FaultDisk::new()));
+        let mut log = open_log(&directory, LogConfig::default());
+        fill_buffer(&directory, &mut log);
+        drop((log, directory));
+        let path = root.path().join("write-buffer-table");
+        let damaged = if is_removed { fs::remove_file(path) } else { fs::write(path, b"") };
+        damaged.unwrap();
+
+        let directory = open_directory(root.path(), Arc::new(RealDisk));
+        assert!(directory.has_lost_buffer(), "removed: {is_removed}");
+    }
+}
+
 /// Apache Kafka and earlier releases read only the segments.
 #[test]
 fn ending_fast_writes_leaves_everything_in_the_segments() {
