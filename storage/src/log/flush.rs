@@ -98,7 +98,10 @@ impl LogState {
         };
         // Once a segment is sealed, the journal is told to forget it only once.
         let is_valid = || map.is_intact() && !active.sealed.load(Ordering::Acquire);
+        // Retiring an entry syncs only the file, which lacks what the write buffer still has from
+        // before `flush.messages` was set.
         let is_committed = active.file_id == journaled.file_id
+            && map.residency.is_in_file(size as usize)
             && self.environment.sync_journal.commit(journaled, &address, bytes, is_valid);
         is_committed.then_some((end, size))
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{Log, LogDirectory};
+use milena_storage::{Log, LogConfig, LogDirectory};
 
-use super::fixture::{append_numbered, durable, open, values};
+use super::fixture::{append_numbered, durable, file_has, fill_buffer, open, values};
 use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
 
 fn commit(log: &mut Log) -> Vec<u8> {
@@ -52,6 +52,19 @@ fn the_segment_alone_lacks_them() {
         directory.disk().sync_directory(directory.path()).unwrap();
     });
     assert_eq!(found, expected[..1]);
+}
+
+/// The journal drops its entries once the segment's file is synced.
+#[test]
+fn a_log_that_becomes_durable_commits_buffered_records_to_its_file() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    fill_buffer(&directory, &mut log);
+    log.set_config(durable());
+    for _ in 0..3 {
+        assert!(file_has(root.path(), &commit(&mut log)));
+    }
 }
 
 #[test]
