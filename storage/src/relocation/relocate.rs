@@ -245,6 +245,8 @@ impl LogRelocation {
         if !has_room.map_err(MoveError::Target)? {
             return Err(MoveError::Target(StorageError::Full));
         }
+        // It may have been sealed since the check above.
+        source.environment.write_buffer.write_segment(segment.file_id).map_err(log_error)?;
         let opened = SegmentCopy::open(
             &*source.environment.disk,
             segment,

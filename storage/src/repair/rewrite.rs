@@ -312,6 +312,7 @@ pub(super) fn producers_before(
     for segment in segments.iter().take(end).skip(start) {
         let rules = state.batch_rules(segment);
         let path = segment.path(SegmentFileKind::Log);
+        state.environment.write_buffer.write_segment(segment.file_id)?;
         let scan = FileScan::open(&path, segment.size(), rules, ReadSource::Cache);
         let scanned =
             scan.and_then(|scan| scan.run(&mut |_, batch| _ = replay(&mut producers, batch)));
