@@ -70,6 +70,8 @@ struct Pool {
     wanted_at: Option<Instant>,
     /// Whether a log asked for a chunk since the buffer last had enough free slots.
     should_grow: bool,
+    /// Whether the files are about to be removed, so that no chunk may be opened.
+    is_draining: bool,
     is_stopping: bool,
 }
 
@@ -159,7 +161,7 @@ impl WriteBuffer {
             pool = self.pool.lock();
         }
         // Checked under the lock, so that `shut_down` sees every chunk.
-        let slot = self.is_available().then(|| pool.free.pop())??;
+        let slot = (self.is_available() && !pool.is_draining).then(|| pool.free.pop())??;
         let position = address.position as usize;
         let description = files::describe(slot.range().start, address);
         match slot.attach(map, position, &description) {
@@ -334,15 +336,14 @@ impl WriteBuffer {
 
     /// Releases old chunks, and removes the files if they are not needed.
     fn tick(&self) -> Result<(), StorageError> {
-        let (files, wanted_at) = {
+        let (files, wanted_at, is_draining) = {
             let pool = self.pool.lock();
-            (pool.files.clone(), pool.wanted_at)
+            (pool.files.clone(), pool.wanted_at, pool.is_draining)
         };
         let is_unlinked = files.is_some_and(|files| files.is_unlinked());
         let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME);
-        if is_unlinked || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
-            // Without free slots, no chunk is opened while the others are released.
-            self.pool.lock().free.clear();
+        if is_draining || is_unlinked || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
+            self.pool.lock().is_draining = true;
             return self.shut_down();
         }
         let lifetime = self.options.chunk_time.saturating_mul(LIFETIME_FACTOR);
