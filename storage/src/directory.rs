@@ -145,8 +145,8 @@ impl LogDirectory {
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
         let mut has_lost_buffer = false;
         let old_buffer = replay::replay(&*disk, path, || {
-            has_lost_buffer = true;
-            assume_power_loss(&*disk, path)
+            has_lost_buffer = assume_power_loss(&*disk, path)?;
+            Ok(has_lost_buffer)
         })
         .map_err(at(path))?;
         let found_kernel = kernel_of(path);
@@ -435,13 +435,18 @@ impl LogDirectory {
     }
 }
 
-/// Withdraws the files' promise that the previous process's unsynced records are all there.
-fn assume_power_loss(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+/// Withdraws the files' promise that the previous process's unsynced records are all there. Returns
+/// false if they make none, as after a real power loss.
+fn assume_power_loss(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
+    let (path, kernel) = (root.join(WITNESS), kernel_of(root));
+    let is_same_kernel = |witness: &LossWitness| {
+        kernel.as_ref().is_some_and(|it| it.boot == witness.boot_id && it.mount == witness.mount_id)
+    };
+    let Some(witness) = LossWitness::read(&path).filter(is_same_kernel) else { return Ok(false) };
     disk.remove_if_present(&root.join(CheckpointFile::Tail.name()))?;
-    let path = root.join(WITNESS);
-    let Some(witness) = LossWitness::read(&path) else { return Ok(()) };
     let witness = LossWitness { boot_id: "lost-write-buffer".to_owned(), ..witness }.render();
-    checkpoint::replace_atomically(disk, &path, witness.as_bytes(), DurabilityLevel::PowerLoss)
+    checkpoint::replace_atomically(disk, &path, witness.as_bytes(), DurabilityLevel::PowerLoss)?;
+    Ok(true)
 }
 
 impl Drop for LogDirectory {

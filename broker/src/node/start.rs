@@ -196,8 +196,8 @@ impl Node {
     }
 }
 
-/// The record with which a new cluster allows the write buffer and the sync journal. A cluster whose
-/// id is given may have nodes of Apache Kafka, which reject the record.
+/// The record with which a new cluster allows the write buffer and the sync journal. A cluster
+/// whose id is given may have nodes of Apache Kafka, which reject the record.
 fn storage_level(config: &Config, resources: &NodeResources) -> Option<MetadataRecord> {
     let level = FeatureLevelRecord { name: STORAGE_VERSION.into(), feature_level: 1 };
     let is_wanted =

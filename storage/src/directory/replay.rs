@@ -9,38 +9,54 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use super::logs::read_topic_id;
+use super::names::parse_log_name;
 use crate::disk::{Disk, OpenMode};
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file as journal;
 use crate::environment::write_buffer::files as buffer;
+use crate::log::evidence::{INCOMPLETE, write_offset};
 use crate::segment::SegmentFileKind;
 
-/// Copies and removes both. `report_loss` is called first if records of the buffer are lost; the
-/// journal is needed only after a power loss, when losses are assumed anyway. Returns the
-/// buffer's unlinked file, which is slow to close.
+/// Copies and removes both. If records of the buffer are lost, `report_loss` is called first, and
+/// returns whether the logs must be marked as incomplete. The journal is needed only after a power
+/// loss, when losses are assumed anyway. Returns the unlinked buffer, which is slow to close.
 pub(super) fn replay(
     disk: &dyn Disk,
     root: &Path,
-    report_loss: impl FnOnce() -> io::Result<()>,
+    report_loss: impl FnOnce() -> io::Result<bool>,
 ) -> io::Result<Option<File>> {
     if journal::exists(root) {
         replay_journal(disk, root)?;
         journal::remove(disk, root)?;
     }
-    if buffer::exists(root) {
-        let mut rejected = 0;
-        let damaged = buffer::read_unwritten(root, |address, bytes| {
-            if let Some(file) = open_segment(disk, root, &address)? {
-                rejected += usize::from(!fill(disk, &file, address.position, bytes)?);
-            }
-            Ok(())
-        })?;
-        if damaged + rejected > 0 {
-            report_loss()?;
-        }
-        return buffer::unlink(disk, root);
+    if !buffer::exists(root) {
+        return Ok(None);
     }
-    Ok(None)
+    let mut affected = Vec::new();
+    let unknown = buffer::read_unwritten(root, |address, bytes| {
+        let is_lost = match (bytes, open_segment(disk, root, &address)?) {
+            (None, _) => true,
+            (Some(bytes), Some(file)) => !fill(disk, &file, address.position, bytes)?,
+            (Some(_), None) => false,
+        };
+        affected.extend(is_lost.then(|| root.join(address.directory)));
+        Ok(())
+    })?;
+    if (unknown > 0 || !affected.is_empty()) && report_loss()? {
+        if unknown > 0 || affected.iter().any(|log| !log.is_dir()) {
+            let logs = disk.list(root)?.into_iter().filter(|it| {
+                // The metadata log never uses the buffer.
+                let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
+                it.is_directory && parse_log_name(&it.name).is_some_and(is_topic)
+            });
+            affected = logs.map(|entry| root.join(entry.name)).collect();
+        }
+        let marks = affected.iter().map(|log| log.join(INCOMPLETE));
+        for mark in marks.filter(|mark| !mark.exists()) {
+            write_offset(disk, &mark, None::<i64>)?;
+        }
+    }
+    buffer::unlink(disk, root)
 }
 
 fn replay_journal(disk: &dyn Disk, root: &Path) -> io::Result<()> {

@@ -80,10 +80,11 @@ pub(super) fn describe(start: usize, address: &SegmentAddress<'_>) -> Vec<u8> {
 }
 
 /// Calls `visit` with every chunk that a previous process had not finished writing, in the order of
-/// their addresses. Returns the number of damaged ones, at least 1 if entries are missing.
+/// their addresses; without its bytes if they are damaged. Returns the number of entries that are
+/// missing or have no address.
 pub(crate) fn read_unwritten(
     root: &Path,
-    mut visit: impl FnMut(SegmentAddress<'_>, &[u8]) -> io::Result<()>,
+    mut visit: impl FnMut(SegmentAddress<'_>, Option<&[u8]>) -> io::Result<()>,
 ) -> io::Result<usize> {
     let chunks = open_if_present(&root.join(CHUNKS))?;
     let chunks_len = chunks.as_ref().map(File::metadata).transpose()?.map_or(0, |it| it.len());
@@ -96,25 +97,25 @@ pub(crate) fn read_unwritten(
     let used = || entries.chunks(ENTRY_BYTES).filter(is_used);
     let mut decoded: Vec<_> = used().filter_map(Entry::decode).collect();
     decoded.sort_by_key(|entry| entry.address);
-    let (mut intact, mut bytes) = (0, Vec::new());
+    let (addressed, mut bytes) = (decoded.len(), Vec::new());
     for entry in decoded {
         let is_inside =
             entry.start.checked_add(entry.len as u64).is_some_and(|it| it <= chunks_len);
-        let Some(chunks) = chunks.as_ref().filter(|_| is_inside) else { continue };
+        let Some(chunks) = chunks.as_ref().filter(|_| is_inside) else {
+            visit(entry.address, None)?;
+            continue;
+        };
         bytes.resize(entry.len, 0);
         chunks.read_exact_at(&mut bytes, entry.start)?;
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(entry.description);
         hasher.update(&bytes);
-        if hasher.finalize() == entry.checksum {
-            intact += 1;
-            visit(entry.address, &bytes)?;
-        }
+        visit(entry.address, (hasher.finalize() == entry.checksum).then_some(&bytes))?;
     }
     // The table is complete before the first slot gets blocks.
     let slots = chunks_len.div_ceil(WriteOptions::default().chunk_bytes as u64);
     let is_truncated = ((entries.len() / ENTRY_BYTES) as u64) < slots;
-    Ok(used().count() - intact + usize::from(is_truncated))
+    Ok(used().count() - addressed + usize::from(is_truncated))
 }
 
 fn open_if_present(path: &Path) -> io::Result<Option<File>> {

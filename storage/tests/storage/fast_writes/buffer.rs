@@ -44,7 +44,9 @@ fn a_damaged_buffer_counts_as_a_power_loss() {
     fs::write(&path, bytes).unwrap();
 
     let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let found = values(&open_log(&directory, LogConfig::default()));
+    let log = open_log(&directory, LogConfig::default());
+    let found = values(&log);
+    assert!(log.incomplete().is_some(), "a partition without replicas would stay healthy");
     assert!(found.len() < expected.len() && expected.starts_with(&found));
     assert!(directory.has_lost_buffer() && !directory.is_lossless_restart());
 }
