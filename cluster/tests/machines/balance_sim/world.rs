@@ -170,8 +170,8 @@ impl World {
         hosted.map(|(key, _)| self.partitions[&key].0).sum()
     }
 
-    /// Lets replicas on running brokers catch up, new ones only by chance, and drops the others from
-    /// the ISR.
+    /// Lets replicas on running brokers catch up, new ones only by chance, and drops the others
+    /// from the ISR.
     fn replicate(&mut self) {
         let (mut rng, mut records) = (self.rng.fork(), Vec::new());
         for ((topic_id, partition_id), partition) in self.each_partition() {

@@ -34,7 +34,8 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         (section("Brokers", &html! {}, &brokers(&context, &query.prefixed("brokers."), &report)))
         (section("Planned moves", &html! {}, &moves(&query, &report)))
         @if !report.pinned_topics.is_empty() {
-            (section("Pinned topics", &html! {}, &pins(&context, &query.prefixed("pins."), &report)))
+            @let pinned = pins(&context, &query.prefixed("pins."), &report);
+            (section("Pinned topics", &html! {}, &pinned))
         }
     };
     Ok(page.render(&context, &content))
