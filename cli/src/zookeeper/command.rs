@@ -30,7 +30,7 @@ Examples:
     #[command(after_help = "Example:\n  milena zookeeper delete /config/limit")]
     Delete {
         #[command(flatten)]
-        delete: WithServers<write::Delete>,
+        delete: WithServers<write::DeleteZnode>,
         #[command(flatten)]
         confirmation: Confirmation,
     },

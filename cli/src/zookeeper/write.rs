@@ -30,7 +30,7 @@ pub struct Set {
 
 /// The arguments of `milena zookeeper delete`.
 #[derive(Args, Clone, Debug)]
-pub struct Delete {
+pub struct DeleteZnode {
     /// The znode to delete. It must have no children.
     #[arg(value_parser = path::parse)]
     pub path: String,
@@ -82,7 +82,7 @@ async fn write(arguments: &Set, data: &[u8], session: &mut Session) -> Result<i3
     }
 }
 
-pub async fn delete(arguments: &Delete, session: &mut Session) -> Result<(), CliError> {
+pub async fn delete(arguments: &DeleteZnode, session: &mut Session) -> Result<(), CliError> {
     let (path, version) = (&arguments.path, arguments.if_version.unwrap_or(ANY_VERSION));
     let reply = session.call(Request::Delete { path, version }).await?;
     reply.check().map_err(|error| error.at(path))?;

@@ -15,7 +15,7 @@ fn input_that_cannot_be_appended_as_a_whole_is_not_written() {
     };
     assert_failed(&produce("plain", "a\n"), 1, &["does not check expected offsets"]);
     assert_failed(&produce("t", "a\n"), 2, &["needs --partition"]);
-    assert_failed(&produce("t -p 1 --input json", "{\"value\":\"a\"}\n{\n"), 1, &["record 2"]);
+    assert_failed(&produce("t -p 1 --input json", "{\"payload\":\"a\"}\n{\n"), 1, &["record 2"]);
     let large = format!("{}\n", "x".repeat(1000)).repeat(5000);
     assert_failed(&produce("t -p 1", &large), 1, &["must fit into one batch"]);
     assert_eq!(succeeded(produce("t -p 1 --verbose", "a\n")), "partition 1 offset 0\n");

@@ -17,8 +17,9 @@ fn parse(arguments: &[String]) -> Output {
 /// The arguments of each invocation of `milena` in a line of shell code.
 fn invocations(line: &str) -> Vec<Vec<String>> {
     let words = shell_words(line);
-    let is_separator =
-        |word: &String| ["|", ";", "&", "&&", "||", "--", ">", ">>", "<"].contains(&word.as_str());
+    let is_separator = |word: &String| {
+        ["|", ";", "&", "&&", "||", "--", ">", ">>", "<", "2>&1"].contains(&word.as_str())
+    };
     let mut invocations = Vec::new();
     for command in words.split(is_separator) {
         let is_prefix = |word: &&String| {
@@ -42,7 +43,10 @@ fn fill_placeholder(word: &str) -> String {
     let word = word.trim_end_matches('…');
     let is_placeholder =
         word.chars().all(|character| character.is_ascii_uppercase() || "_:=".contains(character));
+    let is_variable =
+        word.strip_prefix('$').is_some_and(|name| name.bytes().all(|it| it.is_ascii_lowercase()));
     match word {
+        _ if is_variable => "1",
         _ if !is_placeholder || word == ":" => word,
         _ if word.contains('=') => "key=1",
         _ if word.contains(':') => "host:1",
