@@ -1,8 +1,8 @@
 //! The changes of one zxid: a write, a multi, or the end of a session.
 //!
 //! Each operation changes the tree at once, so that the next one sees it, and appends its log
-//! entries. After a failed operation the caller must roll back. The checks are in ZooKeeper's order,
-//! because that order determines the error of a request with several faults.
+//! entries. After a failed operation the caller must roll back. The checks are in ZooKeeper's
+//! order, because that determines the error of a request with several faults.
 
 use std::borrow::Cow;
 use std::sync::Arc;

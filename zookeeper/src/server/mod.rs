@@ -14,8 +14,6 @@ mod connections;
 mod handshake;
 mod reads;
 mod rounds;
-#[cfg(test)]
-mod simulation;
 mod state;
 mod status;
 #[cfg(test)]

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
-use super::state::{Client, Now, Server, ServerSettings};
+use super::super::state::{Client, Now, Server, ServerSettings};
 use crate::acl::digest_id;
 use crate::log::{Recovered, Replay, ReplayError};
 use crate::transaction::MAX_EPHEMERAL_BYTES;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use milena_seeds::Rng;
 
-use super::super::rounds::{Round, TICK_MS};
-use super::super::state::{PlantedBug, Server};
-use super::super::tests::{client_at, now, settings};
+use crate::server::rounds::{Round, TICK_MS};
+use crate::server::state::{PlantedBug, Server};
+use crate::server::tests::examples::{client_at, now, settings};
 use super::client::{ModelClient, Observations, REGISTER, Verdict};
 use crate::log::{Recovered, Replay};
 use crate::outboxes::Output;

@@ -9,7 +9,7 @@ mod world;
 
 use milena_seeds::quick_or_long;
 
-use super::state::PlantedBug;
+use super::super::state::PlantedBug;
 use world::{Defect, World};
 
 fn first_violation(defect: Option<Defect>, seeds: u64) -> Option<(u64, &'static str)> {
