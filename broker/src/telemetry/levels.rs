@@ -45,6 +45,7 @@ pub const LOGGERS: &[&str] = &[
     "milena_broker::system",
     "milena_broker::telemetry",
     "milena_broker::traffic",
+    "milena_broker::zookeeper",
     "milena_http",
 ];
 

@@ -98,17 +98,21 @@ const CANARY: &str = "canary-4f1e";
 fn secrets_stay_secret() {
     let secrets: Vec<_> = all().iter().filter(|declared| declared.is_sensitive()).collect();
     assert!(secrets.iter().any(|declared| declared.name == "sasl.jaas.config"));
+    let valid_value = |name: &str| match name {
+        "milena.zookeeper.super.digest" => format!("{CANARY}:{}=", "A".repeat(27)),
+        _ => CANARY.to_owned(),
+    };
     let mut set = Vec::new();
     let mut environment = Vec::new();
     let mut file = String::new();
     for (index, declared) in secrets.iter().enumerate() {
-        let name = declared.name;
+        let (name, value) = (declared.name, valid_value(declared.name));
         match index % 3 {
-            0 => set.push(format!("{name}={CANARY}")),
-            1 => file.push_str(&format!("{name}={CANARY}\n")),
+            0 => set.push(format!("{name}={value}")),
+            1 => file.push_str(&format!("{name}={value}\n")),
             _ => {
                 let variable = format!("KAFKA_{}", name.to_uppercase().replace('.', "_"));
-                environment.push((variable, secret(CANARY)));
+                environment.push((variable, secret(&value)));
             }
         }
         if name.starts_with("ssl.") {
@@ -127,7 +131,7 @@ fn secrets_stay_secret() {
     let config = Config::load(&sources).unwrap();
     for declared in &secrets {
         let setting = config.setting(declared.name).expect(declared.name);
-        assert_eq!(setting.value.reveal(), CANARY);
+        assert_eq!(setting.value.reveal(), valid_value(declared.name));
     }
     let mut told = format!("{config:?}\n{config:#?}\n{:?}\n", sources);
     told.push_str(&format!("{:?}\n{:?}\n", config.static_values(), config.settings()));

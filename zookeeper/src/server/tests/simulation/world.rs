@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use milena_seeds::Rng;
 
-use crate::server::rounds::{Round, TICK_MS};
-use crate::server::state::{PlantedBug, Server};
-use crate::server::tests::examples::{client_at, now, settings};
 use super::client::{ModelClient, Observations, REGISTER, Verdict};
 use crate::log::{Recovered, Replay};
 use crate::outboxes::Output;
+use crate::server::rounds::{Round, TICK_MS};
+use crate::server::state::{PlantedBug, Server};
+use crate::server::tests::examples::{client_at, now, settings};
 
 pub const BELIEVES_IN_ENDED_SESSION: &str = "a client believes in a session that has ended";
 pub const REPLAY_FAILS: &str = "the log cannot be replayed";
