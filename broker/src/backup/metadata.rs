@@ -20,6 +20,7 @@ use crate::broker::Broker;
 use crate::system::entropy::new_uuid;
 use crate::telemetry::backup::BackupTask;
 
+const LOGGER: &str = "milena_broker::background::backup";
 /// The longest pause between two checks for changes.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -116,7 +117,7 @@ async fn purge(broker: &Broker, purgeable: &Mutex<Vec<Uuid>>) -> Result<(), Tier
         }
         match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await? {
             0 => maintain(broker, vec![topic_id]).await,
-            objects => tracing::info!(%topic_id, objects, "deleted the objects of a deleted topic"),
+            objects => tracing::info!(target: LOGGER, %topic_id, objects, "purged a deleted topic"),
         }
     }
     Ok(())
@@ -126,6 +127,6 @@ async fn maintain(broker: &Broker, purged: Vec<Uuid>) {
     let (local, fresh_id) = (&broker.controllers.local, new_uuid());
     let call = local.call(move |controller, now| controller.maintain_tier(now, fresh_id, &purged));
     if let Err(error) = call.await {
-        tracing::debug!(%error, "the controller has not maintained its record of the bucket");
+        tracing::debug!(target: LOGGER, %error, "cannot update the metadata about the bucket");
     }
 }

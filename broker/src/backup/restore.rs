@@ -6,7 +6,9 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use milena_cluster::controller::features::FeatureUpdate;
 use milena_cluster::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -19,6 +21,7 @@ use super::offsets::{SavedHashes, save_changed};
 use crate::broker::{Broker, groups};
 use crate::system::private_file;
 
+const LOGGER: &str = "milena_broker::background::backup";
 /// The number of records, topics or offsets in one batch.
 const BATCH_SIZE: usize = 200;
 /// How long a coordinator may take to become available.
@@ -45,6 +48,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
                     restore has taken over the bucket"
             .to_owned());
     }
+    enable_tiering(broker).await?;
     let controller = &broker.controllers.local;
     // The plan always has a record, that of the producer ids, and so sets the owner.
     for records in saved.records.chunks(BATCH_SIZE) {
@@ -77,8 +81,20 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     let directory = std::fs::File::open(&broker.config.metadata_log_dir);
     directory.and_then(|directory| directory.sync_all()).map_err(about_file)?;
     let (topics, group_offsets) = (saved.topics.len(), plan.offsets.len());
-    tracing::info!(topics, group_offsets, "restored the cluster from the bucket");
+    tracing::info!(target: LOGGER, topics, group_offsets, "restored the cluster from the bucket");
     Ok(())
+}
+
+/// A new cluster starts below the feature level of tiered storage. Its leaders would ignore the
+/// bucket and reuse the offsets of its records, so the level must precede the topics.
+async fn enable_tiering(broker: &Broker) -> Result<(), String> {
+    let call = broker.controllers.local.call(|controller, _| {
+        let level = controller.image().milena_version().max(OWN_FORMATS_LEVEL);
+        let update = FeatureUpdate { name: MILENA_VERSION.to_owned(), level, upgrade_type: 1 };
+        controller.update_features(&[update], false)
+    });
+    let results = call.await.map_err(describe)?;
+    results.into_iter().try_for_each(|(_, result)| result.map_err(|error| error.message))
 }
 
 fn describe(error: impl std::fmt::Display) -> String {

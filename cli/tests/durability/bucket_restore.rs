@@ -25,6 +25,13 @@ impl Site {
         self.root.path().join(name)
     }
 
+    /// Starts a new cluster at the feature level of tiered storage.
+    fn start_cluster(&self, name: &str, more: &[&str]) -> Process {
+        let node = self.start(name, more);
+        self.out(&node, "cluster features upgrade milena.version=3");
+        node
+    }
+
     fn start(&self, name: &str, more: &[&str]) -> Process {
         self.launch(Command::new(milena()), name, more)
     }
@@ -101,7 +108,7 @@ fn succeeded(output: Output) -> String {
 #[test]
 fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
     let site = Site::new();
-    let old = site.start("old", &[]);
+    let old = site.start_cluster("old", &[]);
     site.fill(&old);
     site.out(&old, "topic create plain --config max.message.bytes=4711");
     site.out(&old, "topic consume orders --group billing --offset beginning --count 2");
@@ -124,7 +131,7 @@ fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
 #[test]
 fn the_old_cluster_writes_nothing_after_a_restore() {
     let site = Site::new();
-    let old = site.start("old", &[]);
+    let old = site.start_cluster("old", &[]);
     site.fill(&old);
     site.restore("new");
     succeeded(site.run(Some(&old), "topic produce orders", "late\n"));
@@ -140,7 +147,7 @@ fn the_old_cluster_writes_nothing_after_a_restore() {
 #[test]
 fn a_restored_topic_regains_its_replicas_as_nodes_join() {
     let site = Site::new();
-    let old = site.start("old", &[]);
+    let old = site.start_cluster("old", &[]);
     let second = site.join("old-2", &old);
     site.out(&old, "topic create copied --partitions 1 --replication-factor 2");
     site.fill(&old);
@@ -157,7 +164,7 @@ fn a_restored_topic_regains_its_replicas_as_nodes_join() {
 #[test]
 fn a_restored_topic_keeps_the_retention_that_it_had_inherited() {
     let site = Site::new();
-    site.fill(&site.start("old", &["log.retention.ms=-1"]));
+    site.fill(&site.start_cluster("old", &["log.retention.ms=-1"]));
     site.restore("new");
     let exported = site.out(&site.start("new", &[]), "export --only topics");
     assert!(
@@ -170,8 +177,8 @@ fn a_restored_topic_keeps_the_retention_that_it_had_inherited() {
 fn a_new_cluster_with_the_same_id_does_not_replace_the_backup() {
     let site = Site::new();
     let id = ["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"];
-    site.fill(&site.start("old", &id));
-    let empty = site.start("empty", &id);
+    site.fill(&site.start_cluster("old", &id));
+    let empty = site.start_cluster("empty", &id);
     until("it is rejected", || site.problems(&empty).contains("belongs to another cluster"));
     assert!(site.out(&empty, "cluster health").contains("belongs to another cluster"));
     assert_eq!(site.saved()["topics"][0]["name"], "orders");
@@ -180,7 +187,7 @@ fn a_new_cluster_with_the_same_id_does_not_replace_the_backup() {
 #[test]
 fn a_deleted_topic_is_restored_within_its_grace_period() {
     let site = Site::new();
-    let node = site.start("node", &[]);
+    let node = site.start_cluster("node", &[]);
     site.fill(&node);
     site.out(&node, "topic delete orders");
     assert!(site.out(&node, "tier status").contains("DELETED TOPIC"));
@@ -192,7 +199,7 @@ fn a_deleted_topic_is_restored_within_its_grace_period() {
 #[test]
 fn a_deletion_is_completed_after_a_crash() {
     let site = Site::new();
-    let node = site.start("node", &[]);
+    let node = site.start_cluster("node", &[]);
     site.fill(&node);
     site.out(&node, "topic delete orders");
     node.kill();
@@ -206,7 +213,7 @@ fn a_deletion_is_completed_after_a_crash() {
 #[test]
 fn verify_names_an_object_with_a_flipped_bit() {
     let site = Site::new();
-    site.fill(&site.start("node", &[]));
+    site.fill(&site.start_cluster("node", &[]));
     let verify = || site.run(None, &format!("tier verify {}", site.url), "");
     assert!(succeeded(verify()).ends_with("no damage found\n"));
     let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();

@@ -39,7 +39,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
         Relay::start(&minio.address).map_err(TaskError::context("cannot start the relay"))?;
     let site = Site { place, directory: scratch.path(), minio, relay };
     site.check_wrong_credentials(checks)?;
-    let old = site.start("old", SECRET)?;
+    let old = site.start_cluster("old", SECRET)?;
     let end = site.check_uploads(&old, checks)?;
     let new = site.check_restore(&old, end, checks)?;
     old.kill()?;
@@ -48,7 +48,7 @@ pub fn run(place: &TestEnvironment, _: TestedBroker, checks: &mut CheckReporter)
 
 impl Site<'_> {
     fn check_wrong_credentials(&self, checks: &mut CheckReporter) -> TaskResult {
-        let node = self.start("denied", "a-wrong-secret")?;
+        let node = self.start_cluster("denied", "a-wrong-secret")?;
         self.expect_problem(
             &node,
             "wrong credentials are reported",
@@ -160,6 +160,13 @@ impl Site<'_> {
         };
         // The object that the first generation has committed first.
         first(first(self.minio.bucket.join(PREFIX).join("topics"))?.join("0"))
+    }
+
+    /// Starts a new cluster at the feature level of tiered storage.
+    fn start_cluster(&self, name: &str, secret: &str) -> TaskResult<MilenaNode> {
+        let node = self.start(name, secret)?;
+        self.on(&node, "cluster features upgrade milena.version=3").run_for_stdout()?;
+        Ok(node)
     }
 
     fn start(&self, name: &str, secret: &str) -> TaskResult<MilenaNode> {
