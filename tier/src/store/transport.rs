@@ -94,6 +94,9 @@ fn convert_error(error: reqwest::Error) -> HttpError {
     let kind = match (error.is_connect(), error.is_timeout()) {
         (true, _) => HttpErrorKind::Connect,
         (false, true) => HttpErrorKind::Timeout,
+        // A store may close a pooled connection at any time. The library repeats even conditional
+        // writes after this kind, which is safe: their callers read the object after a conflict.
+        (false, false) if error.is_request() => HttpErrorKind::Request,
         (false, false) => HttpErrorKind::Interrupted,
     };
     let host = error.url().map(|url| url.origin().ascii_serialization());
