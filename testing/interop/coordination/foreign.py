@@ -93,11 +93,12 @@ def kazoo(arguments: argparse.Namespace, ensemble: Ensemble) -> None:
 
 
 def curator(arguments: argparse.Namespace, ensemble: Ensemble) -> None:
-    names = arguments.only or CURATOR_CLASSES.split()
     command = [*JAVA, "-cp", arguments.class_path, "org.junit.platform.console.ConsoleLauncher"]
     command += ["execute", "--disable-ansi-colors", "--reports-dir=."]
     command += ["--config=junit.jupiter.execution.timeout.default=180s"]
-    command += [f"--select-class=org.apache.curator.framework.recipes.{name}" for name in names]
+    command += [
+        f"--select-class=org.apache.curator.framework.recipes.{name}" for name in arguments.only
+    ]
     output = output_of(command, ensemble)
     results = junit_results(ensemble.directory / "TEST-junit-jupiter.xml").items()
     report("Curator", {name: it for name, it in results if not name.endswith(CURATOR_RACY)}, output)
@@ -167,11 +168,19 @@ def main() -> None:
     parser.add_argument("only", nargs="*", help="modules, classes or tests of the suite")
     arguments = parser.parse_args()
     enter_network_namespace(arguments.suite)
-    with running(arguments, container_ms=100) as ensemble:
-        if arguments.suite == "patroni":
-            patroni_failover.run(ensemble)
-        else:
-            suites[arguments.suite](arguments, ensemble)
+    runs = [(arguments.only, 100)]
+    if arguments.suite == "curator":
+        # Most classes wait for the removal of containers, but elections rely on their staying.
+        names = arguments.only or CURATOR_CLASSES.split()
+        elections = [name for name in names if name.startswith("leader.")]
+        others = [name for name in names if name not in elections]
+        runs = [run for run in [(elections, 600_000), (others, 100)] if run[0]]
+    for arguments.only, container_ms in runs:
+        with running(arguments, container_ms) as ensemble:
+            if arguments.suite == "patroni":
+                patroni_failover.run(ensemble)
+            else:
+                suites[arguments.suite](arguments, ensemble)
 
 
 if __name__ == "__main__":
