@@ -164,14 +164,15 @@ fn keys_without_effect_are_named_in_one_line() {
     assert!(warning.to_string().contains("num.io.threads, num.network.threads"), "{warning}");
 }
 
-/// Administrators are warned about topic and group settings that have no effect.
+/// Administrators are warned about settings that have no effect.
 #[test]
 fn keys_without_effect_are_named_at_run_time() {
     let reported = |kind, keys: &[&str]| {
         ConfigWarning::without_effect(kind, keys.iter().copied()).map(|warning| warning.to_string())
     };
-    let topic = reported(ConfigResource::TOPIC, &["retention.ms", "local.retention.ms"]).unwrap();
-    assert!(topic.contains("in Milena: local.retention.ms;"), "{topic}");
+    let broker = reported(ConfigResource::BROKER, &["log.retention.ms", "num.io.threads"]).unwrap();
+    assert!(broker.contains("in Milena: num.io.threads;"), "{broker}");
+    assert_eq!(reported(ConfigResource::TOPIC, &["retention.ms", "local.retention.ms"]), None);
     assert!(reported(ConfigResource::GROUP, &["share.auto.offset.reset"]).is_none());
     assert_eq!(reported(ConfigResource::BROKER, &["log.retention.ms", "no.such.key"]), None);
 }

@@ -1,12 +1,28 @@
 //! Replicas that start at the end of the bucket.
 
-use milena_harness::process::broker::{batch, create_replicated, idempotent, produce, until};
+use bytes::Bytes;
+use milena_harness::process::broker::{
+    batch, batch_with, create_replicated, now_ms, produce, until,
+};
 use milena_harness::process::cluster::topic;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::record::BatchOptions;
 
 use super::fixture::{
     EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, first_segment, metric, offsets,
 };
+
+/// A batch with a current timestamp, so that its producer has not expired.
+fn idempotent(sequence: i32) -> Bytes {
+    let options = BatchOptions {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(sequence),
+        ..BatchOptions::default()
+    };
+    batch_with(options, &[now_ms()])
+}
 
 fn until_in_sync(tiered: &Tiered, count: usize) {
     until("the ISR", || topic(&mut tiered.connect(), "t").partitions[0].isr_nodes.len() == count);
@@ -42,7 +58,7 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
     let leader = tiered.elected().id;
     let (empty, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     for sequence in 0..3 {
-        tiered.write(idempotent(7, 0, sequence));
+        tiered.write(idempotent(sequence));
     }
     until("the upload", || tiered.offset(LATEST_TIERED) == 2);
     lose_log(&mut tiered, empty);
@@ -62,7 +78,7 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
         }
     }
     assert_eq!(tiered.elected().id, empty, "brokers {leader} and {other} kept leading");
-    assert_eq!(tiered.write(idempotent(7, 0, 1)), 1, "the retry was stored again");
+    assert_eq!(tiered.write(idempotent(1)), 1, "the retry was stored again");
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
 }
 
