@@ -1,6 +1,7 @@
 //! Records with a schema, when `_schemas` changes and in the produce form.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use milena_harness::milena;
@@ -98,4 +99,28 @@ fn resending_explains_a_schema_and_warns_of_a_value_that_no_longer_decodes() {
     for fields in ["value_format=hex&value=000000000156", "value=x&confirm.value=x"] {
         assert_eq!(submit(&rest, &format!("value_schema=s&{fields}")).status, 303, "{fields}");
     }
+}
+
+/// Returns whether an export ends with the last chunk of a complete response.
+fn is_exported(rest: &Rest, query: &str) -> bool {
+    let mut stream = rest.connect();
+    let host = &rest.address;
+    let request = format!("GET {RECORDS}/export?{query} HTTP/1.1\r\nHost: {host}\r\n");
+    stream.write_all(format!("{request}Connection: close\r\n\r\n").as_bytes()).unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).is_ok() && response.ends_with(b"\r\n0\r\n\r\n")
+}
+
+#[test]
+fn filters_do_not_silently_omit_records_while_the_registry_is_unavailable() {
+    // It never responds.
+    let registry = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("milena.schema.registry.url=http://{}", registry.local_addr().unwrap());
+    let rest = Rest::start_with(&[url.as_str()]);
+    rest.create("people", 1);
+    produce_value(&rest);
+    let page = rest.call("GET", &format!("{RECORDS}?where=price%3D42"), "").body;
+    assert!(page.contains("This search may miss records"), "{page}");
+    assert!(!is_exported(&rest, "where=price%3D42"), "matches may be missing");
+    assert!(is_exported(&rest, "format=jsonl"), "without filters, no record is missing");
 }

@@ -59,6 +59,11 @@ impl RecordDecoder {
         }
     }
 
+    /// Returns whether a lookup failed because the registry could not be read.
+    pub fn has_failed(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.has_failed)
+    }
+
     /// Decodes one key or value.
     pub async fn one(&mut self, call: &HttpRequestContext, encoded: Encoded<'_>) -> Decoded {
         let Some(source) = &mut self.source else { return Decoded::Plain };

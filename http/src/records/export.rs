@@ -89,15 +89,22 @@ impl Export {
         let mut records = VecDeque::from(page.records);
         records.retain(|record| record.offset < range.until);
         let (filter, format, limit) = (&self.filter, self.format, &mut self.limit);
+        let mut decode_problem: Option<String> = None;
         let take = |record: ShownRecord| {
             if filter.selects(&record) {
                 format.write(&record, &mut bytes);
                 *limit -= 1;
+            } else if decode_problem.is_none() {
+                decode_problem = filter.decode_problem(&record).map(str::to_owned);
             }
             *limit > 0
         };
         let mut decoder = context.decoder().await;
         decoder.each(context, records, take).await;
+        // The file would lack matches without saying so.
+        if let Some(problem) = decode_problem.filter(|_| decoder.has_failed()) {
+            return Err(Failure::not_ready(problem));
+        }
         Ok(Some(Chunk { bytes, _room: page.room }))
     }
 }

@@ -83,6 +83,14 @@ impl RecordFilter {
             })
     }
 
+    /// For a record that is not selected, returns why it could not be decoded if its JSON might
+    /// have matched.
+    #[must_use]
+    pub fn decode_problem<'a>(&self, record: &'a ShownRecord) -> Option<&'a str> {
+        let mut parts = record.key.iter().chain(&record.value);
+        parts.find_map(ShownData::problem).filter(|_| self.selects_headers(record))
+    }
+
     fn comparisons(&self) -> impl Iterator<Item = Comparison<'_>> {
         self.conditions.split(" and ").filter(|text| !text.trim().is_empty()).map(Comparison::parse)
     }

@@ -269,6 +269,15 @@ impl ShownData {
         Self { schema: Some(ShownSchema::Problem { problem }), ..self.clone() }
     }
 
+    /// Returns the reason why the data could not be decoded, if any.
+    #[must_use]
+    pub fn problem(&self) -> Option<&str> {
+        match &self.schema {
+            Some(ShownSchema::Problem { problem }) => Some(problem.as_str()),
+            _ => None,
+        }
+    }
+
     /// Returns whether the data is neither text nor JSON.
     #[must_use]
     pub fn is_binary(&self) -> bool {

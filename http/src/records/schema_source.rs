@@ -24,6 +24,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(3);
 pub struct SchemaSource {
     registry: Registry,
     time_left: Duration,
+    /// Whether a lookup failed because the registry could not be read.
+    pub has_failed: bool,
 }
 
 enum Registry {
@@ -76,7 +78,7 @@ impl SchemaSource {
                 Registry::Topic { schemas, request: Box::new(request), is_current: false }
             }
         };
-        Some(Self { registry, time_left: TIME_LIMIT })
+        Some(Self { registry, time_left: TIME_LIMIT, has_failed: false })
     }
 
     /// Looks up a schema. A failure becomes the reason why the record is shown as bytes.
@@ -88,6 +90,7 @@ impl SchemaSource {
             found = tokio::time::timeout(self.time_left, finding).await.unwrap_or(found);
         }
         self.time_left = self.time_left.saturating_sub(started_at.elapsed());
+        self.has_failed |= found.is_err();
         let name = match self.registry {
             Registry::Remote(_) => "schema registry",
             Registry::Topic { .. } => "topic _schemas",

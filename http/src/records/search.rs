@@ -64,6 +64,8 @@ pub struct SearchResult {
     pub is_timed_out: bool,
     /// Partitions that could not be read.
     pub failures: Vec<(i32, Failure)>,
+    /// Why a record that might have matched could not be decoded, for the first such record.
+    pub decode_problem: Option<String>,
 }
 
 /// The progress of a search in one partition.
@@ -109,6 +111,7 @@ struct Search<'a> {
     deadline: Instant,
     /// Leaders that did not respond in time, and are not queried again.
     silent: BTreeSet<NodeId>,
+    decode_problem: Option<String>,
     read: usize,
 }
 
@@ -149,6 +152,7 @@ impl HttpRequestContext {
             direction,
             deadline: Instant::now() + TIME_LIMIT,
             silent: BTreeSet::new(),
+            decode_problem: None,
             read: 0,
         };
         while result.records.len() < limit
@@ -169,6 +173,7 @@ impl HttpRequestContext {
             queue.push((scan.rank(direction), index));
         }
         result.read = search.read;
+        result.decode_problem = search.decode_problem.take();
         result.remaining = scans.iter().map(|scan| scan.remaining(direction)).collect();
         Ok(result)
     }
@@ -222,11 +227,14 @@ impl Search<'_> {
             records.reverse();
         }
         let (filter, deadline, read) = (self.filter, self.deadline, &mut self.read);
+        let decode_problem = &mut self.decode_problem;
         let take = |record: ShownRecord| {
             *read += 1;
             scan.reached = Some(record.time());
             if filter.selects(&record) {
                 scan.matches.push_back(RecordPreview::of(&record));
+            } else if decode_problem.is_none() {
+                *decode_problem = filter.decode_problem(&record).map(str::to_owned);
             }
             scan.matches.len() < scan.capacity && Instant::now() < deadline
         };

@@ -14,7 +14,7 @@ use crate::console::fields::NameInPath;
 use crate::console::topics::header::{TopicTab, topic_page, topic_path};
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
-    ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, link_button,
+    ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, escape, link_button,
 };
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
@@ -100,6 +100,11 @@ pub async fn show(
     let content = html! {
         (search_form::render(&topic, &input))
         div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
+        @if let Some(problem) = &found.decode_problem {
+            (alert(Tone::Warning, "This search may miss records", &html! {
+                p { "A record could not be decoded for the filters. " (escape(problem)) }
+            }))
+        }
         @if let Some(partition) = selection.partition.filter(|_| selection.is_key_partition) {
             p.quiet {
                 "Searched only partition " (partition.0) ", where Java clients put this key. "
