@@ -47,6 +47,10 @@ fn units_of(name: &str) -> Option<Units> {
 
 fn parse(text: &str, units: Units) -> Option<i64> {
     let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic())?);
+    // `M` often means months, and reading it as minutes would delete records early.
+    if unit == "M" {
+        return None;
+    }
     let is_unit = |name: &&str| name.eq_ignore_ascii_case(unit);
     let (_, factor) = units.iter().find(|(names, _)| names.iter().any(is_unit))?;
     let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
@@ -140,7 +144,7 @@ mod tests {
 
     #[test]
     fn wrong_units_and_overflows_are_rejected() {
-        for value in ["7GB", "d", "-7d", "7 years", "99999999999999999d", "1.2.3d"] {
+        for value in ["7GB", "6M", "d", "-7d", "7 years", "99999999999999999d", "1.2.3d"] {
             assert!(remove_unit("retention.ms", value).is_err(), "{value}");
         }
     }
