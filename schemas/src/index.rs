@@ -75,8 +75,9 @@ struct SchemaRecord {
     /// A hash, in base64, if the registry has stored it.
     md5: Option<String>,
     references: Option<Vec<SchemaReference>>,
+    #[serde(default, deserialize_with = "guid::if_readable")]
     metadata: Option<guid::Metadata>,
-    #[serde(rename = "ruleSet")]
+    #[serde(rename = "ruleSet", default, deserialize_with = "guid::if_readable")]
     rules: Option<guid::RuleSet>,
     schema: String,
     #[serde(default)]
@@ -193,9 +194,20 @@ mod guid {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD as BASE64;
     use md5::Context;
-    use serde::Deserialize;
+    use serde::de::DeserializeOwned;
+    use serde::{Deserialize, Deserializer};
+    use serde_json::value::RawValue;
 
     use super::SchemaRecord;
+
+    /// Reads a part that only the GUID depends on. In an unexpected form it is omitted, so that the
+    /// schema is still found by its id.
+    pub fn if_readable<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+        input: D,
+    ) -> Result<Option<T>, D::Error> {
+        let json = <&RawValue>::deserialize(input)?;
+        Ok(serde_json::from_str(json.get()).ok())
+    }
 
     #[derive(Debug, Deserialize)]
     #[serde(default)]

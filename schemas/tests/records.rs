@@ -227,6 +227,16 @@ async fn a_cached_schema_follows_changes_of_its_id_and_its_references() {
 }
 
 #[tokio::test]
+async fn unexpected_metadata_does_not_hide_a_schema() {
+    let mut value = stored(1, "age", None);
+    value["metadata"] = json!({"tags": null, "properties": {"owner": "billing"}});
+    value["ruleSet"] = json!({"migrationRules": null});
+    let mut log = Log(vec![(register("t-value", 1, "age", None).0, Some(json(&value)))]);
+    let decoded = decode(&TopicRegistry::default(), &mut log, VALUE).await;
+    assert_eq!(decoded, r#"t-value 1 Avro {"age":42}"#);
+}
+
+#[tokio::test]
 async fn ids_and_references_belong_to_a_context() {
     let mut log = Log(vec![
         register("inner", 1, "wrong", None),
