@@ -11,6 +11,7 @@ use milena_client::admin::{Admin, OffsetSpec};
 use milena_client::client::Client;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Reset, Start};
 use milena_client::schema_registry::RegistryClient;
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_schemas::lookup::{Lookup, SchemaQuery};
 use milena_schemas::remote::{RegistryApi, RemoteRegistry};
@@ -81,7 +82,16 @@ impl SchemaSource {
             }
         }
         let admin = Admin::new(self.client.clone());
-        let schemas = self.topic.registry(admin.describe_topic(TOPIC).await?.id.0);
+        let topic = match admin.describe_topic(TOPIC).await {
+            Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+                return Err(CliError::Cannot(format!(
+                    "--decode needs schemas, but the topic {TOPIC} does not exist; to use an \
+                     external registry, set {PREFIX}url in the file of --command-config"
+                )));
+            }
+            described => described?,
+        };
+        let schemas = self.topic.registry(topic.id.0);
         let offset = async |spec| {
             let found = admin.list_offsets(TOPIC, spec, Isolation::ReadUncommitted).await;
             found.map(|found| found.first().map_or(0, |found| found.offset.0))

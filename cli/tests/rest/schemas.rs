@@ -124,3 +124,14 @@ fn filters_do_not_silently_omit_records_while_the_registry_is_unavailable() {
     assert!(!is_exported(&rest, "where=price%3D42"), "matches may be missing");
     assert!(is_exported(&rest, "format=jsonl"), "without filters, no record is missing");
 }
+
+#[test]
+fn a_command_without_schemas_names_the_property_of_a_registry() {
+    let rest = Rest::start();
+    rest.create("people", 1);
+    produce_value(&rest);
+    let mut command = Command::new(milena());
+    command.args(["topic", "consume", "people", "--exit", "--decode", "-b", &rest.process.address]);
+    let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(error.contains("schema.registry.url"), "{error}");
+}
