@@ -221,8 +221,11 @@ async fn a_removed_member_is_notified_and_rejoins() {
         };
         let response = coordinator.ask(&request).await.unwrap();
         assert_eq!(response.members[0].error_code, ErrorCode::NONE, "{name}");
-        let error = reader.consumer.commit_offsets([any_offset()].into()).await.unwrap_err();
-        assert!(!error.is_retriable(), "{name}: {error}");
+        match reader.consumer.commit_offsets([any_offset()].into()).await {
+            Err(error) => assert!(!error.is_retriable(), "{name}: {error}"),
+            // Its heartbeats run in the background, and may have rejoined already.
+            Ok(()) => assert_ne!(reader.consumer.metadata(), before, "{name}"),
+        }
         until(&mut [&mut reader], name, |all| all[0].news.contains(&"lost")).await;
         until(&mut [&mut reader], name, |all| all[0].share() == 4).await;
         reader.consumer.commit().await.unwrap();
