@@ -56,7 +56,10 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
     // The leader keeps everything on its disk, so the replica could copy it.
     tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
     let leader = tiered.elected().id;
-    let (empty, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    // Elections prefer earlier replicas, so the last one would never lead.
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let mut followers = replicas.iter().map(|id| id.0).filter(|id| *id != leader);
+    let (empty, other) = (followers.next().unwrap(), followers.next().unwrap());
     for sequence in 0..3 {
         tiered.write(idempotent(sequence));
     }
