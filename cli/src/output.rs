@@ -27,7 +27,7 @@ pub enum CliError {
     Usage(String),
     /// The command is not possible in the current state. Says why and what to do.
     Cannot(String),
-    /// Another client was first: a condition of the command no longer holds, and nothing changed.
+    /// Another client was first: a condition of the command does not hold, and nothing changed.
     Conflict(String),
     /// Part of the command failed. The errors have already been printed.
     PartialFailure,

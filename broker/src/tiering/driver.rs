@@ -16,7 +16,7 @@ use crate::system::tasks;
 /// The pause after a failed step. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// How often blocks that nobody reads are dropped from the cache.
+/// How often unused blocks are dropped from the cache.
 const CACHE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Starts and wakes the tasks of partitions as their roles and settings change, until the runtime

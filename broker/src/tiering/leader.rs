@@ -180,7 +180,7 @@ impl TierLeader {
         Ok(pause)
     }
 
-    /// Deletes the objects of a partition that is no longer tiered.
+    /// Deletes the objects of a partition whose tiering is turned off.
     async fn clear(&mut self, tiering: &Tiering, log: &RemoteLog) -> Result<(), TieringError> {
         (self.is_reconciled, self.compactor) = (false, Compactor::default());
         let Ok(bucket) = tiering.bucket() else { return Ok(()) };

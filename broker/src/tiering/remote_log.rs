@@ -113,7 +113,7 @@ impl RemoteLog {
         Ok(self.manifest().unwrap_or_default())
     }
 
-    /// Deletes the objects that commits have removed, once readers no longer look for them.
+    /// Deletes the objects that commits have removed, once readers have the new manifest.
     pub(super) async fn delete_removed(&self, writer: &mut TierWriter) -> Result<(), TieringError> {
         self.publish(writer.manifest());
         let deleted = writer.delete_removed().await;

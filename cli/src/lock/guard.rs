@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::processes::Processes;
 
-/// Timers stand still while the machine is suspended, so the clock is read this often.
+/// Timers stop while the machine is suspended, so the clock is read this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The running guard process. It is killed on drop.

@@ -10,7 +10,7 @@ use tokio::signal::unix::{self, SignalKind};
 const FORWARDED: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
-/// Receives the forwarded signals, which no longer end this process.
+/// Receives the forwarded signals, so that they do not end this process.
 pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {

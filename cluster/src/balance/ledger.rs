@@ -66,7 +66,7 @@ impl StartedMove {
         Self { target: sorted_ids(target.iter().copied()), started_at: now.0 }
     }
 
-    /// Whether the partition has or is getting these replicas: nobody has cancelled or replaced it.
+    /// Whether the partition has or is getting these replicas: it was not cancelled or replaced.
     #[must_use]
     pub fn stands(&self, partition: &PartitionImage) -> bool {
         self.target == sorted_ids(partition.target_replicas())

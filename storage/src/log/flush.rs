@@ -96,7 +96,7 @@ impl LogState {
             base_offset: active.base_offset,
             position: from,
         };
-        // Once a segment is sealed, the journal is told to forget it only once.
+        // A sealed segment's entries are retired only once, so none may follow.
         let is_valid = || map.is_intact() && !active.sealed.load(Ordering::Acquire);
         // Retiring an entry syncs only the file, which lacks what the write buffer still has from
         // before `flush.messages` was set.

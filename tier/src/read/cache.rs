@@ -19,7 +19,7 @@ use crate::format::object::ObjectIndex;
 
 /// How long a loaded part is kept for its reader, even if others wait for memory.
 const UNREAD_GRACE: Duration = Duration::from_secs(2);
-/// A part that nobody has used for this long is dropped.
+/// A part that is unused for this long is dropped.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 /// How long a failure is repeated to readers, so that they do not flood a failing store.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
@@ -98,7 +98,7 @@ impl Cache {
         self.entries.lock().contains_key(&key)
     }
 
-    /// Returns where the part will appear, and the duty to load it if nobody has that yet.
+    /// Returns where the part will appear, and the duty to load it if no load has started.
     pub(super) fn find(
         &self,
         key: PartKey,

@@ -72,7 +72,7 @@ impl TierReader {
         self.cache.used_bytes()
     }
 
-    /// Frees what nobody has read for half a minute. Call it periodically.
+    /// Frees what was not read for half a minute. Call it periodically.
     pub fn drop_idle(&self) {
         self.cache.drop_idle();
     }

@@ -25,7 +25,7 @@ use crate::simulation::Report;
 pub const GIB: u64 = 1 << 30;
 const DISK_LIMIT: f64 = 0.8;
 
-/// A fault in what the balancer is told, which has the effect of a missing rule.
+/// A fault in the balancer's input, which has the effect of a missing rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlantedBug {
     IgnoresRacks,

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-/// Hints for readers that must not block. A stale answer costs time, never correctness.
+/// Hints for readers that must not block. A stale hint costs time, never correctness.
 #[derive(Debug, Default)]
 pub(crate) struct Residency {
     attached: AtomicUsize,
