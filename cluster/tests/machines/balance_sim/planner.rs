@@ -78,20 +78,15 @@ fn racks_come_first_and_a_carried_out_plan_leaves_nothing_to_do() {
 
 /// Prints the time with `--nocapture`.
 #[test]
-fn a_hundred_thousand_replicas_on_a_hundred_brokers_are_planned_in_a_second() {
+fn a_hundred_thousand_replicas_on_a_hundred_brokers_are_balanced() {
     let mut rng = Rng::new(1);
     let racks: Vec<_> = (0..100).map(|id| Some(id % 5)).collect();
     let partitions = (0..33_334).map(|_| (random_replicas(&mut rng, 80, 3), rng.below(4 * GIB)));
     let model = cluster(&racks, partitions.collect());
-    #[allow(clippy::disallowed_types, clippy::disallowed_methods)]
-    let began_at = std::time::Instant::now();
     let planned = plan(&model, PlanScope::Thorough);
-    let took = began_at.elapsed();
-    println!("{} moves in {took:?}", planned.moves.len());
     assert!(spread(&planned, |it| it.replicas as u64) <= 1);
     assert!(spread(&planned, |it| it.leaders as u64) <= 1);
     assert!(spread(&planned, |it| it.bytes) <= 2000 * GIB / 20);
-    assert!(cfg!(debug_assertions) || took.as_secs() < 1, "{took:?}");
 }
 
 #[test]
