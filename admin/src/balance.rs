@@ -243,6 +243,9 @@ fn describe_hold(hold: &BalanceHold) -> String {
             let wait = format_seconds(wait.as_secs() + 1);
             format!("{wait}, in case more brokers join or restart")
         }
+        BalanceHold::Unmeasured(ids) => {
+            format!("brokers that do not report their disk usage: {}", join_ids(ids))
+        }
         BalanceHold::OtherReassignments(count) => {
             format!("{} that it has not started", counted(*count, "reassignment"))
         }

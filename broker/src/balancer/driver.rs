@@ -70,9 +70,11 @@ async fn run_round(broker: &Broker, watch: &mut BalanceWatch) -> Duration {
         return match hold {
             _ if step.orders.has_work() => WAITING_PAUSE,
             Some(BalanceHold::Settling(wait)) => wait.min(IDLE_PAUSE),
-            Some(BalanceHold::BrokersAway(_) | BalanceHold::OtherReassignments(_)) => {
-                2 * WAITING_PAUSE
-            }
+            Some(
+                BalanceHold::BrokersAway(_)
+                | BalanceHold::Unmeasured(_)
+                | BalanceHold::OtherReassignments(_),
+            ) => 2 * WAITING_PAUSE,
             _ => IDLE_PAUSE,
         };
     }

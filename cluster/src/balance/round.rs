@@ -38,6 +38,8 @@ pub enum BalanceHold {
     BrokersAway(Vec<NodeId>),
     /// A broker has restarted or joined, and another may follow within this time.
     Settling(Duration),
+    /// These running brokers have not reported their disks and replicas.
+    Unmeasured(Vec<NodeId>),
     /// This many reassignments of an operator or another tool are in progress.
     OtherReassignments(usize),
 }
@@ -188,6 +190,12 @@ fn hold(
     let wait = after_restart.max(JOIN_DELAY.saturating_sub(watch.since_join(now)));
     if !wait.is_zero() && run != Some(BalanceRun::Requested) {
         return Some(BalanceHold::Settling(wait));
+    }
+    // Without its report, a broker's disk would count as unlimited, and all disks as equal.
+    let open = model.brokers.iter().filter(|it| it.role == BrokerRole::Open).map(|it| it.id);
+    let unmeasured: Vec<NodeId> = open.filter(|id| !input.loads.contains_key(id)).collect();
+    if !unmeasured.is_empty() {
+        return Some(BalanceHold::Unmeasured(unmeasured));
     }
     let others = survey.moving.iter().filter(|it| !it.is_own).count();
     (others > 0).then_some(BalanceHold::OtherReassignments(others))

@@ -27,7 +27,13 @@ pub(super) fn even_out(layout: &mut Layout<'_>, tolerance: Tolerance) -> bool {
             let Some(from) = brokers.iter().copied().rfind(|it| !is_stuck[*it]) else { break };
             let fewer = layout.replica_count(from).saturating_sub(gap);
             let targets = brokers.partition_point(|it| layout.replica_count(*it) < fewer);
-            is_stuck[from] = brokers[..targets].iter().all(|to| {
+            let mut targets = brokers[..targets].to_vec();
+            // Few partitions may change racks, so that choice is poor and unbalances the racks.
+            targets.sort_by_key(|to| {
+                let has_room = (layout.replica_count(*to) + 1) as f64 <= means.count;
+                !(has_room && layout.is_same_rack(from, *to))
+            });
+            is_stuck[from] = targets.iter().all(|to| {
                 let has_failed = &mut has_failed[from][*to];
                 *has_failed = *has_failed || !means.give(layout, (from, *to));
                 *has_failed

@@ -141,6 +141,10 @@ impl<'a> Layout<'a> {
         !self.original[partition].contains(&broker)
     }
 
+    pub(super) fn is_same_rack(&self, one: usize, other: usize) -> bool {
+        self.brokers[one].rack == self.brokers[other].rack
+    }
+
     /// The replicas of a partition in the rack of `broker`, without the one on `except`.
     pub(super) fn in_rack(&self, partition: usize, broker: usize, except: usize) -> usize {
         let rack = self.brokers[broker].rack;

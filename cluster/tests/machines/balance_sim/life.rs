@@ -75,9 +75,7 @@ fn grow(world: &mut World) {
         brokers.iter().map(|id| world.bytes_on(*id)).sum::<u64>() as f64 / brokers.len() as f64;
     let deviations = brokers.iter().map(|id| (world.bytes_on(*id) as f64 / mean - 1.0).abs());
     let deviation = deviations.fold(0.0, f64::max);
-    // Between racks, only the few partitions with two replicas can even out the disks.
-    let tolerance = if world.has_racks { 0.08 } else { 0.05 };
-    assert!(deviation <= tolerance, "disk usage is {deviation:.3} from the mean");
+    assert!(deviation <= 0.05, "disk usage is {deviation:.3} from the mean");
     let copied = moves.iter().map(BalanceMove::copied_bytes).sum::<u64>() as f64;
     let ratio = copied / (mean * new.len() as f64);
     assert!(ratio <= 1.1, "{ratio:.3} times the necessary bytes were copied");

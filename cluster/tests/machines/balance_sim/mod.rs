@@ -7,6 +7,8 @@ mod life;
 mod planner;
 mod world;
 
+use std::time::Duration;
+
 use crate::simulation::{self, Outcome, quietly};
 use world::{PlantedBug, World};
 
@@ -42,6 +44,19 @@ fn new_topics_start_on_the_emptiest_broker() {
     (0..20).for_each(|number| world.create_topic(&format!("topic-{number}"), 1, 1));
     let count = |id| world.each_partition().filter(|(_, it)| it.replicas == [id]).count();
     assert_eq!(brokers.map(count), [4; 5]);
+}
+
+#[test]
+fn nothing_moves_to_a_broker_whose_free_space_is_unknown() {
+    let mut world = World::new(0, None, false);
+    world.join(1 << 40);
+    world.create_topic("orders", 10, 1);
+    world.mute_broker = Some(world.join(1 << 40));
+    world.tick(Duration::from_secs(10));
+    assert_eq!(world.take_moves(), []);
+    world.mute_broker = None;
+    world.tick(Duration::from_secs(10));
+    assert_ne!(world.take_moves(), []);
 }
 
 #[test]

@@ -64,6 +64,8 @@ pub struct World {
     partitions: BTreeMap<PartitionKey, (u64, u64)>,
     /// How far reported sizes and rates deviate from their means, in percent.
     pub noise: u64,
+    /// A running broker whose load reports do not arrive.
+    pub mute_broker: Option<NodeId>,
     /// The moves since the last call of `take_moves`.
     moves: Vec<BalanceMove>,
 }
@@ -90,6 +92,7 @@ impl World {
             disks: BTreeMap::new(),
             partitions: BTreeMap::new(),
             noise: 0,
+            mute_broker: None,
             moves: Vec::new(),
         };
         let level =
@@ -218,6 +221,7 @@ impl World {
         if self.bug == Some(PlantedBug::IgnoresFreeSpace) {
             loads.values_mut().for_each(|load| load.total_bytes = 0);
         }
+        loads.retain(|id, _| Some(*id) != self.mute_broker);
         loads
     }
 
