@@ -10,6 +10,7 @@ mod compare;
 mod consume;
 mod latency;
 mod meter;
+mod plan;
 mod prepared;
 mod produce;
 mod report;
@@ -37,6 +38,9 @@ pub enum BenchCommand {
     /// Run the same workloads against several brokers in turn and compare the results.
     #[command(after_help = "Example:\n  milena bench compare localhost:9092 localhost:19092")]
     Compare(compare::Compare),
+    /// Measure how long the balancer takes to plan for a generated cluster; needs no broker.
+    #[command(after_help = "Example:\n  milena bench plan --brokers 100 --replicas 100000")]
+    Plan(plan::Plan),
 }
 
 /// Runs a benchmark.
@@ -51,6 +55,7 @@ pub fn run(command: BenchCommand, out: &mut impl Write) -> Result<(), CliError> 
         BenchCommand::Consume(arguments) => runtime.block_on(consume::run(arguments))?,
         BenchCommand::Latency(arguments) => runtime.block_on(latency::run(arguments))?,
         BenchCommand::Compare(arguments) => return compare::run(arguments, out),
+        BenchCommand::Plan(arguments) => return plan::run(arguments, out),
     };
     if json { report.write_json(out) } else { report.write(out) }
 }
