@@ -19,6 +19,7 @@ use super::observations::NodeObservations;
 use super::partition::PartitionState;
 use super::quorum::lagging_voters;
 use super::report::{BrokerReport, ObservationsQuery};
+use super::stop_check::{StopCheck, StopVerdict};
 use super::survey::{BrokerResponse, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
 use crate::status;
 
@@ -100,6 +101,43 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
         active_brokers: survey.unfenced,
         active_voters: quorum.map_or(0, |quorum| voters - lagging_voters(&quorum).len()),
     })
+}
+
+/// Checks whether a node can stop now. Returns `None` if the cluster has no such node.
+///
+/// # Errors
+/// As [`check_cluster`].
+pub async fn check_stop(admin: &Admin, node: NodeId) -> Result<Option<StopVerdict>, ClientError> {
+    let min_in_sync = min_in_sync_replicas(admin, &admin.list_topics().await?).await?;
+    let brokers = admin.describe_cluster().await?.brokers;
+    let separate = Admin::new(admin.client().apart());
+    let survey = survey_brokers(&brokers, RESPONSE_TIMEOUT, |node| query_broker(&separate, node));
+    let (survey, controller) = tokio::join!(survey, query_controller(admin));
+    let (quorum, reassignments) = controller?;
+    let adding: BTreeMap<_, _> = reassignments
+        .iter()
+        .map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice()))
+        .collect();
+    let mut check = StopCheck::new(node, &survey);
+    // The survey may have taken seconds, so the ISRs are read again.
+    let topics = Admin::new(admin.client().apart()).list_topics().await?;
+    for topic in &topics {
+        let name = &*topic.name;
+        for partition in &topic.partitions {
+            let adding = adding.get(&(name, partition.index)).copied();
+            let partition = PartitionState {
+                index: partition.index,
+                leader: partition.leader,
+                replicas: &partition.replicas,
+                in_sync: &partition.isr,
+                adding: adding.unwrap_or_default(),
+                is_reassigning: adding.is_some(),
+            };
+            check.check_partition(Some(name), min_in_sync.get(name).copied(), &partition);
+        }
+    }
+    check.check_hidden_partitions();
+    Ok(check.verdict(brokers.iter().any(|broker| broker.node_id == node), quorum.as_ref()))
 }
 
 /// Returns the observations of the brokers that respond. Apache Kafka reports none.

@@ -24,6 +24,7 @@ mod quorum;
 mod replica_losses;
 mod report;
 mod root_causes;
+mod stop_check;
 mod survey;
 mod tier_check;
 mod unavailable;
@@ -33,7 +34,7 @@ pub use check::ClusterHealthCheck;
 pub use damage::DamageReport;
 pub use diagnosis::Diagnosis;
 pub use finding::Finding;
-pub use gather::{ClusterHealth, check_cluster, observations};
+pub use gather::{ClusterHealth, check_cluster, check_stop, observations};
 pub use hidden_partition::HiddenPartition;
 pub use node_check::{ObservedName, full_disks};
 pub use observations::{HeldLetters, NodeObservations, SlowFollower};
@@ -44,5 +45,6 @@ pub use replica_losses::ReplicaLosses;
 pub use report::{
     BrokerReport, DirectoryReport, ObservationsQuery, RepairCounts, long_transactions_request,
 };
+pub use stop_check::{StopCheck, StopVerdict};
 pub use survey::{BrokerResponse, BrokerSurvey, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};
 pub use unavailable::{UnavailableBroker, UnavailableBrokers};

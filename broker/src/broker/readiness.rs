@@ -21,6 +21,7 @@ pub struct Readiness {
     /// When another broker last connected to this one's advertised address.
     reached_at: watch::Sender<Option<Instant>>,
     is_cut_off: AtomicBool,
+    has_caught_up: AtomicBool,
 }
 
 impl Default for Readiness {
@@ -29,6 +30,7 @@ impl Default for Readiness {
             serves_clients: watch::Sender::new(false),
             reached_at: watch::Sender::new(None),
             is_cut_off: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
         }
     }
 }
@@ -61,6 +63,17 @@ impl Readiness {
         let is_recent = |at: &Option<Instant>| at.is_some_and(|at| at.elapsed() < CHECK_VALIDITY);
         let mut reached_at = self.reached_at.subscribe();
         timeout(CHECK_WAIT, reached_at.wait_for(is_recent)).await.is_ok()
+    }
+
+    /// Records that the node is in the ISRs of all its partitions.
+    pub fn mark_caught_up(&self) {
+        self.has_caught_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node has been seen in all its ISRs since its start.
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Relaxed)
     }
 
     /// Records whether the node has been without a leader of the metadata quorum for too long.

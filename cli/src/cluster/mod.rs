@@ -5,6 +5,7 @@ mod balance;
 mod balancer_client;
 mod ca;
 mod ca_client;
+mod can_stop;
 mod configs;
 mod disks;
 pub(super) mod drain;
@@ -38,6 +39,14 @@ Examples:
   milena cluster health
   until milena cluster health --brokers 3 --voters 3; do sleep 1; done")]
     Health(health::Health),
+    /// Check that partitions and the metadata quorum can do without a node; fails if not.
+    #[command(after_help = "\
+Examples:
+  milena cluster can-stop 3
+  until milena cluster can-stop 3; do sleep 1; done
+
+Exit codes: 0 it can stop, 1 not now or unknown, 2 there is no such node.")]
+    CanStop(can_stop::CanStop),
     /// Show how many partitions each broker leads; elect leaders or move leadership.
     #[command(after_help = "Example:\n  milena cluster leaders")]
     Leaders(leaders::Leaders),
@@ -92,6 +101,7 @@ pub fn run(command: ClusterCommand, out: &mut impl Write) -> Result<(), CliError
     match command {
         ClusterCommand::Info(arguments) => info::run(&arguments, out),
         ClusterCommand::Health(arguments) => health::run(&arguments, out),
+        ClusterCommand::CanStop(arguments) => can_stop::run(&arguments, out),
         ClusterCommand::Leaders(arguments) => leaders::run(&arguments, out),
         ClusterCommand::Disks(arguments) => disks::run(&arguments, out),
         ClusterCommand::Config(arguments) => configs::run(&arguments, out),

@@ -20,5 +20,6 @@ mod openapi;
 mod operations;
 mod records;
 mod resources;
+mod restarts;
 mod schemas;
 mod telemetry;

@@ -240,6 +240,7 @@ fn every_route_checks_the_permissions_of_the_user() {
         ("GET", "/topics/orders/configs", "", "DESCRIBE_CONFIGS on topic orders"),
         ("GET", "/broker-configs", "", "DESCRIBE_CONFIGS on the cluster"),
         ("GET", "/health", "", "DESCRIBE on the cluster"),
+        ("GET", "/brokers/1/can-stop", "", "DESCRIBE on the cluster"),
         ("GET", "/history", "", "DESCRIBE on the cluster"),
         ("GET", "/brokers/1/history", "", "DESCRIBE on the cluster"),
         ("GET", "/storage", "", "DESCRIBE on the cluster"),
@@ -349,6 +350,7 @@ fn unauthenticated_clients_learn_only_whether_the_node_is_ready() {
     assert_eq!(rest.get("/healthz"), (200, json!({ "status": "alive" })));
     until("it is ready", || rest.get("/readyz").0 == 200);
     assert_eq!(rest.get("/readyz").1, json!({ "status": "ready", "findings": [] }));
+    assert_eq!(rest.get("/readyz/in-sync").0, 200);
     for path in ["/metrics", "/openapi.json", "/v3/clusters", "/kafka/v3/clusters", "/none"] {
         assert_eq!(rest.get(path).0, 401, "{path}");
     }

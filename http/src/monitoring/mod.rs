@@ -4,6 +4,7 @@ pub mod cluster_health;
 pub mod probes;
 pub mod reassignment_jobs;
 pub mod reassignment_progress;
+pub mod stop_check;
 pub mod storage;
 pub mod time_series;
 pub mod topic_throughput;

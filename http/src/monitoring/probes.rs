@@ -5,6 +5,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use milena_cluster::reachability;
+use milena_protocol::ids::NodeId;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
@@ -13,6 +14,7 @@ use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
 use crate::monitoring::visible_metrics;
+use milena_admin::format::counts::counted;
 use milena_admin::health::{Finding, OfflineStorage, full_disks};
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
 use milena_broker::monitoring::{ExpositionFormat, Metrics, NodeState, directories, node_state};
@@ -73,6 +75,36 @@ impl HttpRequestContext {
         Ok(full_disks(broker.node_id, &directories(broker)).into_iter().collect())
     }
 
+    /// Checks that the node has been in all its ISRs at some time since its start. Later lag does
+    /// not count, or one overloaded leader would make all its followers unready.
+    ///
+    /// # Errors
+    /// How many partitions it still has to catch up on.
+    fn check_caught_up(&self) -> Result<(), String> {
+        let (readiness, node) = (&self.broker.readiness, self.broker.node_id);
+        if readiness.has_caught_up() {
+            return Ok(());
+        }
+        let image = self.broker.metadata.image_owned();
+        let partitions = image.topics().flat_map(|topic| topic.partitions());
+        // A partition without a leader may be waiting for a node that starts after this one.
+        let lagging = partitions.filter(|(_, partition)| {
+            partition.leader != NodeId::NONE
+                && partition.replicas.contains(&node)
+                && !partition.adding_replicas.contains(&node)
+                && !partition.isr.contains(&node)
+        });
+        match lagging.count() {
+            0 => {
+                readiness.mark_caught_up();
+                Ok(())
+            }
+            count => {
+                Err(format!("this broker is still catching up on {}", counted(count, "partition")))
+            }
+        }
+    }
+
     fn offline_storage(&self) -> OfflineStorage {
         self.broker.replicas.storage_failures().into_iter().collect()
     }
@@ -93,8 +125,26 @@ pub async fn healthz() -> Json<Health> {
 #[utoipa::path(get, path = "/readyz", operation_id = "readyz", tag = "Node",
     responses((status = 200, description = "Ready.", body = Ready), Failure))]
 pub async fn readyz(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
+    respond(&call, call.readiness().await)
+}
+
+/// Checks whether the node is ready and has caught up.
+///
+/// As `/readyz`, but a broker must also have been in the ISRs of all its partitions once since its
+/// start. Partitions without a leader and replicas that a reassignment adds do not count.
+#[utoipa::path(get, path = "/readyz/in-sync", operation_id = "readyzInSync", tag = "Node",
+    responses((status = 200, description = "Ready.", body = Ready), Failure))]
+pub async fn in_sync(call: HttpRequestContext) -> Result<Json<Ready>, Failure> {
+    let readiness = call.readiness().await;
+    respond(&call, readiness.and_then(|findings| call.check_caught_up().map(|()| findings)))
+}
+
+fn respond(
+    call: &HttpRequestContext,
+    readiness: Result<Vec<Finding>, String>,
+) -> Result<Json<Ready>, Failure> {
     let status = "ready";
-    match (call.readiness().await, call.may_see_state()) {
+    match (readiness, call.may_see_state()) {
         (Ok(findings), true) => Ok(Json(Ready { status, findings })),
         (Ok(_), false) => Ok(Json(Ready { status, findings: Vec::new() })),
         (Err(reason), true) => Err(Failure::not_ready(reason)),

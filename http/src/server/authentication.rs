@@ -31,7 +31,7 @@ use milena_broker::api::Broker;
 /// healthy node after a password change.
 const LIVENESS: &str = "/healthz";
 /// Also served without authentication, but then without details.
-const READINESS: [&str; 2] = ["/readyz", "/v1/status/ready"];
+const READINESS: [&str; 3] = ["/readyz", "/readyz/in-sync", "/v1/status/ready"];
 
 /// The authentication schemes offered in the `WWW-Authenticate` header.
 const BY_PASSWORD: &str = r#"Basic realm="Milena", charset="UTF-8""#;

@@ -16,7 +16,7 @@ use crate::context::known_nodes::KnownNodes;
 use crate::context::schema_cache::SchemaCache;
 use crate::context::{request_context, request_limits};
 use crate::monitoring::reassignment_jobs::Migrations;
-use crate::monitoring::{cluster_health, probes};
+use crate::monitoring::{cluster_health, probes, stop_check};
 use crate::records::{batch, page, stream, watch};
 use crate::rest::configs::{all_brokers, broker, group as group_configs, topic};
 use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, share};
@@ -118,6 +118,7 @@ fn all() -> OpenApiRouter<Arc<Broker>> {
         .routes(utoipa_axum::routes!(document))
         .routes(routes!(probes::healthz))
         .routes(routes!(probes::readyz))
+        .routes(routes!(probes::in_sync))
         .routes(routes!(probes::status_ready))
         .routes(routes!(probes::metrics))
         .routes(routes!(probes::public_metrics))
@@ -129,6 +130,7 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(clusters::list))
         .routes(routes!(clusters::one))
         .routes(routes!(cluster_health::health))
+        .routes(routes!(stop_check::can_stop))
         .routes(routes!(monitoring::cluster_history))
         .routes(routes!(monitoring::broker_history))
         .routes(routes!(monitoring::topic_history))
