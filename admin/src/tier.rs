@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::{StatusKind, StatusQuery};
 
-/// Requests a broker's [`TierReport`]. A broker without a store has none.
+/// Requests a broker's [`TierReport`]. It has none if neither it nor the cluster has a bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct TierQuery;
 
@@ -72,6 +72,8 @@ pub struct TierProblems {
     pub uploads: BTreeMap<String, String>,
     /// The damaged or missing object that a read has last found, by partition.
     pub damage: BTreeMap<String, String>,
+    /// The topics that have `remote.storage.enable=true` although the cluster has no bucket.
+    pub untiered_topics: BTreeSet<String>,
 }
 
 impl TierProblems {
@@ -106,5 +108,6 @@ impl TierReport {
         self.problems.backup.extend(other.problems.backup);
         self.problems.uploads.extend(other.problems.uploads);
         self.problems.damage.extend(other.problems.damage);
+        self.problems.untiered_topics.extend(other.problems.untiered_topics);
     }
 }

@@ -76,6 +76,15 @@ pub(super) const FAILING_BACKUP: FindingKind = FindingKind {
     command: Some("milena tier status"),
 };
 
+pub(super) const UNTIERED_TOPICS: FindingKind = FindingKind {
+    id: "topics that lack a bucket",
+    one: "1 topic has remote.storage.enable=true, but is not tiered",
+    many: "topics have remote.storage.enable=true, but are not tiered",
+    advice: "Nothing is uploaded, and local.retention.* has no effect. Set milena.tier.url on all \
+             nodes and raise milena.version to 3, or remove the setting.",
+    command: None,
+};
+
 pub(super) const OFFLINE_DIRECTORIES: FindingKind = FindingKind {
     id: "offline data directories",
     one: "1 data directory is offline",

@@ -169,7 +169,7 @@ impl NodeCheck {
     pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
-        let (damaged_objects, [failing_uploads, failing_backup]) = self.tier.findings();
+        let (damaged_objects, [failing_uploads, failing_backup, untiered_topics]) = self.tier.findings();
         failures.push(damaged_objects);
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
@@ -183,6 +183,7 @@ impl NodeCheck {
                 Finding::new(&STALLED_NODES, self.stalled),
                 failing_uploads,
                 failing_backup,
+                untiered_topics,
                 Finding::new(&CLOCK_SKEW, skewed_clocks(self.clocks)),
                 Finding::new(&SLOW_FOLLOWERS, slow.collect()),
                 Finding::new(&CA_WARNINGS, self.ca_warnings.into_iter().collect()),

@@ -1,10 +1,10 @@
 //! The health rules for tiered storage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::ids::NodeId;
 
-use super::catalog::{DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS};
+use super::catalog::{DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS, UNTIERED_TOPICS};
 use super::finding::{AffectedItems, Finding};
 use crate::tier::TierProblems;
 
@@ -15,6 +15,8 @@ pub(super) struct TierCheck {
     uploads: AffectedItems,
     /// All brokers report the controller's failure.
     backup: BTreeSet<String>,
+    /// Whether the caller may see the topic, by its name. All brokers report the same topics.
+    untiered: BTreeMap<String, bool>,
 }
 
 impl TierCheck {
@@ -35,12 +37,17 @@ impl TierCheck {
             }
         }
         self.backup.extend(problems.backup.iter().cloned());
+        let untiered = problems.untiered_topics.iter();
+        self.untiered.extend(untiered.map(|topic| (topic.clone(), may_see_topic(topic))));
     }
 
     /// Returns the failure and the warnings. Clients do not notice a failing upload.
-    pub(super) fn findings(self) -> (Finding, [Finding; 2]) {
+    pub(super) fn findings(self) -> (Finding, [Finding; 3]) {
         let uploads = self.uploads.into_finding(&FAILING_UPLOADS);
-        let warnings = [uploads, Finding::new(&FAILING_BACKUP, self.backup.into_iter().collect())];
+        let backup = Finding::new(&FAILING_BACKUP, self.backup.into_iter().collect());
+        let untiered: AffectedItems =
+            self.untiered.into_iter().map(|(topic, is_seen)| is_seen.then_some(topic)).collect();
+        let warnings = [uploads, backup, untiered.into_finding(&UNTIERED_TOPICS)];
         (self.damage.into_finding(&DAMAGED_OBJECTS), warnings)
     }
 }

@@ -25,6 +25,8 @@ pub struct TopicConfig {
     pub leader: LeaderSettings,
     /// Whether the topic is tiered, or its objects in the remote tier are to be deleted.
     pub uses_remote_tier: bool,
+    /// Whether it has `remote.storage.enable=true` in a cluster without a bucket.
+    pub is_tiering_ignored: bool,
     /// The partitions that followers fetch from this broker at a limited rate.
     pub throttled_as_leader: Arc<ThrottledPartitions>,
     /// The partitions that this broker fetches at a limited rate.
@@ -125,6 +127,7 @@ fn resolve(
     TopicConfig {
         uses_remote_tier: log.local_retention.is_some()
             || resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE),
+        is_tiering_ignored: TopicTiering::is_ignored(resolver, topic),
         log,
         leader,
         throttled_as_leader: throttled(keys::LEADER_REPLICATION_THROTTLED_REPLICAS),

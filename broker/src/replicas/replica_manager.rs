@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -65,6 +66,8 @@ pub struct ReplicaManager {
     /// Partitions whose logs could not be opened, led or followed, for any reason.
     failed: RwLock<BTreeSet<TopicIdPartition>>,
     incomplete: IncompleteReplicas,
+    /// Whether the cluster had a bucket when the topics were last configured.
+    has_bucket: AtomicBool,
 }
 
 /// The time over which the rates of throttled replicas are measured.
@@ -103,6 +106,7 @@ impl ReplicaManager {
         Self {
             node,
             moves: ActiveMoves::default(),
+            has_bucket: AtomicBool::new(false),
             requests: RequestedDirectories::of_new_replicas(&directories),
             move_targets: RequestedDirectories::of_moves(&directories),
             directories: DataDirectories::new(directories),
@@ -336,8 +340,10 @@ impl ReplicaManager {
         }
         let brokers_changed =
             changes.configs.iter().any(|resource| resource.kind == ConfigResource::BROKER);
+        let bucket_changed = self.note_bucket(image);
         let changed = |topic: &TopicImage| {
             brokers_changed
+                || bucket_changed
                 || changes.features
                 || changes.configs.contains(&ConfigResource::topic(topic.name().clone()))
         };

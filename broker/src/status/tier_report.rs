@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_admin::format::duration::format_seconds;
 use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{DeletedTopic, controller_failure};
 use milena_tier::store::StoreCounts;
 
@@ -15,9 +15,12 @@ use crate::telemetry::tier_status::PartitionTierStatus;
 /// An upload is late when it has waited this much longer than twice the upload interval.
 const LATE_AFTER: Duration = Duration::from_secs(60);
 
-/// Returns the report; `None` without a store.
+/// Returns the report; `None` if neither this node nor the cluster has a bucket.
 pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
-    let StoreCounts { get, put, delete, list } = broker.tiering.store()?.counts();
+    let StoreCounts { get, put, delete, list } = match broker.tiering.store() {
+        Some(store) => store.counts(),
+        None => TopicTiering::has_bucket(&broker.metadata.image()).then(StoreCounts::default)?,
+    };
     let partitions = broker.tiering.status();
     let mut report = TierReport {
         requests: StoreRequests {
@@ -51,17 +54,23 @@ pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
     Some(report)
 }
 
-/// Returns what is failing; nothing without a store.
+/// Returns what is failing. On a node without `milena.tier.url`, that is every tiered partition.
 pub(super) fn tier_problems(broker: &Broker) -> TierProblems {
-    match broker.tiering.store() {
-        Some(_) => find_problems(broker, &broker.tiering.status()),
-        None => TierProblems::default(),
-    }
+    find_problems(broker, &broker.tiering.status())
 }
 
 fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierProblems {
     let mut problems = TierProblems::default();
-    problems.backup.extend(controller_failure(&broker.metadata.image()).map(str::to_owned));
+    let image = broker.metadata.image_owned();
+    if !TopicTiering::has_bucket(&image) {
+        let resolver = broker.resolver(&image);
+        let names = image.topics().map(|topic| topic.name().as_str());
+        let ignored = names.filter(|name| TopicTiering::is_ignored(&resolver, name));
+        problems.untiered_topics = ignored.map(str::to_owned).collect();
+    }
+    // A controller that has lost its URL never clears its last failure.
+    let failure = controller_failure(&image).filter(|_| broker.tiering.store().is_some());
+    problems.backup.extend(failure.map(str::to_owned));
     let own = broker.metrics.observed.tier_backup.failure(BackupTask::Offsets);
     problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
     let interval = broker.tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);

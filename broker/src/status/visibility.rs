@@ -110,6 +110,9 @@ pub fn hide_in_client_details(view: &Visibility<'_>, client: &mut ClientDetails)
 }
 
 fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems) {
+    let untiered = take(&mut problems.untiered_topics);
+    problems.untiered_topics =
+        untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
     for partitions in [&mut problems.uploads, &mut problems.damage] {
         rename_keys(partitions, |partition| partition_name(view, partition));
         partitions.values_mut().for_each(|message| *message = view.redact(message));

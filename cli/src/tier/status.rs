@@ -58,7 +58,7 @@ fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliErro
         ]);
     }
     match report.topics.is_empty() {
-        true => writeln!(out, "no topic has remote.storage.enable=true")?,
+        true => writeln!(out, "no topic is tiered")?,
         false => table.write("", out)?,
     }
     if !report.deleted_topics.is_empty() {
@@ -80,5 +80,9 @@ fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliErro
         print_failure(printable(format!("{partition}: {reason}")));
     }
     problems.backup.iter().for_each(|reason| print_failure(printable(reason.clone())));
+    for topic in &problems.untiered_topics {
+        let reason = "not tiered until the controller has milena.tier.url, and milena.version is 3";
+        print_failure(printable(format!("{topic}: {reason}")));
+    }
     Ok(())
 }

@@ -13,6 +13,10 @@ use crate::metadata::image::{
 
 /// The topic in which Apache Kafka lists its remote segments.
 const KAFKA_TIER_METADATA_TOPIC: &str = "__remote_log_metadata";
+/// The type of the resource whose configuration describes the cluster's bucket.
+pub(crate) const BUCKET_RESOURCE_TYPE: i8 = 120;
+/// Its key that the active controller sets once it has a bucket and the feature level for it.
+pub(crate) const BUCKET_OWNER_KEY: &str = "owner";
 /// In `local.retention.*`: the same as `retention.*`.
 const AS_RETENTION: i64 = -2;
 /// The longest local retention of a compacted topic that does not set one.
@@ -58,10 +62,23 @@ const DIMENSIONS: [[ConfigKey<i64>; 3]; 2] = [
 ];
 
 impl TopicTiering {
+    /// Whether the cluster has a bucket, or has had one. Until then no topic is tiered, whatever
+    /// its settings. It is in the metadata so that all replicas agree.
+    #[must_use]
+    pub fn has_bucket(image: &MetadataImage) -> bool {
+        image.config_entry(BUCKET_RESOURCE_TYPE, "", BUCKET_OWNER_KEY).is_some()
+    }
+
+    /// Whether a topic has `remote.storage.enable=true` in a cluster without a bucket.
+    #[must_use]
+    pub fn is_ignored(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
+        resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE) && !Self::has_bucket(resolver.image)
+    }
+
     /// Returns the settings of a topic, or `None` if it is not tiered. Internal topics never are.
     #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
-        let is_tiered = resolver.image.milena_version() >= OWN_FORMATS_LEVEL
+        let is_tiered = Self::has_bucket(resolver.image)
             && resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE)
             && !INTERNAL_TOPICS.contains(&topic);
         if !is_tiered {
@@ -117,20 +134,23 @@ impl TopicTiering {
         before: &ConfigOverrides,
         after: &ConfigOverrides,
     ) -> Result<(), String> {
-        let is_available = resolver.image.milena_version() >= OWN_FORMATS_LEVEL;
+        let has_url = resolver.broker(broker_keys::MILENA_TIER_URL).is_some();
+        let is_available = Self::has_bucket(resolver.image)
+            || (has_url && resolver.image.milena_version() >= OWN_FORMATS_LEVEL);
+        let has_kafka_switch = resolver.broker(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let values = TopicValues { resolver, overrides: after };
         let was_enabled =
             TopicValues { overrides: before, ..values }.get(keys::REMOTE_STORAGE_ENABLE);
         match (was_enabled, values.get(keys::REMOTE_STORAGE_ENABLE)) {
             (false, false) => Ok(()),
-            // An earlier release accepted the key without tiering the topic.
-            (true, _) if !is_available => Ok(()),
+            // With Kafka's switch, earlier releases accepted the key without tiering the topic.
+            _ if !is_available && (was_enabled || has_kafka_switch) => Ok(()),
             (true, false) if values.get(keys::REMOTE_LOG_DELETE_ON_DISABLE) => Ok(()),
             (true, false) => Err("Disabling remote storage deletes the records that are only in \
                 the remote tier. To do that, also set remote.log.delete.on.disable=true. To keep \
                 them and stop uploading, set remote.log.copy.disable=true instead."
                 .to_owned()),
-            (false, true) if resolver.broker(broker_keys::MILENA_TIER_URL).is_none() => {
+            (false, true) if !has_url => {
                 Err("Tiered Storage functionality is disabled in the broker. Topic cannot be \
                      configured with remote log storage. Set milena.tier.url on all nodes."
                     .to_owned())

@@ -16,11 +16,11 @@ impl Controller {
     /// The record that goes into the batch that deletes a topic, so that no crash can orphan its
     /// objects; none in a cluster that has never had a bucket.
     pub(super) fn note_deleted_topic(&self, topic: &TopicImage) -> Option<MetadataRecord> {
+        BucketOwner::of(&self.image)?;
         let topic = SavedTopic::of(topic, &self.resolver());
         // A topic that is not tiered may have been, and then still has manifests.
-        let may_have_objects = topic.is_tiered() || BucketOwner::of(&self.image).is_some();
         let is_purging = !topic.is_tiered();
-        may_have_objects.then(|| DeletedTopic { topic, deleted_at: None, is_purging }.record())
+        Some(DeletedTopic { topic, deleted_at: None, is_purging }.record())
     }
 
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,

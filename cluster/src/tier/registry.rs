@@ -16,15 +16,16 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde_json::{Value, json};
 
 use super::saved_topic::SavedTopic;
+use crate::configs::{BUCKET_OWNER_KEY, BUCKET_RESOURCE_TYPE};
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// As a setting in CreateTopics, it restores the deleted topic of that name. Its value is that
 /// topic's id, or empty.
 pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
 
-pub(super) const RESOURCE_TYPE: i8 = 120;
+pub(super) const RESOURCE_TYPE: i8 = BUCKET_RESOURCE_TYPE;
 pub(super) const DELETED: &str = "deleted.";
-const OWNER: &str = "owner";
+const OWNER: &str = BUCKET_OWNER_KEY;
 const FAILURE: &str = "failure";
 const REPLICAS: &str = "replicas.";
 /// The limit of a string in a metadata record.

@@ -4,7 +4,10 @@
 //! task has claimed the manifest and, if necessary, continued the log at the bucket's end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
+use milena_cluster::configs::TopicTiering;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::replica::PartitionEpochState;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
@@ -13,8 +16,26 @@ use super::super::partition::Partition;
 use super::ReplicaManager;
 
 impl ReplicaManager {
+    /// Returns whether the cluster has got a bucket since the last call.
+    pub(super) fn note_bucket(&self, image: &MetadataImage) -> bool {
+        let has_bucket = TopicTiering::has_bucket(image);
+        self.has_bucket.swap(has_bucket, Ordering::Relaxed) != has_bucket
+    }
+
+    /// Warns once for each topic, on the replicas of its first partition.
+    pub(super) fn warn_if_not_tiered(hosted: &Partition, config: &TopicConfig) {
+        if config.is_tiering_ignored && hosted.index().0 == 0 {
+            tracing::warn!(
+                topic = %hosted.topic(),
+                "remote.storage.enable has no effect until the cluster has a bucket; set \
+                 milena.tier.url on all nodes, and raise milena.version to 3"
+            );
+        }
+    }
+
     /// Starts, wakes or ends a partition's tiering task after a change of its configuration.
     pub(super) fn configure_tiering(&self, hosted: &Partition, config: &TopicConfig) {
+        Self::warn_if_not_tiered(hosted, config);
         if hosted.tier().set_managed(config.uses_remote_tier) || config.uses_remote_tier {
             self.shared.tier_changes().note(hosted.key());
         }

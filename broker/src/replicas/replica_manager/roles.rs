@@ -321,6 +321,7 @@ impl ReplicaManager {
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
         hosted.tier().set_managed(config.uses_remote_tier);
+        Self::warn_if_not_tiered(&hosted, config);
         if is_orphan {
             hosted.mark_incomplete();
         }

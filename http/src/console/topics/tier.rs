@@ -6,7 +6,7 @@ use milena_admin::format::duration::format_seconds;
 use milena_admin::tier::{TierQuery, TierReport};
 use milena_broker::access::AclResource;
 use milena_broker::monitoring::query_status;
-use milena_cluster::configs::topic_keys;
+use milena_cluster::configs::TopicTiering;
 
 use crate::console::ui::format::{number, size};
 use crate::console::ui::{card, properties, user_text};
@@ -16,7 +16,7 @@ use crate::context::response_cache::TIMEOUT;
 /// Renders the card; nothing for a topic that is not tiered, or without access to the cluster.
 pub async fn tier_card(context: &HttpRequestContext, name: &str) -> Markup {
     let (broker, image) = (&context.broker, context.broker.metadata.image_owned());
-    let is_tiered = broker.resolver(&image).topic(name, topic_keys::REMOTE_STORAGE_ENABLE);
+    let is_tiered = TopicTiering::of(&broker.resolver(&image), name).is_some();
     if !is_tiered || !context.may_see(AclResource::Cluster) {
         return html! {};
     }
