@@ -169,7 +169,8 @@ impl NodeCheck {
     pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
-        let (damaged_objects, [failing_uploads, failing_backup, untiered_topics]) = self.tier.findings();
+        let (damaged_objects, [failing_uploads, failing_backup, untiered_topics]) =
+            self.tier.findings();
         failures.push(damaged_objects);
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));

@@ -12,9 +12,9 @@ use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedCluster, SavedMetadata};
 use milena_protocol::ids::{Offset, Uuid};
 use milena_tier::TierError;
-use milena_tier::backup::{purge_topic, save_cluster};
+use milena_tier::backup::{load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
 use crate::system::entropy::new_uuid;
@@ -23,11 +23,15 @@ use crate::telemetry::backup::BackupTask;
 const LOGGER: &str = "milena_broker::background::backup";
 /// The longest pause between two checks for changes.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest pause between two checks that the bucket still has the saved metadata.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What this controller has last saved.
 struct Saved {
     offset: Offset,
     metadata: SavedMetadata,
+    /// When it was last known to be in the bucket.
+    checked_at: Instant,
 }
 
 /// Does this work whenever this node is the active controller.
@@ -82,6 +86,7 @@ async fn save(
     maintain(broker, Vec::new()).await;
     let Ok(image) = controller.committed().await else { return Ok(()) };
     let Some(owner) = BucketOwner::of(&image) else { return Ok(()) };
+    forget_if_lost(broker, owner, saved).await;
     let offset = image.offset();
     if saved.as_ref().is_some_and(|saved| saved.offset == offset) {
         return Ok(());
@@ -100,12 +105,26 @@ async fn save(
         saved_at: broker.clock.now(),
         metadata,
     };
-    if saved.take().is_none_or(|saved| saved.metadata != cluster.metadata) {
+    let unchanged = saved.take().filter(|saved| saved.metadata == cluster.metadata);
+    if unchanged.is_none() {
         save_cluster(&*broker.tiering.probed_store().await?, &cluster).await?;
     }
-    *saved = Some(Saved { offset, metadata: cluster.metadata });
+    let checked_at = unchanged.map_or_else(Instant::now, |saved| saved.checked_at);
+    *saved = Some(Saved { offset, metadata: cluster.metadata, checked_at });
     *purgeable.lock() = purging;
     Ok(())
+}
+
+/// Reads the saved metadata from time to time. If that fails, the next save repairs it or reports
+/// why. Otherwise an idle cluster would seem healthy without a backup.
+async fn forget_if_lost(broker: &Broker, owner: BucketOwner, saved: &mut Option<Saved>) {
+    let interval = upload_interval(broker).clamp(MAX_INTERVAL, MAX_CHECK_INTERVAL);
+    let due = saved.as_mut().filter(|saved| saved.checked_at.elapsed() >= interval);
+    let (Some(due), Some(store)) = (due, broker.tiering.store()) else { return };
+    match load_cluster(&*store).await {
+        Ok(Some(stored)) if stored.owner == owner => due.checked_at = Instant::now(),
+        _ => *saved = None,
+    }
 }
 
 /// Purges topics, and forgets those in which a pass has found nothing.

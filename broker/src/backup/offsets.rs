@@ -11,7 +11,7 @@ use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_tier::TierError;
-use milena_tier::backup::save_offsets;
+use milena_tier::backup::{check_owner, save_offsets};
 use tokio::time::Instant;
 
 use super::metadata::upload_interval;
@@ -52,7 +52,7 @@ pub(super) async fn save_changed(
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
     let Some(topic) = image.topic(broker.coordinators.groups.topic()) else { return Ok(true) };
-    let mut is_complete = true;
+    let (mut is_complete, mut is_checked) = (true, false);
     let led = topic.partitions().filter(|(_, partition)| partition.leader == broker.node_id);
     let led: Vec<_> = led.map(|(index, partition)| (index, partition.leader_epoch)).collect();
     for (index, epoch) in led {
@@ -64,6 +64,9 @@ pub(super) async fn save_changed(
         (epoch, &offsets).hash(&mut hasher);
         if hashes.get(&index) != Some(&hasher.finish()) {
             let store = broker.tiering.probed_store().await?;
+            if !std::mem::replace(&mut is_checked, true) {
+                check_owner(&*store, owner).await?;
+            }
             save_offsets(&*store, owner, index, epoch, &offsets).await?;
             hashes.insert(index, hasher.finish());
         }

@@ -36,6 +36,7 @@ pub struct TierLink {
     has_followed: AtomicBool,
     awaited_epoch: AtomicI32,
     cleared_epoch: AtomicI32,
+    behind_epoch: AtomicI32,
 }
 
 impl Default for TierLink {
@@ -46,6 +47,7 @@ impl Default for TierLink {
             has_followed: AtomicBool::new(false),
             awaited_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             cleared_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
+            behind_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
         }
     }
 }
@@ -89,6 +91,15 @@ impl TierLink {
 
     pub(super) fn set_awaited_epoch(&self, epoch: Option<LeaderEpoch>) {
         self.awaited_epoch.store(epoch.unwrap_or(LeaderEpoch::NONE).0, Ordering::Release);
+    }
+
+    /// Notes that the leader of this epoch has found the bucket ahead of its log.
+    pub(super) fn note_behind(&self, epoch: LeaderEpoch) {
+        self.behind_epoch.store(epoch.0, Ordering::Release);
+    }
+
+    pub(super) fn is_behind(&self, epoch: LeaderEpoch) -> bool {
+        self.behind_epoch.load(Ordering::Acquire) == epoch.0 && !self.is_cleared(epoch)
     }
 
     /// Whether the comparison with the bucket is done for this epoch.

@@ -58,7 +58,7 @@ async fn load_cut(
     object: Option<&TierObject>,
 ) -> Result<LogCut, TieringError> {
     let producers = match object {
-        Some(object) => load_producers(tiering, log, object).await,
+        Some(object) => load_producers_unless_lost(tiering, log, object).await,
         None => Ok(ProducerSnapshot::default()),
     };
     log.cuts.count(producers.is_ok().then_some(0));
@@ -68,6 +68,26 @@ async fn load_cut(
         epochs: epoch_entries(manifest),
         producers: producers?,
     })
+}
+
+/// One damaged object must not keep a replica from starting. Without the state, a producer's retry
+/// can be stored twice. No aborted record appears, because the indexes of the objects list them.
+async fn load_producers_unless_lost(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    object: &TierObject,
+) -> Result<ProducerSnapshot, TieringError> {
+    let error = match load_producers(tiering, log, object).await {
+        Err(error) if error.is_damage() => error,
+        loaded => return loaded,
+    };
+    // Retention or compaction may have replaced the object.
+    let current = log.reload(&*tiering.bucket()?.store).await?;
+    if current.objects.iter().all(|listed| listed.id != object.id) {
+        return Err(error);
+    }
+    log.note_read(object.end_offset.plus(-1), Some(&error));
+    Ok(ProducerSnapshot::default())
 }
 
 async fn load_producers(

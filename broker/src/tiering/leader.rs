@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{
-    Change, Fence, Reconciliation, RemoteRetention, Writer, incarnation, reconcile,
+    BucketOwner, Change, Fence, Reconciliation, RemoteRetention, Writer, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_tier::TierWriter;
+use milena_tier::backup::check_owner;
 use tokio::time::Instant;
 
 use super::compaction::Compactor;
@@ -25,6 +26,8 @@ use crate::system::entropy;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// How long a leader waits for the store with `milena.tier.wait.for.store=false`.
 const OVERRIDE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest pause of a leader that has stopped leading to adopt the bucket.
+const STEP_BACK_PAUSE: Duration = Duration::from_millis(100);
 /// The pause of a leader that has nothing left to do.
 const IDLE_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -134,7 +137,14 @@ impl TierLeader {
         }
         if !self.is_reconciled {
             let _turn = tiering.admit(0).await;
-            continue_bucket(log, claim(&mut self.writer, tiering, log, self.epoch).await?).await?;
+            let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
+            let found = compare(log, writer).await?;
+            if matches!(found, Reconciliation::Diverged(_))
+                && step_back(tiering, log, self.epoch).await?
+            {
+                return Ok(STEP_BACK_PAUSE);
+            }
+            continue_bucket(log, writer, found).await?;
             self.is_reconciled = true;
         }
         let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
@@ -209,7 +219,12 @@ async fn claim<'w>(
         return Ok(writer);
     }
     let store = tiering.probed_store().await?;
-    let fence = Fence { incarnation: incarnation(&tiering.replicas.image()), leader_epoch };
+    let owner = BucketOwner::of(&tiering.replicas.image()).unwrap_or_default();
+    // A manifest fences its writers, but nothing else guards the creation of one.
+    if log.manifest().is_none_or(|manifest| manifest.sequence == 0) {
+        check_owner(&*store, owner).await?;
+    }
+    let fence = Fence { incarnation: owner.incarnation, leader_epoch };
     let writer = Writer { fence, id: entropy::random_u64() };
     let claimed = TierWriter::claim(store, log.id(), log.partition.topic(), writer).await?;
     log.publish(claimed.manifest());
@@ -229,14 +244,32 @@ async fn compare(
     .await
 }
 
+/// Makes a leader wait for the bucket, unless it has accepted records. Returns whether it did.
+/// Nothing else shows that a node has started from an old copy of its disk.
+async fn step_back(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    epoch: LeaderEpoch,
+) -> Result<bool, TieringError> {
+    let (replicas, partition) = (Arc::clone(&tiering.replicas), Arc::clone(&log.partition));
+    on_disk(move || {
+        let (end, epochs) =
+            (partition.reader().offsets().log_end_offset, partition.reader().epochs());
+        let has_accepted = epochs.iter().any(|it| it.epoch == epoch && it.start_offset < end);
+        Ok(!has_accepted && replicas.await_bucket(&partition, epoch))
+    })
+    .await
+}
+
 /// Makes the bucket a prefix of the log of a leader that may have acknowledged records.
 async fn continue_bucket(
     log: &Arc<RemoteLog>,
     writer: &mut TierWriter,
+    found: Reconciliation,
 ) -> Result<(), TieringError> {
     let partition = Arc::clone(&log.partition);
     let offsets = partition.reader().offsets();
-    match compare(log, writer).await? {
+    match found {
         Reconciliation::Continue => {}
         Reconciliation::Missing { base_offset, end_offset } => {
             return Err(TieringError::Missing(base_offset..end_offset));

@@ -84,6 +84,19 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
             directory.display(),
             arguments.bucket.url
         )?;
+        let is_about_access = |record: &MetadataRecord| {
+            matches!(
+                record,
+                MetadataRecord::AccessControlEntry(_) | MetadataRecord::UserScramCredential(_)
+            )
+        };
+        if plan.cluster.metadata.records.iter().any(is_about_access) {
+            writeln!(
+                out,
+                "Add --secure, or the old nodes' security settings. Otherwise the restored users \
+                 and ACLs have no effect, and every client can read everything."
+            )?;
+        }
     }
     Ok(())
 }

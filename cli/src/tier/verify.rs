@@ -1,15 +1,17 @@
 //! `milena tier verify`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_protocol::ids::Uuid;
+use milena_cluster::tier::TierPartition;
+use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{
-    PartitionCheck, VerifyDepth, load_cluster, stored_partitions, stored_topics, verify_partition,
+    PartitionCheck, VerifyDepth, load_cluster, missing_manifest, stored_partitions, stored_topics,
+    verify_partition,
 };
 use milena_tier::store::Store;
 use serde::Serialize;
@@ -89,10 +91,14 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> Result<(), CliError> {
 async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, TierError> {
     let mut verified = Verified::default();
     let mut known: BTreeMap<Uuid, (&'static str, String)> = BTreeMap::new();
+    // The partition counts of the tiered topics, whose folders may be gone.
+    let mut expected: BTreeMap<Uuid, usize> = BTreeMap::new();
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
             let saved = cluster.metadata;
             known.extend(saved.topics.iter().map(|it| (it.id, ("live", it.name.to_string()))));
+            let tiered = saved.topics.iter().filter(|topic| topic.is_tiered());
+            expected.extend(tiered.map(|topic| (topic.id, topic.partition_count)));
             known.extend(saved.deleted_topic_ids().map(|id| (id, ("deleted", String::new()))));
         }
         Ok(None) => verified.damage.push("no cluster has saved its metadata there".to_owned()),
@@ -100,17 +106,28 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         Err(error) => return Err(error),
     }
     let depth = if arguments.quick { VerifyDepth::Sizes } else { VerifyDepth::Checksums };
-    for id in stored_topics(&**store).await? {
+    let mut ids: BTreeSet<Uuid> = stored_topics(&**store).await?.into_iter().collect();
+    ids.extend(expected.keys());
+    for id in ids {
         let (state, name) = known.remove(&id).unwrap_or(("unknown", String::new()));
         if arguments.topic.as_ref().is_some_and(|wanted| *wanted != name) {
             continue;
         }
-        let partitions = stream::iter(stored_partitions(&**store, id).await?);
-        let checks = partitions.map(|partition| verify_partition(store, partition, depth));
+        let indexes = 0..expected.get(&id).map_or(0, |count| *count as i32);
+        let mut partitions: BTreeSet<TierPartition> = indexes
+            .clone()
+            .map(|index| TierPartition { topic_id: id, index: PartitionIndex(index) })
+            .collect();
+        partitions.extend(stored_partitions(&**store, id).await?);
+        let checks = stream::iter(partitions.clone()).map(|it| verify_partition(store, it, depth));
         let checks: Vec<PartitionCheck> =
             checks.buffered(CONCURRENT_PARTITIONS).try_collect().await?;
         let mut topic = VerifiedTopic { id: id.to_string(), name, state, ..Default::default() };
-        for check in checks {
+        for (partition, mut check) in partitions.into_iter().zip(checks) {
+            let is_absent = check.manifest.is_none() && check.damage.is_empty();
+            if is_absent && indexes.contains(&partition.index.0) {
+                check.damage.push(missing_manifest(partition));
+            }
             topic.partitions += 1;
             topic.unlisted_objects += check.unlisted_count;
             if let Some(manifest) = check.manifest {

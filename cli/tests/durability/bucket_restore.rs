@@ -227,3 +227,107 @@ fn verify_names_an_object_with_a_flipped_bit() {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains(name.to_str().unwrap()), "{error}");
 }
+
+#[test]
+fn the_old_cluster_uploads_no_new_topic_after_a_restore() {
+    let site = Site::new();
+    let old = site.start_cluster("old", &[]);
+    site.fill(&old);
+    site.restore("new");
+    site.out(&old, "topic create late --partitions 1 --config remote.storage.enable=true");
+    until("it is rejected", || site.problems(&old).contains("late-0: the bucket belongs to"));
+    assert_eq!(fs::read_dir(site.path("bucket/topics")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_topic_that_has_vanished_from_the_bucket_is_reported() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("old", &[]));
+    fs::remove_dir_all(site.path("bucket/topics")).unwrap();
+    let verified = site.run(None, &format!("tier verify {}", site.url), "");
+    assert!(!verified.status.success());
+    for report in [
+        String::from_utf8(verified.stderr).unwrap(),
+        site.saved()["missing"].to_string(),
+        site.restore("new")["missing"].to_string(),
+    ] {
+        assert!(report.contains("/0/manifest is missing"), "{report}");
+    }
+}
+
+#[test]
+fn an_idle_cluster_saves_lost_or_damaged_metadata_again() {
+    let site = Site::new();
+    let node = site.start_cluster("node", &[]);
+    site.fill(&node);
+    let path = site.path("bucket/cluster/metadata");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[60] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    until("it is repaired", || site.saved()["topics"][0]["name"] == "orders");
+    fs::remove_file(&path).unwrap();
+    until("it is saved again", || site.saved()["topics"][0]["name"] == "orders");
+}
+
+#[test]
+fn a_partition_is_restored_although_its_newest_object_is_missing() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("old", &[]));
+    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
+    let entries = fs::read_dir(topic.join("0")).unwrap().map(Result::unwrap);
+    for object in entries.filter(|it| it.file_name().to_string_lossy().starts_with('0')) {
+        fs::remove_file(object.path()).unwrap();
+    }
+    site.restore("new");
+    let new = site.start("new", &[]);
+    succeeded(site.run(Some(&new), "topic produce orders", "d\n"));
+    assert_eq!(site.out(&new, "topic consume orders --offset 3 --exit --format %o=%s"), "3=d");
+    assert!(site.problems(&new).contains("the object does not exist"));
+}
+
+#[test]
+fn a_restore_warns_that_znodes_are_missing_and_that_acls_need_security_settings() {
+    let site = Site::new();
+    let old = site.start("old", &["milena.zookeeper.listeners=127.0.0.1:0"]);
+    site.out(&old, "acl add alice --consumer --topic orders --group billing");
+    until("both are saved", || {
+        let saved = site.saved();
+        saved["acls"] != 0 && saved["missing"].to_string().contains("__milena_zookeeper")
+    });
+    let directory = site.path("new").display().to_string();
+    let line = format!("restore {} --log-dir {directory} --fence-old-cluster", site.url);
+    let printed = succeeded(site.run(None, &line, ""));
+    assert!(printed.contains("Add --secure"), "{printed}");
+}
+
+#[test]
+fn a_node_without_the_url_reports_its_tiered_partitions() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("node", &[]));
+    let node = Process::start(&site.path("node"), &[]);
+    until("a warning", || {
+        let health = site.run(Some(&node), "cluster health", "").stdout;
+        String::from_utf8(health).unwrap().contains("set milena.tier.url on this node")
+    });
+}
+
+/// Earlier releases accepted the setting, and ignored it.
+#[test]
+fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
+    let site = Site::new();
+    fs::create_dir(site.path("node")).unwrap();
+    let node = Process::start(&site.path("node"), &["remote.log.storage.system.enable=true"]);
+    let settings = "--config remote.storage.enable=true --config local.retention.bytes=0";
+    site.out(&node, &format!("topic create orders --partitions 1 {settings}"));
+    site.out(&node, "cluster features upgrade milena.version=3");
+    site.out(&node, &format!("topic create other --partitions 1 {settings}"));
+    site.out(&node, "topic alter other --set remote.storage.enable=false");
+    succeeded(site.run(Some(&node), "topic produce orders", "a\nb\nc\n"));
+    let health = site.out(&node, "cluster health");
+    assert!(health.contains("1 topic has remote.storage.enable=true, but is not"), "{health}");
+    assert_eq!(site.records(&node), "0=a,1=b,2=c,");
+    node.stop();
+    let node = site.start("node", &[]);
+    until("the records are uploaded", || site.saved()["topics"][0]["offsets"] == 3);
+    assert_eq!(site.records(&node), "0=a,1=b,2=c,");
+}

@@ -23,7 +23,7 @@ pub use manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
 };
 pub use registry::{
-    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, incarnation, missing_replicas,
+    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, missing_replicas,
 };
 pub(crate) use registry::{failure_record, replicas_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};

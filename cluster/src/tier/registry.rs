@@ -54,12 +54,6 @@ impl BucketOwner {
     }
 }
 
-/// The incarnation in this cluster's [`super::Fence`].
-#[must_use]
-pub fn incarnation(image: &MetadataImage) -> u32 {
-    BucketOwner::of(image).map_or(0, |owner| owner.incarnation)
-}
-
 /// Why the active controller cannot do its work in the bucket. It is in the metadata because health
 /// checks reach only brokers.
 #[must_use]

@@ -10,7 +10,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
 use crate::configs::{self, ConfigResolver};
-use crate::metadata::image::ConfigResource;
+use crate::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
 use crate::metadata::snapshot::image_records;
 
 /// The metadata from which a cluster can be restored.
@@ -23,6 +23,8 @@ pub struct SavedMetadata {
     pub records: Vec<MetadataRecord>,
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
+    /// The internal topics whose content users would miss.
+    pub omitted_topics: Vec<Text>,
 }
 
 /// [`SavedMetadata`] with its origin.
@@ -60,6 +62,8 @@ impl SavedMetadata {
             topic.replication_factor = topic.replication_factor.max(wanted);
             saved.topics.push(topic);
         }
+        let omitted = image.topic(ZOOKEEPER_TOPIC);
+        saved.omitted_topics.extend(omitted.map(|topic| topic.name().clone()));
         for record in image_records(image) {
             match record {
                 MetadataRecord::Config(config) => saved.add_setting(config),

@@ -1,12 +1,18 @@
 //! Saves and loads the cluster's metadata. The object names its owner, and only that cluster
 //! replaces it.
 
-use milena_cluster::tier::SavedCluster;
+use std::time::Duration;
 
-use crate::error::{StoreErrorKind, TierError};
+use milena_cluster::tier::{BucketOwner, SavedCluster};
+
+use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::backup;
 use crate::layout::METADATA;
 use crate::store::{Condition, Store};
+
+/// A cluster's first leaders start while its controller saves the metadata for the first time.
+const FIRST_SAVE_PAUSES: [Duration; 3] =
+    [Duration::ZERO, Duration::from_millis(100), Duration::from_secs(1)];
 
 /// Reads the saved metadata; `None` if there is none.
 ///
@@ -16,40 +22,86 @@ pub async fn load_cluster(store: &dyn Store) -> Result<Option<SavedCluster>, Tie
     Ok(load_for_update(store).await?.0)
 }
 
-/// Replaces the saved metadata.
+/// Replaces the saved metadata, also if it is this cluster's and damaged.
 ///
 /// # Errors
 /// [`TierError::Configuration`] if the bucket belongs to another cluster or has later metadata.
 pub async fn save_cluster(store: &dyn Store, cluster: &SavedCluster) -> Result<(), TierError> {
-    let (stored, condition) = load_for_update(store).await?;
-    let objection = match &stored {
-        Some(stored) if stored.owner != cluster.owner => Some(format!(
-            "the bucket belongs to another cluster ({}, restored {} times); set milena.tier.url to \
-             a prefix of this cluster's own, or start from the bucket with `milena restore`",
-            stored.cluster_id, stored.owner.incarnation
-        )),
-        Some(stored) if stored.metadata_offset > cluster.metadata_offset => Some(format!(
-            "the bucket has later metadata (offset {}) than this controller (offset {})",
-            stored.metadata_offset, cluster.metadata_offset
-        )),
-        _ => None,
+    let Some((bytes, version)) = unless_missing(store.get(METADATA).await)? else {
+        return replace(store, cluster, Condition::Absent).await;
     };
-    match objection {
-        Some(objection) => Err(TierError::Configuration(objection)),
-        None => replace(store, cluster, condition).await,
+    let range = backup::OWNER_RANGE.start as usize..backup::OWNER_RANGE.end as usize;
+    let is_ours = bytes.get(range) == Some(&backup::encode_owner(cluster.owner)[..]);
+    match backup::decode_cluster(METADATA, &bytes) {
+        Ok(stored) if stored.owner != cluster.owner => Err(foreign_bucket(&stored)),
+        Ok(stored) if stored.metadata_offset > cluster.metadata_offset => {
+            Err(TierError::Configuration(format!(
+                "the bucket has later metadata (offset {}) than this controller (offset {})",
+                stored.metadata_offset, cluster.metadata_offset
+            )))
+        }
+        Err(TierError::Damaged { key, reason }) if !is_ours => {
+            let reason = format!("{reason}; delete it if the bucket is this cluster's");
+            Err(TierError::Damaged { key, reason })
+        }
+        Ok(_) | Err(TierError::Damaged { .. }) => {
+            replace(store, cluster, Condition::Unchanged(version)).await
+        }
+        Err(error) => Err(error),
     }
+}
+
+/// Checks that the bucket has the metadata of this cluster. A node with a wrong URL, or of a
+/// cluster that a restore has replaced, must not put records where no restore would find them.
+///
+/// # Errors
+/// [`TierError::Configuration`] if it has none or another's, and any other if a request fails.
+pub async fn check_owner(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
+    for pause in FIRST_SAVE_PAUSES {
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+        match unless_missing(store.get_range(METADATA, backup::OWNER_RANGE).await)? {
+            None => {}
+            Some(bytes) if bytes == backup::encode_owner(owner) => return Ok(()),
+            Some(_) => match load_cluster(store).await {
+                Ok(Some(stored)) if stored.owner != owner => return Err(foreign_bucket(&stored)),
+                Ok(None) => {}
+                // The controller reports damage, which need not stop uploads.
+                Ok(Some(_)) | Err(TierError::Damaged { .. }) => return Ok(()),
+                Err(error) => return Err(error),
+            },
+        }
+    }
+    Err(TierError::Configuration(format!(
+        "{METADATA} is not in the bucket; milena.tier.url must be the same on all nodes"
+    )))
+}
+
+fn foreign_bucket(stored: &SavedCluster) -> TierError {
+    TierError::Configuration(format!(
+        "the bucket belongs to another cluster ({}, restored {} times); set milena.tier.url to a \
+         prefix of this cluster's own, or start from the bucket with `milena restore`",
+        stored.cluster_id, stored.owner.incarnation
+    ))
 }
 
 /// Returns the saved metadata, and the condition that holds while it is unchanged.
 pub(super) async fn load_for_update(
     store: &dyn Store,
 ) -> Result<(Option<SavedCluster>, Condition), TierError> {
-    match store.get(METADATA).await {
-        Ok((bytes, version)) => {
-            Ok((Some(backup::decode_cluster(METADATA, &bytes)?), Condition::Unchanged(version)))
+    Ok(match unless_missing(store.get(METADATA).await)? {
+        Some((bytes, version)) => {
+            (Some(backup::decode_cluster(METADATA, &bytes)?), Condition::Unchanged(version))
         }
-        Err(error) if error.kind == StoreErrorKind::NotFound => Ok((None, Condition::Absent)),
-        Err(error) => Err(error.into()),
+        None => (None, Condition::Absent),
+    })
+}
+
+fn unless_missing<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(error) if error.kind == StoreErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

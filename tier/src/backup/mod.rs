@@ -6,8 +6,11 @@ mod purge;
 mod restore;
 mod verify;
 
-pub use metadata::{load_cluster, save_cluster};
+pub use metadata::{check_owner, load_cluster, save_cluster};
 pub use offsets::{delete_stale_offsets, save_offsets};
 pub use purge::purge_topic;
 pub use restore::{RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore};
-pub use verify::{PartitionCheck, VerifyDepth, stored_partitions, stored_topics, verify_partition};
+pub use verify::{
+    PartitionCheck, VerifyDepth, missing_manifest, stored_partitions, stored_topics,
+    verify_partition,
+};

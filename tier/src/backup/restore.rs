@@ -164,13 +164,18 @@ async fn check_partitions(
     let tiered = topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
     let checks = partitions.map(|(topic, partition)| async move {
+        let mut is_created = false;
         if let Some(writer) = writer {
             match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {
                 Err(error) if !verify::is_damage(&error) => return Err(error),
-                _ => {}
+                Err(_) => {}
+                Ok(claimed) => is_created = claimed.manifest().sequence == 1,
             }
         }
-        let check = verify::verify_partition(store, partition, VerifyDepth::Sizes).await?;
+        let mut check = verify::verify_partition(store, partition, VerifyDepth::Sizes).await?;
+        if is_created || (check.manifest.is_none() && check.damage.is_empty()) {
+            check.damage.push(verify::missing_manifest(partition));
+        }
         Ok::<_, TierError>((partition, check))
     });
     stream::iter(checks).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
@@ -241,5 +246,7 @@ impl RestoreReport {
         let omitted =
             |name| format!("the setting {name}, which is secret or belongs to one broker");
         self.missing.extend(cluster.metadata.omitted_settings.iter().map(omitted));
+        let internal = |name| format!("the content of {name}, which is internal and not tiered");
+        self.missing.extend(cluster.metadata.omitted_topics.iter().map(internal));
     }
 }

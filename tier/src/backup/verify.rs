@@ -128,3 +128,10 @@ pub async fn verify_partition(
 pub(super) fn is_damage(error: &TierError) -> bool {
     error.is_not_found() || matches!(error, TierError::Damaged { .. })
 }
+
+/// Describes a partition of a tiered topic that has left no trace in the bucket.
+#[must_use]
+pub fn missing_manifest(partition: TierPartition) -> String {
+    let key = layout::manifest_key(partition);
+    format!("{key} is missing: the partition was deleted from the bucket, or is not uploaded yet")
+}

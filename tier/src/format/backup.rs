@@ -1,6 +1,8 @@
 //! The bytes of the saved metadata and group offsets. The fields are in the order in which they are
 //! written.
 
+use std::ops::Range;
+
 use bytes::{BufMut as _, Bytes};
 use milena_cluster::metadata::batch::encode_records_at;
 use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset, SavedTopic};
@@ -8,26 +10,34 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
-use super::envelope::{self, Fields, Magic, put_bytes, put_list};
+use super::envelope::{self, Fields, HEAD_BYTES, Magic, put_bytes, put_list};
 use crate::error::TierError;
 
 const CLUSTER: Magic = *b"MLTC";
 const OFFSETS: Magic = *b"MLTO";
 const PLAN: Magic = *b"MLTR";
 
+/// The position of the owner in the saved metadata.
+pub(crate) const OWNER_RANGE: Range<u64> = HEAD_BYTES as u64..HEAD_BYTES as u64 + 20;
+
+/// The bytes in [`OWNER_RANGE`]. Damage cannot produce them, because the id is random.
+pub(crate) fn encode_owner(owner: BucketOwner) -> Vec<u8> {
+    [&owner.incarnation.to_be_bytes()[..], &owner.id.0[..]].concat()
+}
+
 pub(crate) fn encode_cluster(cluster: &SavedCluster) -> Result<Bytes, TierError> {
-    let SavedMetadata { topics, records, omitted_settings } = &cluster.metadata;
+    let SavedMetadata { topics, records, omitted_settings, omitted_topics } = &cluster.metadata;
     let records = encode_records_at(records, i16::MAX)
         .map_err(|error| TierError::BadRecords(error.to_string()))?;
     Ok(envelope::seal(CLUSTER, |out| {
-        out.put_u32(cluster.owner.incarnation);
-        out.put_slice(&cluster.owner.id.0);
+        out.put_slice(&encode_owner(cluster.owner));
         put_text(out, &cluster.cluster_id);
         out.put_i64(cluster.metadata_offset.0);
         out.put_i64(cluster.saved_at.0);
         put_list(out, topics, |out, topic| put_bytes(out, topic.to_json().to_string().as_bytes()));
         put_list(out, &records, |out, record| put_bytes(out, record));
         put_list(out, omitted_settings, put_text);
+        put_list(out, omitted_topics, put_text);
     }))
 }
 
@@ -45,6 +55,7 @@ pub(crate) fn decode_cluster(key: &str, bytes: &Bytes) -> Result<SavedCluster, T
                     MetadataRecord::decode(Bytes::copy_from_slice(fields.bytes()?)).ok()
                 })?,
                 omitted_settings: fields.list(read_text)?,
+                omitted_topics: fields.list(read_text)?,
             },
         })
     })

@@ -16,7 +16,7 @@ use milena_protocol::record::batch::crc32c;
 use crate::error::TierError;
 
 const VERSION: u16 = 1;
-const HEAD_BYTES: usize = 6;
+pub(crate) const HEAD_BYTES: usize = 6;
 
 pub(crate) type Magic = [u8; 4];
 

@@ -63,12 +63,32 @@ impl CloudStore {
 }
 
 fn open_s3(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+    let builder = configure_s3(AmazonS3Builder::from_env(), bucket, keys)?;
+    let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
+    // Hashing a payload would cost more than the rest of an upload. Readers verify checksums.
+    let builder = builder.with_unsigned_payload(true).with_http_connector(Transport::default());
+    let store = builder.build().map_err(|_| "S3 needs both an access key id and its secret")?;
+    Ok(Box::new(store))
+}
+
+/// Applies the URL and the keys to the settings of the environment.
+fn configure_s3(
+    environment: AmazonS3Builder,
+    bucket: &Bucket,
+    keys: &Credentials,
+) -> Result<AmazonS3Builder, String> {
     use AmazonS3ConfigKey as Key;
-    // A session token in the environment belongs to the keys in the environment.
-    let mut builder = match keys.secret {
-        Some(_) => AmazonS3Builder::new(),
-        None => AmazonS3Builder::from_env(),
-    };
+    let mut builder = environment;
+    // A session token in the environment belongs to the keys in the environment. The store's
+    // address still applies, or nodes and commands would use different stores.
+    if keys.secret.is_some() {
+        let environment = std::mem::take(&mut builder);
+        for key in [Key::Region, Key::Endpoint, Key::S3Endpoint, Key::VirtualHostedStyleRequest] {
+            if let Some(value) = environment.get_config_value(&key) {
+                builder = builder.with_config(key, value);
+            }
+        }
+    }
     for (key, value) in [
         (Key::AccessKeyId, &keys.key_id),
         (Key::SecretAccessKey, &keys.secret),
@@ -85,13 +105,10 @@ fn open_s3(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, 
         return Err("the access key id, token or region contains a space or line break".to_owned());
     }
     let endpoint = value(Key::S3Endpoint).or(value(Key::Endpoint));
-    let has_keys = value(Key::AccessKeyId).or(value(Key::WebIdentityTokenFile)).is_some();
+    let web_identity = value(Key::WebIdentityTokenFile).and(value(Key::RoleArn));
+    let has_keys = value(Key::AccessKeyId).or(web_identity).is_some();
     check_endpoint(bucket, endpoint, has_keys, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
-    let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
-    // Hashing a payload would cost more than the rest of an upload. Readers verify checksums.
-    let builder = builder.with_unsigned_payload(true).with_http_connector(Transport::default());
-    let store = builder.build().map_err(|_| "S3 needs both an access key id and its secret")?;
-    Ok(Box::new(store))
+    Ok(builder)
 }
 
 fn open_google(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
@@ -256,6 +273,9 @@ fn convert_error(key: &str, error: &object_store::Error) -> StoreError {
     }
     match error {
         Library::NotFound { .. } => return StoreError::not_found(key),
+        // Azure also responds with 409 to a request for an archived or immutable object.
+        Library::AlreadyExists { .. }
+            if code.is_some_and(|it| it == "BlobArchived" || it.starts_with("BlobImmutable")) => {}
         Library::AlreadyExists { .. } | Library::Precondition { .. } => {
             return StoreError::conflict(key);
         }
@@ -268,12 +288,15 @@ fn convert_error(key: &str, error: &object_store::Error) -> StoreError {
     let status = status(&text);
     let mut reason = match status {
         Some(status) => format!("the store responded with status {status}"),
+        None if code.is_some() => "the store rejected the request".to_owned(),
         None => "the store's response is not a valid result".to_owned(),
     };
     if let Some(code) = code {
         reason += &format!(" ({code})");
     }
-    if matches!(status, Some(401 | 403)) || matches!(code, Some("ExpiredToken" | "InvalidToken")) {
+    if matches!(status, Some(401 | 403))
+        || matches!(code, Some("AccessDenied" | "ExpiredToken" | "InvalidToken"))
+    {
         reason += "; check the credentials and their permissions";
         return StoreError::new(StoreErrorKind::Denied, key, reason);
     }
@@ -288,8 +311,65 @@ fn status(message: &str) -> Option<u16> {
     message.split_once("status code: ")?.1.get(..3)?.parse().ok()
 }
 
-/// The name of the error in the XML of a response, such as `SlowDown`.
+/// The name of the error in the XML of a response, such as `SlowDown`, or in the library's message
+/// about one key of a bulk deletion.
 fn error_code(message: &str) -> Option<&str> {
-    let code = message.split_once("<Code>")?.1.split_once("</Code>")?.0;
+    let between = |open: &str, close: &str| Some(message.split_once(open)?.1.split_once(close)?.0);
+    let code = between("<Code>", "</Code>").or_else(|| between("(code: ", ")"))?;
     (code.len() <= 64 && code.bytes().all(|it| it.is_ascii_alphabetic())).then_some(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use AmazonS3ConfigKey as Key;
+
+    use super::*;
+
+    fn bucket() -> Bucket {
+        Bucket {
+            provider: Provider::S3,
+            name: "logs".to_owned(),
+            prefix: String::new(),
+            endpoint: None,
+            region: None,
+            uses_instance_credentials: false,
+        }
+    }
+
+    fn environment() -> AmazonS3Builder {
+        AmazonS3Builder::new().with_endpoint("http://127.0.0.1:9000").with_region("eu-1")
+    }
+
+    #[test]
+    fn configured_keys_keep_the_address_of_the_environment_but_not_its_token() {
+        let keys = Credentials { key_id: Some("id".into()), secret: Some("secret".into()) };
+        let builder = configure_s3(environment().with_token("token"), &bucket(), &keys).unwrap();
+        assert_eq!(
+            [Key::Endpoint, Key::Region, Key::Token].map(|key| builder.get_config_value(&key)),
+            [Some("http://127.0.0.1:9000".to_owned()), Some("eu-1".to_owned()), None]
+        );
+    }
+
+    /// Without a role, the library would ignore the file and use the machine's credentials.
+    #[test]
+    fn a_token_file_alone_is_no_credential_for_a_custom_endpoint() {
+        let environment = environment().with_config(Key::WebIdentityTokenFile, "token");
+        let error = configure_s3(environment, &bucket(), &Credentials::default()).err().unwrap();
+        assert!(error.contains("needs credentials"), "{error}");
+    }
+
+    #[test]
+    fn a_denied_key_of_a_bulk_deletion_is_reported_as_denied() {
+        let message = "DeleteObjects request failed for key a: Access Denied (code: AccessDenied)";
+        let error = object_store::Error::Generic { store: "S3", source: message.into() };
+        assert_eq!(convert_error("a", &error).kind, StoreErrorKind::Denied);
+    }
+
+    #[test]
+    fn an_archived_object_is_no_conflict() {
+        let message = "status code: 409 Conflict: <Code>BlobArchived</Code>";
+        let error = object_store::Error::AlreadyExists { path: "a".into(), source: message.into() };
+        let reason = convert_error("a", &error).reason;
+        assert_eq!(reason, "the store responded with status 409 (BlobArchived)");
+    }
 }

@@ -46,21 +46,37 @@ impl ReplicaManager {
         }
     }
 
-    /// Whether a new leader must compare its log with the bucket: after an unclean election, and
-    /// with an empty log that no leader has confirmed.
+    /// Whether a new leader must compare its log with the bucket: after an unclean election, with
+    /// an empty log that no leader has confirmed, and after [`Self::await_bucket`].
     pub(super) fn must_await_bucket(hosted: &Partition, standing: &PartitionEpochState) -> bool {
         let is_unconfirmed = || {
             let has_history = standing.leader_epoch > LeaderEpoch(0)
                 || hosted.reader().offsets().log_end_offset > Offset::ZERO;
             has_history && !hosted.tier().has_followed() && hosted.is_blank()
         };
-        hosted.is_unchecked_against_bucket(standing.leader_epoch)
-            && (standing.is_recovering || is_unconfirmed())
+        hosted.tier().is_behind(standing.leader_epoch)
+            || (hosted.is_unchecked_against_bucket(standing.leader_epoch)
+                && (standing.is_recovering || is_unconfirmed()))
+    }
+
+    /// Stops a leader that lacks uploaded records until it has adopted the bucket. Returns false
+    /// if it has waited in this epoch already. Blocks.
+    pub fn await_bucket(&self, hosted: &Partition, epoch: LeaderEpoch) -> bool {
+        if hosted.tier().is_cleared(epoch) {
+            return false;
+        }
+        hosted.tier().note_behind(epoch);
+        self.reapply_role(hosted);
+        true
     }
 
     /// Lets a replica lead in an epoch for which it has waited. Blocks.
     pub fn stop_awaiting_bucket(&self, hosted: &Partition, epoch: LeaderEpoch) {
         hosted.tier().clear(epoch);
+        self.reapply_role(hosted);
+    }
+
+    fn reapply_role(&self, hosted: &Partition) {
         let mut unopened = self.unopened.lock();
         let partitions = BTreeMap::from([(hosted.topic_id(), BTreeSet::from([hosted.index()]))]);
         self.apply_roles(&mut unopened, &self.image(), &partitions, usize::MAX, false);

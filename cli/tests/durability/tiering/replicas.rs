@@ -1,8 +1,10 @@
 //! Replicas that start at the end of the bucket.
 
+use std::process::Command;
+
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    batch, batch_with, create_replicated, now_ms, produce, until,
+    batch, batch_with, create_replicated, list, now_ms, produce, until,
 };
 use milena_harness::process::cluster::topic;
 use milena_protocol::error_code::ErrorCode;
@@ -122,6 +124,29 @@ fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
     tiered.until_offloaded();
     tiered.cluster.node(leader).kill();
     tiered.cluster.node(behind).start();
+    assert_eq!(tiered.write(batch(&[3])), 2);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}
+
+#[test]
+fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    let backup = tempfile::tempdir().unwrap();
+    let (node, copy) = (tiered.cluster.node(1), backup.path().join("copy"));
+    let directory = node.directory().to_owned();
+    node.stop();
+    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    node.start();
+    tiered.write(batch(&[2]));
+    tiered.until_offloaded();
+    tiered.cluster.node(1).stop();
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::rename(&copy, &directory).unwrap();
+    tiered.cluster.node(1).start();
+    until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
     assert_eq!(tiered.write(batch(&[3])), 2);
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
 }
