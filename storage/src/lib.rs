@@ -66,7 +66,7 @@ pub use log::cut::{LogCut, ProducerSnapshot};
 pub use log::damage::LogDamage;
 pub use log::evidence::IncompleteLog;
 pub use log::file_view::FileView;
-pub use log::flush::FlushHandle;
+pub use log::flush::{FlushHandle, JournalId};
 pub use log::quarantine::QuarantinedRecords;
 pub use log::reader::{FoundOffset, LogOffsets, LogReader, ReadLimit, ReadSlice};
 pub use log::remote_batches;

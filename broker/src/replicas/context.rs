@@ -1,6 +1,7 @@
 //! State shared by all partitions of a broker.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use milena_cluster::controller::directories::DirectoryAssignment;
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::event_digest::PartitionEventDigest;
+use super::group_commit::SharedSyncs;
 use super::replication_quotas::ReplicationQuotas;
 use super::tier_link::TierChanges;
 use super::unreachable_leaders::UnreachableLeaders;
@@ -47,6 +49,7 @@ pub struct ReplicaContext {
     throttles: ReplicationQuotas,
     digest: PartitionEventDigest,
     tier_changes: TierChanges,
+    pub(super) syncs: Arc<SharedSyncs>,
 }
 
 /// How often the ISRs of this broker's partitions have changed.
@@ -81,6 +84,7 @@ impl ReplicaContext {
             throttles: ReplicationQuotas::new(windows),
             digest: PartitionEventDigest::default(),
             tier_changes: TierChanges::default(),
+            syncs: Arc::default(),
         }
     }
 

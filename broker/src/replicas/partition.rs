@@ -100,7 +100,8 @@ impl Partition {
     /// Takes a log into service. The partition has no leader until one is set.
     #[must_use]
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
-        let (reader, commit) = (log.reader(), Arc::new(GroupCommit::new(&log)));
+        let reader = log.reader();
+        let commit = Arc::new(GroupCommit::new(&log, Arc::clone(&context.syncs)));
         let may_lack_records = log.incomplete().is_some();
         let state = ReplicaState::new(log);
         let directory = identity.directory_id;

@@ -12,19 +12,33 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
+use parking_lot::MutexGuard;
 
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::segment_address::SegmentAddress;
-use crate::environment::sync_journal::JournaledSegment;
+use crate::environment::sync_journal::{GroupOutcome, JournaledSegment};
 use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
-use crate::log::state::LogState;
+use crate::log::state::{LogState, SyncState};
 use crate::segment::{Segment, SegmentFileKind};
 
 /// A handle for waiting until a log's records are durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
 pub struct FlushHandle {
     place: Arc<LogPlace>,
+}
+
+/// Identifies the sync journal of a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct JournalId(usize);
+
+/// A log's bytes in a group of the sync journal that may not be written yet.
+struct JournalEntry {
+    segment: Arc<JournaledSegment>,
+    /// The log end offset and the segment size up to which the group has the bytes.
+    end: Offset,
+    size: u64,
+    group: GroupOutcome,
 }
 
 impl FlushHandle {
@@ -41,6 +55,33 @@ impl FlushHandle {
         self.place.with(|state| state.commit(upto))
     }
 
+    /// Returns the journal that [`Self::flush_together`] would use, if there is one now.
+    #[must_use]
+    pub fn journal(&self) -> Option<JournalId> {
+        let state = self.place.load();
+        let journal = &state.environment.sync_journal;
+        journal.is_open().then(|| JournalId(std::ptr::from_ref(journal).addr()))
+    }
+
+    /// Makes all records of several logs durable with one sync of each journal. Blocks. Returns for
+    /// each log whether that succeeded; the others need [`Self::flush`].
+    #[must_use]
+    pub fn flush_together<'a>(handles: impl IntoIterator<Item = &'a Self>) -> Vec<bool> {
+        let add = |handle: &Self| {
+            let state = Arc::clone(&handle.place.load());
+            let is_durable = state.durable_end() >= state.log_end();
+            // A truncation holds the lock for long, and must not delay the other logs.
+            let sync = state.sync.try_lock().filter(|_| !is_durable);
+            let entry = sync.and_then(|sync| state.add_to_journal(sync));
+            (state, entry, is_durable)
+        };
+        let added: Vec<_> = handles.into_iter().map(add).collect();
+        let finished = added.into_iter().map(|(state, entry, is_durable)| {
+            entry.map_or(is_durable, |entry| state.wait_for_journal(&entry))
+        });
+        finished.collect()
+    }
+
     /// Returns the offset below which everything is durable.
     #[must_use]
     pub fn flushed_offset(&self) -> Offset {
@@ -51,37 +92,46 @@ impl FlushHandle {
 impl LogState {
     fn commit(&self, upto: Offset) -> Result<(), StorageError> {
         let upto = upto.min(self.log_end());
-        if self.durable_end() >= upto || self.commit_to_journal() {
+        if self.durable_end() >= upto {
+            return Ok(());
+        }
+        let entry = self.add_to_journal(self.sync.lock());
+        if entry.is_some_and(|entry| self.wait_for_journal(&entry)) {
             return Ok(());
         }
         self.flush(upto)
     }
 
-    /// Makes everything durable through the sync journal, and returns whether that was possible.
-    fn commit_to_journal(&self) -> bool {
-        let mut sync = self.sync.lock();
-        let Some((journaled, from)) = sync.durable.clone() else { return false };
+    /// Copies all that is not durable to the sync journal, if it can take it. Truncations then wait
+    /// until the caller has called [`Self::wait_for_journal`].
+    fn add_to_journal(&self, mut sync: MutexGuard<'_, SyncState>) -> Option<JournalEntry> {
+        let (journaled, from) = sync.durable.clone()?;
         sync.journaling += 1;
         drop(sync);
-        let committed = self.copy_to_journal(&journaled, from);
+        let entry = self.copy_to_journal(journaled, from);
+        if entry.is_none() {
+            self.sync.lock().journaling -= 1;
+            self.sync_ended.notify_all();
+        }
+        entry
+    }
+
+    /// Waits until an entry is written, and returns whether it is durable.
+    fn wait_for_journal(&self, entry: &JournalEntry) -> bool {
+        let is_durable = self.environment.sync_journal.wait_for(&entry.group);
         let mut sync = self.sync.lock();
         sync.journaling -= 1;
-        if let Some((end, size)) = committed {
-            self.raise_journaled_end(end);
-            let durable = sync.durable.as_mut().filter(|it| it.0.file_id == journaled.file_id);
-            durable.into_iter().for_each(|(_, bytes)| *bytes = size.max(*bytes));
+        if is_durable {
+            self.raise_journaled_end(entry.end);
+            let durable = sync.durable.as_mut().filter(|it| it.0.file_id == entry.segment.file_id);
+            durable.into_iter().for_each(|(_, bytes)| *bytes = entry.size.max(*bytes));
         }
         drop(sync);
         self.sync_ended.notify_all();
-        committed.is_some()
+        is_durable
     }
 
-    /// Returns the log end offset and the segment size up to which the journal has the bytes.
-    fn copy_to_journal(
-        &self,
-        journaled: &Arc<JournaledSegment>,
-        from: u64,
-    ) -> Option<(Offset, u64)> {
+    fn copy_to_journal(&self, segment: Arc<JournaledSegment>, from: u64) -> Option<JournalEntry> {
         self.ensure_available().ok()?;
         let (end, active, map) = {
             let tail = self.tail.lock();
@@ -100,10 +150,11 @@ impl LogState {
         let is_valid = || map.is_intact() && !active.sealed.load(Ordering::Acquire);
         // Retiring an entry syncs only the file, which lacks what the write buffer still has from
         // before `flush.messages` was set.
-        let is_committed = active.file_id == journaled.file_id
-            && map.residency.is_in_file(size as usize)
-            && self.environment.sync_journal.commit(journaled, &address, bytes, is_valid);
-        is_committed.then_some((end, size))
+        if active.file_id != segment.file_id || !map.residency.is_in_file(size as usize) {
+            return None;
+        }
+        let group = self.environment.sync_journal.add(&segment, &address, bytes, is_valid)?;
+        Some(JournalEntry { segment, end, size, group })
     }
 
     /// Notes that a sync has covered the log up to a size of `segment`.

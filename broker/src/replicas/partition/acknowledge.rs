@@ -72,7 +72,7 @@ impl Partition {
     pub fn begin_sync(self: &Arc<Self>, end: Offset) {
         let partition = Arc::clone(self);
         // If this sync fails, a waiting request starts another and reports the failure.
-        drop(self.commit.begin(end, move || partition.synced()));
+        self.commit.begin(end, move || partition.synced());
     }
 
     /// Notifies the leader's state machine of the synced offset.

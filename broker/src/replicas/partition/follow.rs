@@ -34,7 +34,7 @@ impl Partition {
             NextFetch::Now(_) if is_unsynced && self.is_durable() => {
                 // A sync could not start, and a fetch would imply that everything before its offset
                 // is synced.
-                drop(self.commit.begin(offsets.log_end_offset, || {}));
+                self.commit.begin(offsets.log_end_offset, || {});
                 NextFetch::Later { at: now.plus(SYNC_AGAIN), is_urgent: false }
             }
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
@@ -116,7 +116,7 @@ impl Partition {
     pub fn begin_to_settle(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
             // If this sync fails, [`Partition::settled`] starts another and reports the failure.
-            drop(self.commit.begin(end, || {}));
+            self.commit.begin(end, || {});
         }
     }
 

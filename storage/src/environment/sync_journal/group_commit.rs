@@ -70,8 +70,12 @@ struct Queue {
 struct Group {
     entries: Vec<u8>,
     segments: Vec<Arc<JournaledSegment>>,
-    is_durable: Arc<OnceLock<bool>>,
+    outcome: GroupOutcome,
 }
+
+/// Whether a group is durable, once it is written.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GroupOutcome(Arc<OnceLock<bool>>);
 
 #[derive(Debug)]
 struct OpenJournal {
@@ -123,38 +127,38 @@ impl SyncJournal {
         self.is_open.load(Ordering::SeqCst)
     }
 
-    /// Makes `bytes` durable as the content of a segment at `address`. Blocks. Returns false if the
-    /// caller must sync the segment instead, also if `is_valid` denies it after the copy.
-    pub(crate) fn commit(
+    /// Adds `bytes` to the next group, as the content of a segment at `address`. Returns `None` if
+    /// the caller must sync the segment instead, also if `is_valid` denies it after the copy.
+    pub(crate) fn add(
         &self,
         segment: &Arc<JournaledSegment>,
         address: &SegmentAddress<'_>,
         bytes: &[u8],
         is_valid: impl FnOnce() -> bool,
-    ) -> bool {
+    ) -> Option<GroupOutcome> {
         if bytes.len() > MAX_ENTRY_BYTES {
-            return false;
+            return None;
         }
         self.demand.fetch_add(1, Ordering::Relaxed);
         let mut queue = self.queue.lock();
         let before = queue.group.entries.len();
         if !self.is_open() || before >= MAX_GROUP_BYTES {
-            return false;
+            return None;
         }
         file::encode_entry(&mut queue.group.entries, address, bytes);
         if !is_valid() {
             queue.group.entries.truncate(before);
-            return false;
+            return None;
         }
         queue.group.segments.push(Arc::clone(segment));
-        self.finish_group(queue)
+        Some(queue.group.outcome.clone())
     }
 
-    /// Waits until the group that is collecting now is written, and returns whether it is durable.
-    fn finish_group(&self, mut queue: MutexGuard<'_, Queue>) -> bool {
-        let is_durable = Arc::clone(&queue.group.is_durable);
+    /// Waits until a group is written, and returns whether it is durable.
+    pub(crate) fn wait_for(&self, group: &GroupOutcome) -> bool {
+        let mut queue = self.queue.lock();
         loop {
-            if let Some(is_durable) = is_durable.get() {
+            if let Some(is_durable) = group.0.get() {
                 return *is_durable;
             }
             if queue.is_writing {
@@ -162,12 +166,18 @@ impl SyncJournal {
                 continue;
             }
             queue.is_writing = true;
-            let group = std::mem::take(&mut queue.group);
-            let outcome = MutexGuard::unlocked(&mut queue, || self.write(&group));
-            group.is_durable.get_or_init(|| outcome);
+            let collected = std::mem::take(&mut queue.group);
+            let is_durable = MutexGuard::unlocked(&mut queue, || self.write(&collected));
+            collected.outcome.0.get_or_init(|| is_durable);
             queue.is_writing = false;
             self.written.notify_all();
         }
+    }
+
+    /// Waits until the group that is collecting now is written.
+    fn finish_group(&self) {
+        let collecting = self.queue.lock().group.outcome.clone();
+        self.wait_for(&collecting);
     }
 
     fn write(&self, group: &Group) -> bool {
@@ -191,7 +201,7 @@ impl SyncJournal {
     /// Blocks.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
         if self.is_open() {
-            self.finish_group(self.queue.lock());
+            self.finish_group();
         }
         let _retiring = self.retiring.lock();
         let is_journaled = self.journal.lock().as_ref().is_some_and(|journal| {
@@ -288,7 +298,7 @@ impl SyncJournal {
             return Ok(());
         }
         self.is_open.store(false, Ordering::SeqCst);
-        self.finish_group(self.queue.lock());
+        self.finish_group();
         self.retire_all()?;
         *self.journal.lock() = None;
         let removed = file::remove(&*self.disk, &self.root);

@@ -13,4 +13,4 @@
 pub(crate) mod file;
 mod group_commit;
 
-pub(crate) use group_commit::{JournaledSegment, SyncJournal};
+pub(crate) use group_commit::{GroupOutcome, JournaledSegment, SyncJournal};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{Log, LogConfig, LogDirectory};
+use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
 
 use super::fixture::{append_numbered, durable, file_has, fill_buffer, open, values};
 use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
@@ -42,6 +42,26 @@ fn after_power_cut(
 fn committed_records_survive_a_power_cut() {
     let (expected, found) = after_power_cut(|_, _, _| ());
     assert_eq!(found, expected);
+}
+
+#[test]
+fn records_that_were_flushed_together_survive_a_power_cut() {
+    let (expected, found) = after_power_cut(|_, mut log, expected| {
+        expected.push(append_numbered(&mut log, 100));
+        assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [true]);
+    });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_log_that_the_journal_cannot_take_is_left_to_the_caller() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, durable());
+    fill_journal(&directory, &mut log);
+    append_numbered(&mut log, 200 << 10);
+    assert_eq!(FlushHandle::flush_together([&log.flush_handle()]), [false]);
+    assert_eq!(log.flushed_offset(), Offset(6));
 }
 
 /// Otherwise the other tests would pass without a journal.
