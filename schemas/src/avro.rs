@@ -29,10 +29,10 @@ const MAX_VALUES: usize = 200_000;
 const VALUE_BYTES: usize = 50;
 
 /// The index of a type in its schema.
-type TypeIndex = usize;
+pub type TypeIndex = usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Type {
+pub enum Type {
     Null,
     Boolean,
     Int,
@@ -53,6 +53,7 @@ enum Type {
     /// Stored as bytes, or with a fixed size.
     Decimal {
         scale: i64,
+        precision: u64,
         size: Option<u64>,
     },
     /// A decimal whose scale is stored in the record.
@@ -70,8 +71,8 @@ enum Type {
 /// A schema, with the named types of the schemas that it refers to.
 #[derive(Debug)]
 pub struct AvroSchema {
-    types: Vec<Type>,
-    root: TypeIndex,
+    pub(crate) types: Vec<Type>,
+    pub(crate) root: TypeIndex,
     bytes: usize,
 }
 
@@ -115,7 +116,7 @@ impl AvroSchema {
         // For a schema that is just `bytes`, Confluent's serializers write no length.
         match self.types.get(self.root) {
             Some(Type::Bytes) => return out.bytes(bytes),
-            Some(Type::Decimal { scale, size: None }) => {
+            Some(Type::Decimal { scale, size: None, .. }) => {
                 return out.string(&decimal::text(bytes, *scale)?);
             }
             Some(Type::BigDecimal) => return out.string(&big_decimal(bytes)?),
@@ -171,7 +172,7 @@ impl AvroSchema {
                 let time = calendar::timestamp(input.zigzag()?, *units_a_second);
                 out.string(&format!("{time}{zone}"))
             }
-            Type::Decimal { scale, size } => {
+            Type::Decimal { scale, size, .. } => {
                 let bytes = match size {
                     Some(size) => input.take(*size)?,
                     None => sized(input)?,
@@ -399,7 +400,7 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
             let size = (kind == "fixed").then(|| number("size")).flatten();
             let precision = number("precision").filter(|digits| *digits > 0)?;
             let scale = number("scale").filter(|scale| *scale <= precision.min(MAX_SCALE))?;
-            Type::Decimal { scale: scale.cast_signed(), size }
+            Type::Decimal { scale: scale.cast_signed(), precision, size }
         }
         ("big-decimal", "bytes") => Type::BigDecimal,
         ("uuid", "fixed") if number("size") == Some(16) => Type::Uuid,
@@ -411,6 +412,7 @@ fn logical(name: &str, kind: &str, schema: &Value) -> Option<Type> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json_input::Json;
 
     fn display(schemas: &[&str], bytes: &[u8]) -> Result<String, String> {
         let schema = AvroSchema::parse(schemas).map_err(|why| why.to_string())?;
@@ -467,6 +469,10 @@ mod tests {
             ),
         ] {
             assert_eq!(field(kind, bytes), format!(r#"{{"f":{expected}}}"#), "{kind}");
+            let (schema, value) = (format!("[{kind}]"), Json::parse(expected).unwrap());
+            let schema = if kind.starts_with('[') { kind } else { &schema };
+            let encoded = AvroSchema::parse(&[schema]).unwrap().encode(&value).unwrap();
+            assert_eq!(display(&[schema], &encoded).unwrap(), expected, "encoded as {kind}");
         }
         assert_eq!(display(&["\"string\""], &[2, b'x']).unwrap(), r#""x""#);
     }

@@ -1,4 +1,4 @@
-//! Formats the numeric dates and times in records.
+//! Formats and parses the numeric dates and times in records.
 
 pub const SECONDS_A_DAY: i64 = 86_400;
 
@@ -38,6 +38,48 @@ pub fn timestamp(units: i64, units_a_second: i64) -> String {
     format!("{day}T{}", time(units.rem_euclid(units_a_day), units_a_second))
 }
 
+/// Parses the result of [`date`].
+pub fn parse_date(text: &str) -> Option<i64> {
+    let mut parts = text.rsplitn(3, '-').map(|part| part.parse::<i32>().ok().map(i64::from));
+    let (day, month, year) = (parts.next()??, parts.next()??, parts.next()??);
+    let year = year - i64::from(month <= 2);
+    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    let day_of_era = 365 * year_of_era + year_of_era / 4 - year_of_era / 100 + day_of_year;
+    let days = era * 146_097 + day_of_era - 719_468;
+    // A day that does not exist becomes another one.
+    (date(days) == text).then_some(days)
+}
+
+/// Parses `3` or `3.25` into whole seconds and the units of the fraction, unless that would round.
+pub fn parse_seconds(text: &str, units_a_second: i64) -> Option<(i64, i64)> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let fraction = fraction.trim_end_matches('0');
+    let missing = units_a_second.ilog10().checked_sub(u32::try_from(fraction.len()).ok()?)?;
+    let units = if fraction.is_empty() { 0 } else { parse_digits(fraction)? };
+    Some((parse_digits(whole)?, units * 10_i64.pow(missing)))
+}
+
+fn parse_digits(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Parses the result of [`time`].
+pub fn parse_time(text: &str, units_a_second: i64) -> Option<i64> {
+    let mut parts = text.splitn(3, ':');
+    let (hours, minutes) = (parse_digits(parts.next()?)?, parse_digits(parts.next()?)?);
+    let (seconds, fraction) = parse_seconds(parts.next()?, units_a_second)?;
+    let is_valid = hours < 24 && minutes < 60 && seconds < 60;
+    is_valid.then(|| (hours * 3600 + minutes * 60 + seconds) * units_a_second + fraction)
+}
+
+/// Parses the result of [`timestamp`].
+pub fn parse_timestamp(text: &str, units_a_second: i64) -> Option<i64> {
+    let (date, time) = text.split_once('T')?;
+    let midnight = i128::from(parse_date(date)?) * i128::from(SECONDS_A_DAY * units_a_second);
+    i64::try_from(midnight + i128::from(parse_time(time, units_a_second)?)).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,12 +96,13 @@ mod tests {
             (2_932_897, "+10000-01-01"),
         ] {
             assert_eq!(date(days), expected);
+            assert_eq!(parse_date(expected), Some(days));
         }
         assert_eq!(timestamp(1_777_901_400_000, 1_000), "2026-05-04T13:30:00");
         assert_eq!(timestamp(-1, 1_000_000), "1969-12-31T23:59:59.999999");
         assert_eq!(time(45_296_007, 1_000), "12:34:56.007");
         for extreme in [i64::MIN, i64::MAX] {
-            assert!(timestamp(extreme, 1_000).contains('T'));
+            assert_eq!(parse_timestamp(&timestamp(extreme, 1_000), 1_000), Some(extreme));
         }
     }
 }

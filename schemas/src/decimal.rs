@@ -1,4 +1,4 @@
-//! Formats decimals from the bytes of an unscaled integer and a scale.
+//! Converts between the text of a decimal, and the bytes of an unscaled integer with a scale.
 
 use crate::decode_failure::DecodeFailure;
 
@@ -6,6 +6,8 @@ use crate::decode_failure::DecodeFailure;
 const MAX_BYTES: usize = 1_024;
 /// The maximum number of zeros added before or after the digits.
 const MAX_ZEROS: i64 = 1_000;
+/// The maximum number of digits of a decimal that is encoded.
+const MAX_DIGITS: usize = 200;
 /// The divisor that yields one group of nine digits.
 const PART: u64 = 1_000_000_000;
 
@@ -63,6 +65,78 @@ fn digits(bytes: &[u8], is_negative: bool) -> String {
     groups.fold(first, |digits, group| format!("{digits}{group:09}"))
 }
 
+/// A parsed decimal.
+#[derive(Debug)]
+pub struct Decimal {
+    is_negative: bool,
+    /// The ASCII digits of the unscaled integer, without leading zeros.
+    digits: String,
+    pub scale: i32,
+}
+
+impl Decimal {
+    /// Parses the result of [`text`].
+    pub fn parse(text: &str) -> Option<Self> {
+        let (number, exponent) = text.split_once('e').unwrap_or((text, "0"));
+        let magnitude = number.strip_prefix('-');
+        let is_negative = magnitude.is_some();
+        let magnitude = magnitude.unwrap_or(number);
+        let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, ""));
+        let digits = format!("{whole}{fraction}");
+        let is_valid = (1..=MAX_DIGITS).contains(&digits.len())
+            && digits.bytes().all(|byte| byte.is_ascii_digit());
+        let scale = i32::try_from(fraction.len()).ok()?.checked_sub(exponent.parse().ok()?)?;
+        is_valid.then(|| Self { is_negative, digits: digits.trim_start_matches('0').into(), scale })
+    }
+
+    /// Returns the number of digits of the unscaled integer.
+    pub fn precision(&self) -> u64 {
+        self.digits.len().max(1) as u64
+    }
+
+    /// Returns the same number with another scale, unless that would round it.
+    pub fn with_scale(mut self, scale: i64) -> Option<Self> {
+        let added = scale - i64::from(self.scale);
+        let count = usize::try_from(added.abs()).ok().filter(|_| added.abs() <= MAX_ZEROS)?;
+        if !self.digits.is_empty() {
+            let zeros = "0".repeat(count);
+            self.digits = if added < 0 {
+                self.digits.strip_suffix(&zeros)?.to_owned()
+            } else {
+                format!("{}{zeros}", self.digits)
+            };
+        }
+        self.scale = scale.try_into().ok()?;
+        (self.digits.len() <= MAX_DIGITS).then_some(self)
+    }
+
+    /// Returns the shortest big-endian two's complement of the unscaled integer.
+    pub fn bytes(&self) -> Vec<u8> {
+        // Least significant first. Arithmetic modulo 256^n needs no separate negation.
+        let mut bytes = vec![0_u8; self.digits.len() / 2 + 1];
+        for digit in self.digits.bytes().map(|digit| i32::from(digit - b'0')) {
+            let mut carry = if self.is_negative { -digit } else { digit };
+            for byte in &mut bytes {
+                let sum = i32::from(*byte) * 10 + carry;
+                (*byte, carry) = (sum as u8, sum >> 8);
+            }
+        }
+        while matches!(bytes.as_slice(), [.., 0..0x80, 0] | [.., 0x80..=0xff, 0xff]) {
+            bytes.pop();
+        }
+        bytes.reverse();
+        bytes
+    }
+
+    /// Like [`Decimal::bytes`], extended to a size; `None` if the number does not fit.
+    pub fn fixed_bytes(&self, size: u64) -> Option<Vec<u8>> {
+        let size = usize::try_from(size).ok().filter(|size| *size <= MAX_BYTES)?;
+        let bytes = self.bytes();
+        let sign = if *bytes.first()? >= 0x80 { 0xff } else { 0 };
+        Some([vec![sign; size.checked_sub(bytes.len())?], bytes].concat())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,5 +160,14 @@ mod tests {
             assert_eq!(text(bytes, scale).unwrap(), expected, "{bytes:?}");
         }
         assert!(text(&[1; 2_000], 0).is_err());
+    }
+
+    #[test]
+    fn a_parsed_decimal_is_formatted_as_it_was() {
+        for unscaled in -33_000..33_000 {
+            let original = text(&i32::to_be_bytes(unscaled), 2).unwrap();
+            let decimal = Decimal::parse(&original).unwrap();
+            assert_eq!(text(&decimal.bytes(), decimal.scale.into()).unwrap(), original);
+        }
     }
 }

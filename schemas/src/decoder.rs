@@ -1,4 +1,4 @@
-//! Converts keys and values to JSON with the schemas that have been looked up for them.
+//! Converts keys and values to JSON and back, with the schemas that have been looked up for them.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +28,14 @@ pub enum Decoded {
     Json(SchemaVersion, String),
     /// It has no usable schema, or does not match it. The reason is a full sentence.
     DecodeFailure(String),
+}
+
+/// A key or a value that was encoded from JSON.
+#[derive(Debug)]
+pub struct EncodedJson {
+    pub bytes: Vec<u8>,
+    /// How many of the first bytes identify the schema and the type in it.
+    pub prefix_bytes: usize,
 }
 
 /// Remembers lookups for a short time, such as one request. It never notices that a registry has
@@ -64,6 +72,29 @@ impl Decoder {
                 )),
             },
         }
+    }
+
+    /// Encodes JSON, in the form that [`Decoder::decode`] returns, with the schema of `model`. Only
+    /// the [prefix](EncodedJson::prefix_bytes) of the model's bytes is needed. A JSON Schema is not
+    /// validated.
+    ///
+    /// # Errors
+    /// A full sentence, if the JSON does not match or the schema has not been looked up.
+    pub fn encode(&self, model: Encoded<'_>, json: &str) -> Result<EncodedJson, String> {
+        let Encoded { topic, is_key, header, bytes } = model;
+        let payload = Payload::of(bytes, header).ok_or("It has no schema id.")?;
+        let found = match self.lookups.get(topic).and_then(|it| it.get(&(payload.schema, is_key))) {
+            Some(Lookup::Found(found)) => found,
+            Some(Lookup::Unavailable(reason)) => return Err(reason.clone()),
+            None => return Err("Its schema is not available.".to_owned()),
+        };
+        let SchemaVersion { subject, version, .. } = &found.version;
+        let schema = found.schema.as_ref().as_ref().map_err(Clone::clone);
+        let (data, replaced) = schema.and_then(|it| it.encode(&payload, json)).map_err(|error| {
+            format!("It cannot be encoded with version {version} of {subject}: {error}.")
+        })?;
+        let prefix = &bytes[..bytes.len() - replaced.len()];
+        Ok(EncodedJson { bytes: [prefix, &data].concat(), prefix_bytes: prefix.len() })
     }
 
     /// Remembers the result of a lookup. Earlier ones may be forgotten.

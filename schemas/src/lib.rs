@@ -1,4 +1,4 @@
-//! Decodes records that were written with a schema into JSON.
+//! Decodes records that were written with a schema into JSON, and encodes that JSON again.
 //!
 //! Confluent's serializers prefix a key or a value with the id of its schema, or put the id in a
 //! header. A [`decoder::Decoder`] reports which schema it needs. [`topic::TopicRegistry`] finds it
@@ -19,6 +19,7 @@ pub mod schema;
 pub mod topic;
 
 mod avro;
+mod avro_encoding;
 mod calendar;
 mod context;
 mod decimal;
@@ -26,6 +27,8 @@ mod decode_failure;
 mod index;
 mod input;
 mod json;
+mod json_input;
 mod names;
+mod output;
 mod protobuf;
 mod sources;

@@ -1,10 +1,11 @@
-//! A parsed schema that can convert keys and values to JSON.
+//! A parsed schema that can convert keys and values to JSON and back.
 
 use serde::de::IgnoredAny;
 
 use crate::avro::AvroSchema;
 use crate::decode_failure::DecodeFailure;
 use crate::json::JsonWriter;
+use crate::json_input::Json;
 use crate::payload::Payload;
 use crate::protobuf::ProtobufSchema;
 use crate::sources::SchemaSources;
@@ -96,5 +97,23 @@ impl Schema {
             }
         }
         Ok(out.finish())
+    }
+
+    /// Encodes JSON as the same type as a payload. Returns that, and the part of the payload that
+    /// it replaces.
+    pub(crate) fn encode<'a>(
+        &self,
+        payload: &Payload<'a>,
+        json: &str,
+    ) -> Result<(Vec<u8>, &'a [u8]), DecodeFailure> {
+        let value = Json::parse(json)?;
+        Ok(match self {
+            Self::Avro(schema) => (schema.encode(&value)?, payload.data()),
+            Self::Protobuf(schema) => {
+                let (path, message) = payload.message()?;
+                (schema.encode(&path, &value)?, message)
+            }
+            Self::Json => (json.into(), payload.data()),
+        })
     }
 }

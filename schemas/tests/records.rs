@@ -145,6 +145,28 @@ async fn records_of_real_clients_are_decoded() {
     assert_eq!(displayed, expected);
 }
 
+#[tokio::test]
+async fn the_json_of_real_records_is_encoded_to_the_same_bytes() {
+    let (mut log, registry, mut count) = (log(), TopicRegistry::default(), 0);
+    registry.catch_up(&mut log).await.unwrap();
+    for line in lines().iter().filter(|line| line.topic != TOPIC) {
+        let header = line.headers.get(VALUE_HEADER).map(|value| BASE64.decode(value).unwrap());
+        let (header, stored) = (header.as_deref(), bytes(&line.value));
+        let value = Encoded { topic: &line.topic, is_key: false, header, bytes: &stored };
+        let mut decoder = Decoder::default();
+        if let Decoded::Unready(query) = decoder.decode(value, 10_000) {
+            let lookup = registry.find(&query, &mut log).await.unwrap();
+            decoder.insert(query, lookup);
+        }
+        let Decoded::Json(_, json) = decoder.decode(value, 10_000) else { continue };
+        let prefix = &stored[..decoder.encode(value, &json).unwrap().prefix_bytes];
+        let encoded = decoder.encode(Encoded { bytes: prefix, ..value }, &json).unwrap();
+        assert_eq!(encoded.bytes, stored, "{json}");
+        count += 1;
+    }
+    assert_eq!(count, 8);
+}
+
 /// Deleted and newly registered schemas are found, and a self-referencing schema does not loop
 /// forever.
 #[tokio::test]

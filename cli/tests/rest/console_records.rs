@@ -172,6 +172,23 @@ fn the_tail_returns_each_new_record_of_any_partition_once() {
 }
 
 #[test]
+fn offsets_of_a_deleted_topic_are_not_applied_to_its_successor() {
+    let rest = start(3);
+    fill(&rest, 1, |number| number);
+    let record = page(&rest, "/view?partition=0&offset=0");
+    let permanent = link(&record, "Link to this record").unwrap();
+    let (_, id) = permanent.split_once("topic_id=").unwrap();
+    let tail = || submit(&rest, "/tail", &format!("cursor=0-1&topic_id={id}"));
+    assert_eq!(tail().status, 200);
+    assert_eq!(rest.call("DELETE", &rest.at("/topics/orders"), "").status, 204);
+    rest.create("orders", 3);
+    fill(&rest, 1, |number| number);
+    for response in [tail(), rest.call("GET", &format!("{RECORDS}{permanent}"), "")] {
+        assert!(response.status == 404 && response.body.contains("recreated"), "{response:?}");
+    }
+}
+
+#[test]
 fn an_export_has_all_matches_up_to_its_limit() {
     let rest = start(3);
     for total in 0..70 {
@@ -190,7 +207,7 @@ fn csv_cells_are_not_formulas_or_numbers() {
     let time = "2026-01-01T00:00:00Z";
     produce(&rest, &json!({"key": text("007"), "value": text("=1+\"1\""), "timestamp": time}));
     let csv = page(&rest, "/export?format=csv");
-    let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]""#;
+    let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]","""#;
     assert_eq!(csv.lines().nth(1), Some(row));
 }
 

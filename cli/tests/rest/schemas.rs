@@ -72,8 +72,12 @@ fn a_running_command_forgets_the_schemas_of_a_recreated_topic() {
 }
 
 fn submit(rest: &Rest, fields: &str) -> Reply {
+    post(rest, RECORDS, fields)
+}
+
+fn post(rest: &Rest, path: &str, fields: &str) -> Reply {
     let request = format!(
-        "POST {RECORDS} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
+        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
          Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
          Content-Length: {}\r\n\r\n{fields}",
         rest.address,
@@ -83,9 +87,72 @@ fn submit(rest: &Rest, fields: &str) -> Reply {
 }
 
 #[test]
-fn resending_explains_a_schema_and_warns_of_a_value_that_no_longer_decodes() {
+fn edited_json_is_encoded_with_the_schema_of_its_record() {
     let rest = start();
     let form = rest.call("GET", &format!("{RECORDS}/new?partition=0&offset=0"), "").body;
+    for expected in ["  &quot;price&quot;: 42\n", r#"name="value_prefix" value="0000000001""#] {
+        assert!(form.contains(expected), "{expected}: {form}");
+    }
+    let resend = |json: &str| {
+        submit(&rest, &format!("value_format=schema&value_prefix=0000000001&value={json}"))
+    };
+    let rejected = resend(r#"{"prize":43}"#);
+    assert!(rejected.status == 400 && rejected.body.contains("has no field"), "{rejected:?}");
+    assert_eq!(resend(r#"{"price":43}"#).status, 303);
+    let records = rest.get(&rest.at("/topics/people/partitions/0/records?offset=1")).1;
+    assert_eq!(records["data"][0]["value"]["data"], "AAAAAAFW");
+}
+
+/// Starts with a second record, which ends after its schema id.
+fn start_with_truncated_record() -> Rest {
+    let rest = start();
+    produce(&rest, "people", &json!({"value": {"type": "BINARY", "data": "AAAAAAE="}}));
+    rest
+}
+
+#[test]
+fn a_filtered_live_tail_reports_a_record_that_cannot_be_decoded() {
+    let rest = start_with_truncated_record();
+    let tail = post(&rest, &format!("{RECORDS}/tail"), "cursor=&where=price%3D7").body;
+    assert!(tail.contains("offset 1 of partition 0") && tail.contains("truncated"), "{tail}");
+}
+
+#[test]
+fn a_filtered_stream_reports_a_record_that_cannot_be_decoded() {
+    let rest = start_with_truncated_record();
+    produce_value(&rest);
+    let query = "offset=1&decode=true&where=price%3D42";
+    let path = rest.at(&format!("/topics/people/partitions/0/records:stream?{query}"));
+    let mut stream = rest.connect();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", rest.address).unwrap();
+    let lines = BufReader::new(stream).lines().map(Result::unwrap);
+    let before: String = lines.take_while(|line| line != "event: record").collect();
+    for expected in ["event: skipped", r#""offset":1"#, "it is truncated"] {
+        assert!(before.contains(expected), "{expected}: {before}");
+    }
+}
+
+#[test]
+fn a_csv_export_says_why_a_row_is_not_decoded() {
+    let rest = start_with_truncated_record();
+    let csv = rest.call("GET", &format!("{RECORDS}/export?format=csv"), "").body;
+    let rows: Vec<&str> = csv.lines().collect();
+    assert!(rows[1].ends_with(",\"\"") && rows[2].contains("Value: It does not match"), "{csv}");
+}
+
+#[test]
+fn a_search_warns_while_there_is_no_schemas_topic() {
+    let rest = start();
+    assert_eq!(rest.call("DELETE", &rest.at("/topics/_schemas"), "").status, 204);
+    let page = rest.call("GET", &format!("{RECORDS}?where=price%3D42"), "").body;
+    assert!(page.contains("This search may miss records"), "{page}");
+}
+
+#[test]
+fn resending_stored_bytes_warns_of_a_value_that_no_longer_decodes() {
+    let rest = start();
+    let path = format!("{RECORDS}/new?partition=0&offset=0&bytes=yes");
+    let form = rest.call("GET", &path, "").body;
     for expected in ["The value is encoded with a schema", "value_schema", "000000000154<"] {
         assert!(form.contains(expected), "{expected}: {form}");
     }

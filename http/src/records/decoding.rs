@@ -1,9 +1,9 @@
-//! Decodes keys and values that were written with a schema into JSON.
+//! Decodes keys and values that were written with a schema into JSON, and encodes edited JSON.
 
 use std::collections::VecDeque;
 
 use milena_broker::os::blocking;
-use milena_schemas::decoder::{Decoded, Decoder, Encoded};
+use milena_schemas::decoder::{Decoded, Decoder, Encoded, EncodedJson};
 use milena_schemas::lookup::SchemaQuery;
 use milena_schemas::payload::{KEY_HEADER, VALUE_HEADER};
 
@@ -24,8 +24,8 @@ pub struct RecordDecoder {
 
 impl HttpRequestContext {
     /// Creates a decoder with the schemas that the caller may read.
-    pub async fn decoder(&self) -> RecordDecoder {
-        RecordDecoder { source: SchemaSource::of(self).await, decoder: Decoder::default() }
+    pub fn decoder(&self) -> RecordDecoder {
+        RecordDecoder { source: Some(SchemaSource::default()), decoder: Decoder::default() }
     }
 }
 
@@ -77,6 +77,21 @@ impl RecordDecoder {
                 decoded => return decoded,
             }
         }
+    }
+
+    /// Encodes JSON with the schema that `model` references.
+    ///
+    /// # Errors
+    /// A full sentence, if the schema is unavailable or the JSON does not match it.
+    pub async fn encode(
+        &mut self,
+        call: &HttpRequestContext,
+        model: Encoded<'_>,
+        json: &str,
+    ) -> Result<EncodedJson, String> {
+        // This looks up the schema.
+        self.one(call, model).await;
+        blocking::run_blocking_in_place(|| self.decoder.encode(model, json))
     }
 
     /// Decodes the key and the value. Returns the schema that must be looked up first, if any.

@@ -7,7 +7,7 @@ use axum::body::Body;
 use serde_json::json;
 use tokio::sync::SemaphorePermit;
 
-use super::filter::RecordFilter;
+use super::filter::{RecordFilter, UndecodedRecord};
 use super::read::ReadRequest;
 use super::record_view::{ShownData, ShownRecord};
 use super::search::SearchRange;
@@ -16,7 +16,7 @@ use crate::context::request_context::HttpRequestContext;
 
 /// Without the byte-order mark, Excel does not read the file as UTF-8.
 const CSV_HEAD: &str =
-    "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,headers\r\n";
+    "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,headers,decode_error\r\n";
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 
@@ -89,21 +89,21 @@ impl Export {
         let mut records = VecDeque::from(page.records);
         records.retain(|record| record.offset < range.until);
         let (filter, format, limit) = (&self.filter, self.format, &mut self.limit);
-        let mut decode_problem: Option<String> = None;
+        let mut undecoded: Option<UndecodedRecord> = None;
         let take = |record: ShownRecord| {
             if filter.selects(&record) {
                 format.write(&record, &mut bytes);
                 *limit -= 1;
-            } else if decode_problem.is_none() {
-                decode_problem = filter.decode_problem(&record).map(str::to_owned);
+            } else if undecoded.is_none() {
+                undecoded = filter.undecoded(&record);
             }
             *limit > 0
         };
-        let mut decoder = context.decoder().await;
+        let mut decoder = context.decoder();
         decoder.each(context, records, take).await;
         // The file would lack matches without saying so.
-        if let Some(problem) = decode_problem.filter(|_| decoder.has_failed()) {
-            return Err(Failure::not_ready(problem));
+        if let Some(record) = undecoded.filter(|_| decoder.has_failed()) {
+            return Err(Failure::not_ready(record.problem));
         }
         Ok(Some(Chunk { bytes, _room: page.room }))
     }
@@ -133,14 +133,19 @@ fn csv_row(record: &ShownRecord) -> String {
         None => json!({"name": header.name, "value": null}),
     });
     let headers: Vec<String> = headers.map(|header| header.to_string()).collect();
+    let parts = [("Key", &record.key), ("Value", &record.value)].into_iter();
+    let errors: Vec<String> = parts
+        .filter_map(|(part, data)| Some(format!("{part}: {}", data.as_ref()?.problem()?)))
+        .collect();
     format!(
-        "{},{},{},{},{},{}\r\n",
+        "{},{},{},{},{},{},{}\r\n",
         record.partition_id,
         record.offset,
         record.timestamp.as_deref().unwrap_or_default(),
         cells(record.key.as_ref()),
         cells(record.value.as_ref()),
         csv_cell(&format!("[{}]", headers.join(","))),
+        csv_cell(&errors.join(" ")),
     )
 }
 

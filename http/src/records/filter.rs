@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use serde::Serialize;
+
 use super::record_view::{ShownData, ShownRecord};
 use crate::context::error::Failure;
 
@@ -26,6 +28,15 @@ pub struct RecordFilter {
     pub json: String,
     /// Comparisons of fields of a JSON value, such as `total > 100 and state != paid`.
     pub conditions: String,
+}
+
+/// A record that a filter could not be applied to.
+#[derive(Debug, Serialize)]
+pub struct UndecodedRecord {
+    pub partition_id: i32,
+    pub offset: i64,
+    /// Why it could not be decoded, as a full sentence.
+    pub problem: String,
 }
 
 impl RecordFilter {
@@ -65,30 +76,43 @@ impl RecordFilter {
     /// Returns whether a record matches.
     #[must_use]
     pub fn selects(&self, record: &ShownRecord) -> bool {
-        let has = |data: Option<&ShownData>, text: &str| {
-            text.is_empty() || data.is_some_and(|data| data.text().contains(text))
-        };
-        let is_key = |key: &ShownData| {
-            *key.bytes() == *self.exact_key.as_bytes() || key.text() == self.exact_key.as_str()
-        };
-        let value = record.value.as_ref();
-        (self.exact_key.is_empty() || record.key.as_ref().is_some_and(is_key))
-            && has(record.key.as_ref(), &self.key)
-            && has(value, &self.value)
-            && self.selects_headers(record)
-            && self.selects_field(record)
-            && self.comparisons().all(|comparison| {
-                let found = value.and_then(|value| value.field(comparison.path));
-                found.is_some_and(|found| comparison.holds(&found))
-            })
+        self.selects_key(record) && self.selects_value(record) && self.selects_headers(record)
     }
 
     /// For a record that is not selected, returns why it could not be decoded if its JSON might
     /// have matched.
     #[must_use]
-    pub fn decode_problem<'a>(&self, record: &'a ShownRecord) -> Option<&'a str> {
-        let mut parts = record.key.iter().chain(&record.value);
-        parts.find_map(ShownData::problem).filter(|_| self.selects_headers(record))
+    pub fn undecoded(&self, record: &ShownRecord) -> Option<UndecodedRecord> {
+        let key = record.key.as_ref().and_then(ShownData::problem);
+        let value = record.value.as_ref().and_then(ShownData::problem);
+        if key.or(value).is_none() || !self.selects_headers(record) {
+            return None;
+        }
+        let problem = match (self.selects_key(record), self.selects_value(record)) {
+            (true, _) => value,
+            (false, true) => key,
+            (false, false) => key.and(value),
+        };
+        let (partition_id, offset) = (record.partition_id, record.offset);
+        Some(UndecodedRecord { partition_id, offset, problem: problem?.to_owned() })
+    }
+
+    fn selects_key(&self, record: &ShownRecord) -> bool {
+        let is_key = |key: &ShownData| {
+            *key.bytes() == *self.exact_key.as_bytes() || key.text() == self.exact_key.as_str()
+        };
+        (self.exact_key.is_empty() || record.key.as_ref().is_some_and(is_key))
+            && contains(record.key.as_ref(), &self.key)
+    }
+
+    fn selects_value(&self, record: &ShownRecord) -> bool {
+        let value = record.value.as_ref();
+        contains(value, &self.value)
+            && self.selects_field(record)
+            && self.comparisons().all(|comparison| {
+                let found = value.and_then(|value| value.field(comparison.path));
+                found.is_some_and(|found| comparison.holds(&found))
+            })
     }
 
     fn comparisons(&self) -> impl Iterator<Item = Comparison<'_>> {
@@ -111,6 +135,10 @@ impl RecordFilter {
         let found = record.value.as_ref().and_then(|value| value.field(path));
         found.is_some_and(|found| value.is_none_or(|value| found == value))
     }
+}
+
+fn contains(data: Option<&ShownData>, text: &str) -> bool {
+    text.is_empty() || data.is_some_and(|data| data.text().contains(text))
 }
 
 fn name_and_value(condition: &str) -> (&str, Option<&str>) {
@@ -192,6 +220,17 @@ mod tests {
             (false, filter("", "", "", "order.paid=false")),
         ] {
             assert_eq!(filter.selects(&record), expected, "{filter:?}");
+        }
+    }
+
+    #[test]
+    fn an_undecoded_value_matters_only_if_the_key_matches() {
+        let mut record = ShownRecord::sample(b"ann", &[0, 0, 0, 0, 1]);
+        record.value = record.value.map(|value| value.with_problem("Truncated.".to_owned()));
+        for (key, expected) in [("ann", true), ("bob", false)] {
+            let (key, json) = (key.to_owned(), "total".to_owned());
+            let filter = RecordFilter { key, json, ..RecordFilter::default() };
+            assert_eq!(filter.undecoded(&record).is_some(), expected, "{filter:?}");
         }
     }
 

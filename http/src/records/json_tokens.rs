@@ -1,5 +1,8 @@
 //! Splits a valid JSON document into tokens, without interpreting them.
 
+/// Deeper levels are not indented further, which bounds the size of the text.
+const MAX_INDENT: usize = 10;
+
 /// Returns the strings with their quotes, the other scalars, and the punctuation.
 pub fn tokens(json: &str) -> impl Iterator<Item = &str> {
     let mut rest = json;
@@ -22,4 +25,33 @@ pub fn tokens(json: &str) -> impl Iterator<Item = &str> {
         rest = after;
         Some(token)
     })
+}
+
+/// Indents a document by two spaces for each level.
+pub fn indent(json: &str) -> String {
+    let (mut text, mut depth, mut previous) = (String::new(), 0_usize, "");
+    for token in tokens(json) {
+        let (has_opened, closes) = (matches!(previous, "{" | "["), matches!(token, "}" | "]"));
+        depth = (depth + usize::from(has_opened)).saturating_sub(usize::from(closes));
+        if has_opened != closes || previous == "," {
+            text.push('\n');
+            text.extend(std::iter::repeat_n("  ", depth.min(MAX_INDENT)));
+        } else if previous == ":" {
+            text.push(' ');
+        }
+        text.push_str(token);
+        previous = token;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_containers_and_strings_stay_on_their_line() {
+        let expected = "{\n  \"a\": [\n    1.50,\n    {}\n  ],\n  \"b\": \"[,\"\n}";
+        assert_eq!(indent(r#"{"a":[1.50,{}],"b":"[,"}"#), expected);
+    }
 }

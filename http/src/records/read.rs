@@ -208,6 +208,11 @@ impl HttpRequestContext {
         }
     }
 
+    /// Returns how long a leader may take to search the logs of a topic.
+    pub fn lookup_timeout(&self, topic: &str) -> Duration {
+        if self.is_tiered(topic) { REMOTE_READ_TIMEOUT } else { LEADER_CHANGE_TIMEOUT }
+    }
+
     fn is_tiered(&self, topic: &str) -> bool {
         TopicTiering::of(&self.broker.resolver(&self.broker.metadata.image()), topic).is_some()
     }

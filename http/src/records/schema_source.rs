@@ -20,10 +20,17 @@ use crate::context::request_context::HttpRequestContext;
 /// How long a request may spend on all of its lookups. The next request continues where it stopped.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
 
+const DENIED: &str = "Its schema cannot be looked up without the permission to read _schemas.";
+const NO_REGISTRY: &str =
+    "It appears to have a schema, but there is neither a topic _schemas nor a schema registry.";
+
 /// The schemas that one request may read.
+#[derive(Default)]
 pub struct SchemaSource {
-    registry: Registry,
-    time_left: Duration,
+    /// The registry, or why there is none. It is opened for the first lookup, so that reading
+    /// records without a schema is not audited as a denial.
+    registry: Option<Result<Registry, &'static str>>,
+    time_spent: Duration,
     /// Whether a lookup failed because the registry could not be read.
     pub has_failed: bool,
 }
@@ -67,31 +74,28 @@ impl SchemaLog for SchemaTopic<'_> {
 }
 
 impl SchemaSource {
-    /// Returns `None` if there is no registry, or the caller may not read it.
-    pub async fn of(call: &HttpRequestContext) -> Option<Self> {
-        call.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(TOPIC))).ok()?;
-        let registry = match &call.broker.config.schema_registry {
-            Some(client) => Registry::Remote(RemoteApi(Arc::clone(client))),
-            None => {
-                let request = call.read_request(TOPIC, 0).await.ok()?;
-                let schemas = call.schemas.topic.registry(request.topic_id.0);
-                Registry::Topic { schemas, request: Box::new(request), is_current: false }
-            }
-        };
-        Some(Self { registry, time_left: TIME_LIMIT, has_failed: false })
-    }
-
     /// Looks up a schema. A failure becomes the reason why the record is shown as bytes.
     pub async fn find(&mut self, call: &HttpRequestContext, query: &SchemaQuery) -> Lookup {
-        let started_at = Instant::now();
+        let opened = match self.registry.take() {
+            Some(opened) => opened,
+            None => Registry::open(call).await,
+        };
+        let registry = match self.registry.insert(opened) {
+            Ok(registry) => registry,
+            Err(reason) => {
+                self.has_failed |= *reason == DENIED;
+                return Lookup::Unavailable((*reason).to_owned());
+            }
+        };
+        let (started_at, time_left) = (Instant::now(), TIME_LIMIT.saturating_sub(self.time_spent));
         let mut found = Err("it is not read in time; try again".to_owned());
-        if !self.time_left.is_zero() {
-            let finding = self.registry.find(call, query);
-            found = tokio::time::timeout(self.time_left, finding).await.unwrap_or(found);
+        if !time_left.is_zero() {
+            let finding = registry.find(call, query);
+            found = tokio::time::timeout(time_left, finding).await.unwrap_or(found);
         }
-        self.time_left = self.time_left.saturating_sub(started_at.elapsed());
+        self.time_spent += started_at.elapsed();
         self.has_failed |= found.is_err();
-        let name = match self.registry {
+        let name = match registry {
             Registry::Remote(_) => "schema registry",
             Registry::Topic { .. } => "topic _schemas",
         };
@@ -101,6 +105,17 @@ impl SchemaSource {
 }
 
 impl Registry {
+    async fn open(call: &HttpRequestContext) -> Result<Self, &'static str> {
+        let permission = (AclOperation::Read, AclResource::Topic(TOPIC));
+        call.check(ApiKey::Fetch, permission).map_err(|_| DENIED)?;
+        if let Some(client) = &call.broker.config.schema_registry {
+            return Ok(Self::Remote(RemoteApi(Arc::clone(client))));
+        }
+        let request = call.read_request(TOPIC, 0).await.map_err(|_| NO_REGISTRY)?;
+        let schemas = call.schemas.topic.registry(request.topic_id.0);
+        Ok(Self::Topic { schemas, request: Box::new(request), is_current: false })
+    }
+
     async fn find(
         &mut self,
         call: &HttpRequestContext,

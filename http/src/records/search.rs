@@ -11,7 +11,7 @@ use milena_protocol::ids::{NodeId, Timestamp};
 use tokio::time::timeout;
 
 use super::decoding::RecordDecoder;
-use super::filter::RecordFilter;
+use super::filter::{RecordFilter, UndecodedRecord};
 use super::preview::RecordPreview;
 use super::read::{MAX_LIMIT, ReadRequest, RecordPage};
 use super::record_view::ShownRecord;
@@ -64,8 +64,8 @@ pub struct SearchResult {
     pub is_timed_out: bool,
     /// Partitions that could not be read.
     pub failures: Vec<(i32, Failure)>,
-    /// Why a record that might have matched could not be decoded, for the first such record.
-    pub decode_problem: Option<String>,
+    /// The first record that might have matched, but could not be decoded.
+    pub undecoded: Option<UndecodedRecord>,
 }
 
 /// The progress of a search in one partition.
@@ -111,7 +111,7 @@ struct Search<'a> {
     deadline: Instant,
     /// Leaders that did not respond in time, and are not queried again.
     silent: BTreeSet<NodeId>,
-    decode_problem: Option<String>,
+    undecoded: Option<UndecodedRecord>,
     read: usize,
 }
 
@@ -147,12 +147,12 @@ impl HttpRequestContext {
             context: self,
             topic,
             request: self.read_request(topic, first.partition).await?,
-            decoder: self.decoder().await,
+            decoder: self.decoder(),
             filter,
             direction,
             deadline: Instant::now() + TIME_LIMIT,
             silent: BTreeSet::new(),
-            decode_problem: None,
+            undecoded: None,
             read: 0,
         };
         while result.records.len() < limit
@@ -173,7 +173,7 @@ impl HttpRequestContext {
             queue.push((scan.rank(direction), index));
         }
         result.read = search.read;
-        result.decode_problem = search.decode_problem.take();
+        result.undecoded = search.undecoded.take();
         result.remaining = scans.iter().map(|scan| scan.remaining(direction)).collect();
         Ok(result)
     }
@@ -197,7 +197,7 @@ impl HttpRequestContext {
             Direction::Backward => OffsetSpec::MaxTimestamp,
             Direction::Forward => OffsetSpec::Time(since.unwrap_or(Timestamp(0))),
         };
-        let found = self.look_up_all(topic, &filled, spec).await;
+        let found = self.look_up_all(topic, &filled, spec, RECORDS_TIMEOUT).await;
         for range in ranges {
             let Some(record) = found.get(&range.partition) else { continue };
             let is_bound = direction == Direction::Backward || record.offset.0 <= range.from;
@@ -227,14 +227,14 @@ impl Search<'_> {
             records.reverse();
         }
         let (filter, deadline, read) = (self.filter, self.deadline, &mut self.read);
-        let decode_problem = &mut self.decode_problem;
+        let undecoded = &mut self.undecoded;
         let take = |record: ShownRecord| {
             *read += 1;
             scan.reached = Some(record.time());
             if filter.selects(&record) {
                 scan.matches.push_back(RecordPreview::of(&record));
-            } else if decode_problem.is_none() {
-                *decode_problem = filter.decode_problem(&record).map(str::to_owned);
+            } else if undecoded.is_none() {
+                *undecoded = filter.undecoded(&record);
             }
             scan.matches.len() < scan.capacity && Instant::now() < deadline
         };

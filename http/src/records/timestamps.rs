@@ -1,6 +1,7 @@
 //! Looks up a timestamp in many partitions of a topic, with one request to each leader.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_client::admin::{FoundOffset, OffsetSpec, TopicPartition};
@@ -9,15 +10,15 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 
 use crate::context::request_context::HttpRequestContext;
-use crate::context::response_cache::RECORDS_TIMEOUT;
 
 impl HttpRequestContext {
-    /// Returns the result by partition. Partitions whose leader fails or is slow are left out.
+    /// Returns the result by partition, without those whose leader fails or exceeds `limit`.
     pub async fn look_up_all(
         &self,
         topic: &str,
         partitions: &[i32],
         spec: OffsetSpec,
+        limit: Duration,
     ) -> BTreeMap<i32, FoundOffset> {
         let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         for &index in partitions {
@@ -29,7 +30,7 @@ impl HttpRequestContext {
         let mut requests = Vec::new();
         for (leader, lookups) in &by_leader {
             let request = admin.offsets_at_broker(*leader, lookups, Isolation::ReadUncommitted);
-            requests.push(timeout(RECORDS_TIMEOUT, request));
+            requests.push(timeout(limit, request));
         }
         let results = join_all(requests).await.into_iter().flatten().flatten();
         results.filter_map(|((_, index), found)| Some((index.0, found.ok()?))).collect()

@@ -87,8 +87,9 @@ struct RecordSubscription {
 /// Streams the records of a partition as they are written.
 ///
 /// Events are named `record`; the id is the offset and the data is the record, in the same form as
-/// in a page. An event named `error` ends the stream: the partition can no longer be read from
-/// there.
+/// in a page. An event named `skipped` has the `offset` and the `problem` of a record that the
+/// filters might select, but that cannot be decoded. An event named `error` ends the stream: the
+/// partition can no longer be read from there.
 #[utoipa::path(get,
     path = "/v3/clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/records:stream",
     operation_id = "watchRecords", tag = "Records",
@@ -143,20 +144,21 @@ pub async fn watch(
 }
 
 impl RecordSubscription {
-    /// Returns the next buffered record that matches the filter, if there is one.
-    async fn next_selected(&mut self) -> Option<ShownRecord> {
+    /// Returns the event for the next buffered record that matches the filter or might match it.
+    async fn next_buffered(&mut self) -> Option<Event> {
         if self.ready.is_empty() {
             return None;
         }
         let mut decoder = match self.decoder.take() {
             Some(decoder) => decoder,
-            None if self.decodes => self.call.decoder().await,
+            None if self.decodes => self.call.decoder(),
             None => RecordDecoder::default(),
         };
         let mut found = None;
         let ready = std::mem::take(&mut self.ready);
+        let (filter, characters) = (&self.filter, self.characters);
         let take = |record| {
-            found = Some(record).filter(|record| self.filter.selects(record));
+            found = event_of(record, filter, characters);
             found.is_none()
         };
         self.ready = decoder.each(&self.call, ready, take).await;
@@ -185,13 +187,8 @@ impl RecordSubscription {
 
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if let Some(record) = self.next_selected().await {
-                let id = record.offset.to_string();
-                let record = match self.characters {
-                    Some(characters) => record.into_text(characters),
-                    None => record,
-                };
-                return Some(event("record", &record).id(id));
+            if let Some(event) = self.next_buffered().await {
+                return Some(event);
             }
             (self._room, self._held) = (None, None);
             match self.call.read(&self.wanted).await {
@@ -208,6 +205,21 @@ impl RecordSubscription {
             }
         }
     }
+}
+
+fn event_of(
+    mut record: ShownRecord,
+    filter: &RecordFilter,
+    characters: Option<usize>,
+) -> Option<Event> {
+    let offset = record.offset;
+    if !filter.selects(&record) {
+        return Some(event("skipped", &filter.undecoded(&record)?).id(offset.to_string()));
+    }
+    if let Some(characters) = characters {
+        record = record.into_text(characters);
+    }
+    Some(event("record", &record).id(offset.to_string()))
 }
 
 fn hold(call: &HttpRequestContext, records: &[ShownRecord]) -> Option<HeldResponse> {

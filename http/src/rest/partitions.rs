@@ -11,7 +11,7 @@ use milena_client::consumer::Isolation;
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_protocol::api::metadata::{MetadataPartition, MetadataTopic};
-use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -283,19 +283,6 @@ impl HttpRequestContext {
         partition.ok_or_else(|| Failure::no_partition(topic, index))
     }
 
-    /// Returns the offset of the first record with this timestamp or a later one; −1 without one.
-    ///
-    /// # Errors
-    /// If the partition does not exist or cannot be read.
-    pub async fn offset_at(
-        &self,
-        topic: &str,
-        index: i32,
-        time: Timestamp,
-    ) -> Result<i64, Failure> {
-        self.find_offset(topic, index, OffsetSpec::Time(time)).await
-    }
-
     async fn find_offset(&self, topic: &str, index: i32, spec: OffsetSpec) -> Result<i64, Failure> {
         let (admin, leader) = (self.admin(), self.leader(topic, index)?);
         let lookup = [((topic.to_owned(), PartitionIndex(index)), spec)].into();
@@ -309,7 +296,7 @@ impl HttpRequestContext {
     /// Returns the first available offset of a partition.
     ///
     /// # Errors
-    /// As [`HttpRequestContext::offset_at`].
+    /// If the partition does not exist or cannot be read.
     pub async fn earliest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
         self.find_offset(topic, index, OffsetSpec::Earliest).await
     }
@@ -317,7 +304,7 @@ impl HttpRequestContext {
     /// Returns the end offset of a partition.
     ///
     /// # Errors
-    /// As [`HttpRequestContext::offset_at`].
+    /// If the partition does not exist or cannot be read.
     pub async fn latest_offset(&self, topic: &str, index: i32) -> Result<i64, Failure> {
         self.find_offset(topic, index, OffsetSpec::Latest).await
     }

@@ -55,7 +55,8 @@ impl ProtobufSchema {
         linker.link_fields();
         linker.link_maps();
         linker.link_extensions()?;
-        Ok(linker.schema)
+        let has_message_encoding = sources.iter().any(|it| it.text.contains("message_encoding"));
+        Ok(Self { has_message_encoding, ..linker.schema })
     }
 }
 
@@ -204,8 +205,15 @@ fn add_field(
     if has_default {
         message.defaults.push(index);
     }
-    let is_repeated = field.label() == Label::Repeated;
-    message.fields.push(Field { name: name.into(), kind, is_repeated, oneof: field.oneof_index });
+    message.fields.push(Field {
+        name: name.into(),
+        number: field.number().cast_unsigned(),
+        kind,
+        is_repeated: field.label() == Label::Repeated,
+        is_required: field.label() == Label::Required,
+        is_group: field.r#type() == Type::Group,
+        oneof: field.oneof_index,
+    });
     Ok(())
 }
 

@@ -6,6 +6,7 @@
 //! ProtoJSON cannot express, such as an `Any` of an unknown type, is written as a plain message.
 
 mod built_in;
+mod encoding;
 mod files;
 mod link;
 mod message;

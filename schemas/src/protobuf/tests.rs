@@ -1,6 +1,7 @@
 //! Tests of parsing and decoding together.
 
 use super::{ProtobufSchema, built_in};
+use crate::json_input::Json;
 use crate::sources::Source;
 
 /// Parses files, each of which can import the others as `0.proto`, `1.proto` and so on.
@@ -211,4 +212,48 @@ fn extension_ranges_do_not_multiply_their_options() {
     let (ranges, option) = ("2 to 3,".repeat(50_000), "x".repeat(200_000));
     let text = format!("message M {{ extensions {ranges} 4 to 5 [(o) = \"{option}\"]; }}");
     assert_eq!(display(&text, &[], &[]), "{}");
+}
+
+fn encode(text: &str, json: &str) -> Result<Vec<u8>, String> {
+    parse(&[text])?.encode(&[], &Json::parse(json).unwrap()).map_err(|why| why.to_string())
+}
+
+#[test]
+fn well_known_types_are_encoded_as_they_are_displayed() {
+    for (file, kind, value) in [
+        ("timestamp", "Timestamp", r#""0001-01-01T00:00:00.000000001Z""#),
+        ("duration", "Duration", r#""-0.500s""#),
+        ("field_mask", "FieldMask", r#""user.displayName,photo""#),
+        ("wrappers", "UInt64Value", "18446744073709551615"),
+        ("wrappers", "BoolValue", "false"),
+        ("struct", "Value", r#"{"b":[null,0.0,"",false],"a":{}}"#),
+        ("struct", "Value", "null"),
+        ("any", "Any", r#"{"@type":"example.com/M","f":{}}"#),
+    ] {
+        let schema = format!(
+            r#"syntax = "proto3"; import "google/protobuf/{file}.proto";
+               message M {{ google.protobuf.{kind} f = 1; }}"#
+        );
+        let json = format!(r#"{{"f":{value}}}"#);
+        assert_eq!(display(&schema, &[], &encode(&schema, &json).unwrap()), json);
+    }
+}
+
+#[test]
+fn a_group_is_encoded_between_its_tags() {
+    let schema = "message M { optional group G = 1 { required int32 n = 2; } }";
+    assert_eq!(encode(schema, r#"{"g":{"n":0}}"#), Ok(vec![0x0b, 0x10, 0, 0x0c]));
+    assert_eq!(encode(schema, r#"{"g":{}}"#).unwrap_err(), r#"the field "n" is missing, in "g""#);
+}
+
+#[test]
+fn json_that_does_not_match_is_not_encoded() {
+    for (json, reason) in [
+        (r#"{"card":"x","cash":""}"#, r#"only one of "card" and "cash" may be set"#),
+        (r#"{"items":[{"skew":"a"}]}"#, r#"the schema has no field "skew", in "items""#),
+        (r#"{"status":"LOST"}"#, r#"expected a value of the enum, in "status""#),
+        (r#"{"steps":[2147483648]}"#, r#"expected an integer of the type sint32, in "steps""#),
+    ] {
+        assert_eq!(encode(ORDER, json).unwrap_err(), reason);
+    }
 }

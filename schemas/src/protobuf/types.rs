@@ -18,6 +18,8 @@ pub struct ProtobufSchema {
     pub(super) names: HashMap<String, usize>,
     /// The top-level messages of the schema itself.
     pub(super) top: Vec<usize>,
+    /// Whether a file may choose how nested messages are delimited, which its outline does not say.
+    pub(super) has_message_encoding: bool,
 }
 
 #[derive(Debug, Default)]
@@ -43,8 +45,11 @@ pub struct MessageType {
 #[derive(Debug)]
 pub struct Field {
     pub name: Box<str>,
+    pub number: u32,
     pub kind: Kind,
     pub is_repeated: bool,
+    pub is_required: bool,
+    pub is_group: bool,
     /// The index of its oneof within the message.
     pub oneof: Option<i32>,
 }

@@ -35,11 +35,11 @@ class Cluster {
     cluster.directory = directory;
     process.on("exit", () => cluster.stop());
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
-    fs.mkdirSync(directory, { recursive: true });
-    const ports = await freePorts(3 * NODE_IDS.length);
+    fs.mkdirSync(path.join(directory, "bucket"), { recursive: true });
+    const ports = await freePorts(4 * NODE_IDS.length);
     for (const id of NODE_IDS) {
-      const [kafka, controller, http] = ports.splice(0, 3).map((port) => `127.0.0.1:${port}`);
-      cluster.nodes.set(id, { kafka, controller, url: `http://${http}` });
+      const [kafka, controller, zookeeper, http] = ports.splice(0, 4).map((port) => `127.0.0.1:${port}`);
+      cluster.nodes.set(id, { kafka, controller, zookeeper, url: `http://${http}` });
     }
     for (const id of NODE_IDS) cluster.startNode(id);
     await cluster.untilHealthy();
@@ -57,6 +57,9 @@ class Cluster {
       `broker.rack=zone-${"abc"[id - 1]}`,
       `listeners=PLAINTEXT://${node.kafka},CONTROLLER://${node.controller}`,
       `http.listeners=${node.url}`,
+      `milena.zookeeper.listeners=${node.zookeeper}`,
+      `milena.tier.url=file://${path.resolve(this.directory, "bucket")}`,
+      "milena.tier.upload.interval.ms=10000",
       "controller.listener.names=CONTROLLER",
       `controller.quorum.voters=${voters}`,
       "default.replication.factor=3",
@@ -101,6 +104,34 @@ class Cluster {
   /** Starts a `milena` command that keeps running, and returns its process. */
   background(command) {
     return this.#spawn(this.#words(command), ["pipe", "ignore", "inherit"]);
+  }
+
+  /** Holds or waits for a lock until the cluster stops. */
+  lock(name) {
+    const servers = [...this.nodes.values()].map(({ zookeeper }) => zookeeper).join(",");
+    this.#spawn(["lock", name, "--server", servers, "--", "cat"], ["pipe", "ignore", "ignore"]);
+  }
+
+  /** Runs `body` while a node is stopped with SIGSTOP. */
+  async whileFrozen(id, body) {
+    this.nodes.get(id).process.kill("SIGSTOP");
+    try {
+      await body();
+    } finally {
+      this.nodes.get(id).process.kill("SIGCONT");
+    }
+  }
+
+  /** Kills a node, runs `body`, and starts the node again. */
+  async whileDown(id, body) {
+    const { process: node } = this.nodes.get(id);
+    node.kill("SIGKILL");
+    await once(node, "exit");
+    try {
+      await body();
+    } finally {
+      this.startNode(id);
+    }
   }
 
   /** Produces records, given in the format of `topic consume --json`. */

@@ -59,9 +59,11 @@ async function measure(cluster, path) {
   for (let count = 0; count < REQUESTS; count++) {
     const start = performance.now();
     const response = await cluster.request(`/console${path}`);
-    await response.arrayBuffer();
+    const page = await response.text();
     times.push(Math.round(performance.now() - start));
-    assert.equal(response.status, 200);
+    assert.equal(response.status, 200, `${path}: ${/id="failure">(.*?)<\/p>/.exec(page)?.[1]}`);
+    // A page that gives up on part of its data is fast too.
+    assert.doesNotMatch(page, /class="alert (warning|danger)"/, path);
   }
   return times.sort((left, right) => left - right);
 }

@@ -1,4 +1,4 @@
-// The topics, records, groups and users of a small shop.
+// The topics, records, groups, locks and users of a small shop.
 "use strict";
 
 const CUSTOMERS = ["ann", "bob", "carla", "deniz", "emre", "fatima", "goran"];
@@ -21,16 +21,20 @@ function order(number) {
 /** Creates the shop. `billing` has read all orders, and `shipping` none. */
 async function createShop(cluster) {
   await cluster.run("topic create orders --partitions 3 --config retention.ms=7d");
-  await cluster.run("topic create payments clicks --partitions 6");
+  await cluster.run("topic create clicks --partitions 6");
+  await cluster.run("topic create payments --partitions 6 --config remote.storage.enable=true");
   await cluster.run("topic create customers --config cleanup.policy=compact");
   const start = Date.now() - ORDERS * 1000;
   const timed = (_, number) => ({ ...order(number), ts: start + number * 1000 });
   await cluster.produce("orders", Array.from({ length: ORDERS }, timed));
   await cluster.run("group seek billing --topic orders --to end");
   await cluster.run("group seek shipping --topic orders --to beginning");
+  await cluster.run("cluster balance pin customers");
+  for (const name of ["nightly-backup", "nightly-backup", "invoice-run"]) cluster.lock(name);
   await cluster.addUser("analyst");
   await cluster.run("acl add analyst read --topic orders --topic __milena_dead_letters");
   await cluster.run("acl add analyst describe-configs --topic orders --cluster");
+  await cluster.run("acl add analyst describe --topic payments");
   await cluster.run("acl add analyst describe --cluster --group shipping");
   await cluster.run("acl add analyst describe-configs --group shipping");
   await cluster.run("quota set consumer_byte_rate=52428800 --user analyst");
@@ -48,10 +52,13 @@ const PAGES = [
   "/topics/orders/partitions",
   "/topics/orders/groups",
   "/topics/orders/settings",
+  "/topics/payments",
   "/groups",
   "/groups/shipping",
   "/groups/shipping/settings",
   "/transactions",
+  "/locks",
+  "/locks/sessions",
   "/clients",
   "/cluster",
   "/cluster?view=brokers",

@@ -157,14 +157,22 @@ def case(random: Random, value_count: int) -> Case:
         schemas = [generator.named("record", "", 0) for _ in range(random.randint(1, 3))]
     names = avro.name.Names()
     schema = [avro.schema.make_avsc_object(it, names) for it in schemas][-1]
-    result = Case("AVRO", [(f"part{n}", json.dumps(it)) for n, it in enumerate(schemas)])
+    # Confluent's serializers omit the length of a value that is only bytes.
+    lacks_length = schema.type == "bytes"
+
+    def read(data: bytes) -> object:
+        buffer = io.BytesIO()
+        encoder = avro.io.BinaryEncoder(buffer)
+        (encoder.write_bytes if lacks_length else encoder.write)(data)
+        buffer.seek(0)
+        return avro.io.DatumReader(schema).read(avro.io.BinaryDecoder(buffer))
+
+    result = Case("AVRO", [(f"part{n}", json.dumps(it)) for n, it in enumerate(schemas)], read)
     for _ in range(value_count):
         buffer = io.BytesIO()
         avro.io.DatumWriter(schema).write(value(random, schema, 0), avro.io.BinaryEncoder(buffer))
         data = buffer.getvalue()
-        expected = avro.io.DatumReader(schema).read(avro.io.BinaryDecoder(io.BytesIO(data)))
-        if schema.type == "bytes":
-            # Confluent's serializers omit the length of such a value.
+        if lacks_length:
             data = avro.io.BinaryDecoder(io.BytesIO(data)).read_bytes()
-        result.values.append((data, expected))
+        result.values.append((data, read(data)))
     return result

@@ -1,5 +1,6 @@
 """What the generators of schemas and values produce."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 # Texts that need escapes, and that no comparison can take for a number.
@@ -14,5 +15,7 @@ class Case:
     kind: str
     # Names and texts. Each schema references all before it, and the last one is that of the values.
     texts: list[tuple[str, str]]
+    # Reads the bytes after the schema id with the official library.
+    read: Callable[[bytes], object]
     # The bytes after the schema id, and what the official library reads from them.
     values: list[tuple[bytes, object]] = field(default_factory=list)

@@ -1,6 +1,8 @@
 """Compares `milena topic consume --decode` with the official Avro and Protobuf libraries.
 
 Usage: formats.py BOOTSTRAP MILENA [SEED [SCHEMAS]]
+
+With a node's HTTP URL in MILENA_CONSOLE, the libraries also read what its console encodes.
 """
 
 import base64
@@ -8,6 +10,7 @@ import datetime
 import decimal
 import json
 import math
+import os
 import struct
 import subprocess
 import sys
@@ -20,12 +23,18 @@ from confluent_kafka import Producer
 import avro_cases
 import protobuf_cases
 from check import same
+from console_resend import resend
 from format_case import Case
 
 BOOTSTRAP, MILENA = sys.argv[1:3]
 SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
 SCHEMAS = int(sys.argv[4]) if len(sys.argv) > 4 else 150
+CONSOLE = os.environ.get("MILENA_CONSOLE", "")
 VALUES = 10
+# Every third value is resent.
+RESEND_STEP = 3
+# The documented reasons why the console offers only the stored bytes.
+NOT_ENCODED = ("message_encoding", "is missing")
 END = "<end of value>"
 NOT_FINITE = {"inf": "Infinity", "-inf": "-Infinity", "nan": "NaN"}
 
@@ -120,6 +129,23 @@ def compare(registry: Registry, name: str, cases: list[Case]) -> None:
             texts = "\n\n".join(text for _, text in case.texts)
             sys.exit(f"failed: {name}\n{texts}\n{data.hex()}\nexpected: {expected}\nactual: {line}")
     print(f"ok: {name}: {len(written)} values of {len(cases)} schemas are the same", flush=True)
+    if CONSOLE:
+        compare_encoded(topic, [(it[0], line) for it, line in zip(written, lines, strict=True)])
+
+
+def compare_encoded(topic: str, records: list[tuple[Case, str]]) -> None:
+    """The library must read the JSON of each record from the bytes that the console encodes."""
+    count = 0
+    for offset, (case, line) in list(enumerate(records))[::RESEND_STEP]:
+        result = resend(CONSOLE, topic, offset)
+        may_decline = case.kind == "PROTOBUF"
+        if isinstance(result, str) and may_decline and any(it in result for it in NOT_ENCODED):
+            continue
+        if isinstance(result, str) or not matches(case.read(result[5:]), json.loads(line)):
+            texts = "\n\n".join(text for _, text in case.texts)
+            sys.exit(f"failed: resending in {topic}\n{texts}\n{line}\nresult: {result!r}")
+        count += 1
+    same(f"{topic}: the library reads {count} values that the console encoded", True, count > 0)
 
 
 def main() -> None:

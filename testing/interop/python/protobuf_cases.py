@@ -2,6 +2,7 @@
 
 import tempfile
 from collections.abc import Iterator
+from contextlib import suppress
 from importlib import resources
 from pathlib import Path
 from random import Random
@@ -128,6 +129,10 @@ class ValueGenerator:
                 self.fill(target[self.scalar(kind.fields[0])], depth)
 
 
+def index_bytes(path: list[int]) -> bytes:
+    return b"\0" if path == [0] else bytes(2 * number for number in [len(path), *path])
+
+
 def with_values(random: Random, texts: list[tuple[str, str]], value_count: int) -> Case:
     pool = compile_files(texts)
     file = pool.FindFileByName(texts[-1][0])
@@ -135,7 +140,18 @@ def with_values(random: Random, texts: list[tuple[str, str]], value_count: int) 
     known = ["Any", "Duration", "Empty", "Struct", "Int64Value"]
     held = [pool.FindMessageTypeByName(f"google.protobuf.{name}") for name in known]
     generator = ValueGenerator(random, pool, held + [descriptor for descriptor, _ in roots])
-    result = Case("PROTOBUF", texts)
+
+    def read(data: bytes) -> object:
+        descriptor = next(it for it, path in roots if data.startswith(index_bytes(path)))
+        start = 1 + data[0] // 2
+        return json_format.MessageToDict(
+            message_factory.GetMessageClass(descriptor).FromString(data[start:]),
+            always_print_fields_with_no_presence=True,
+            preserving_proto_field_name=True,
+            descriptor_pool=pool,
+        )
+
+    result = Case("PROTOBUF", texts, read)
     while len(result.values) < value_count:
         descriptor, path = roots[len(result.values) % len(roots)]
         # Concatenated messages merge, and repeat oneofs and the keys of maps.
@@ -143,19 +159,10 @@ def with_values(random: Random, texts: list[tuple[str, str]], value_count: int) 
         data = b"".join(part.SerializePartialToString() for part in parts)
         if random.random() < 0.2:
             data += b"\xf8\x07\x01"  # A field of a later version.
-        message = message_factory.GetMessageClass(descriptor).FromString(data)
-        try:
-            expected = json_format.MessageToDict(
-                message,
-                always_print_fields_with_no_presence=True,
-                preserving_proto_field_name=True,
-                descriptor_pool=pool,
-            )
-        except (ValueError, json_format.SerializeToJsonError):
-            # ProtoJSON has no form for it, as for a Value that is NaN.
-            continue
-        indexes = b"\0" if path == [0] else bytes(2 * number for number in [len(path), *path])
-        result.values.append((indexes + data, expected))
+        data = index_bytes(path) + data
+        # ProtoJSON has no form for some values, such as a Value that is NaN.
+        with suppress(ValueError, json_format.SerializeToJsonError):
+            result.values.append((data, read(data)))
     return result
 
 

@@ -122,11 +122,17 @@ pub fn formats(
     checks: &mut CheckReporter,
 ) -> TaskResult {
     let python = packages::python(place)?;
-    let server = TestServer::start(place, subject, "formats")?;
+    // The nodes of a cluster cannot share a port.
+    let http = format!("http://127.0.0.1:{}", free_port()?);
+    let http = matches!(subject, TestedBroker::Milena).then_some(http);
+    let listener = http.as_ref().map(|url| format!("http.listeners={url}"));
+    let settings: Vec<&str> = listener.iter().map(String::as_str).collect();
+    let server = TestServer::start_with(place, subject, "formats", &settings)?;
     ExternalProgram::new(&python, LIMIT)
         .arg(place.sources("python").join("formats.py"))
         .arg(server.address())
         .arg(&place.binary)
+        .env("MILENA_CONSOLE", http.unwrap_or_default())
         .display_name("formats.py")
         .run_checks(checks)
 }

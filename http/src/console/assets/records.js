@@ -19,7 +19,8 @@
   const expand = async (row) => {
     const link = row.querySelector(".record-body > a");
     if (!link) return;
-    const { page, failure } = await load(link.href).catch(() => ({ failure: "The node did not respond." }));
+    const { page, failure } = await load(`${link.href}&topic_id=${rows.dataset.topicId}`)
+      .catch(() => ({ failure: "The node did not respond." }));
     if (failure) {
       link.parentElement?.replaceChildren(link, ` ${failure}`);
       return;
@@ -38,14 +39,15 @@
   let session = 0;
   let received = 0;
 
-  const report = (text) => {
+  const report = (text, isError = false) => {
+    summary.className = isError ? "error" : "quiet";
     if (summary.textContent !== text) summary.textContent = text;
   };
 
-  const stop = (message) => {
+  const stop = (message, isError) => {
     session += 1;
     button.ariaPressed = "false";
-    report(message);
+    report(message, isError);
   };
 
   const prepend = (page) => {
@@ -54,6 +56,9 @@
     const problems = document.getElementById("problems");
     const current = page.getElementById("problems");
     if (!problems.isEqualNode(current)) problems.replaceWith(current);
+    // This warning stays, because the skipped records remain missing from the list.
+    const undecoded = document.getElementById("undecoded");
+    if (!undecoded.hasChildNodes()) undecoded.append(...page.getElementById("undecoded").children);
     if (added.children.length === 0) return;
     received += added.querySelectorAll(".record").length;
     for (const row of added.children) row.classList.add("arrived");
@@ -73,13 +78,14 @@
     } else if (!document.hidden) {
       const body = new URLSearchParams(button.dataset.filters);
       body.set("cursor", button.dataset.cursor);
+      body.set("topic_id", rows.dataset.topicId);
       const { page, status, failure } = await load(button.dataset.url, { method: "POST", body })
         .catch(() => ({ failure: "The node did not respond." }));
       if (own !== session) return;
       if (status >= 400 && status < 500) {
-        stop(failure);
+        stop(`The live tail has stopped. ${failure}`, true);
       } else if (failure) {
-        report(`${failure} Retrying…`);
+        report(`${failure} Retrying…`, true);
       } else {
         prepend(page);
         report(`Live: ${received.toLocaleString("en")} new ${received === 1 ? "record" : "records"}.`);

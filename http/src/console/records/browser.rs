@@ -7,14 +7,14 @@ use maud::{Markup, html};
 use super::cursor::{self, Cursor};
 use super::search_form::hidden_fields;
 use super::selection::{
-    FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, check_readable, query_of, records_path,
+    FILTER_PARAMETERS, START_PARAMETERS, Selection, Start, query_of, readable_topic, records_path,
 };
 use super::{export, list, produce, search_form, tail};
 use crate::console::fields::NameInPath;
 use crate::console::topics::header::{TopicTab, topic_page, topic_path};
 use crate::console::ui::format::{count, number};
 use crate::console::ui::{
-    ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, escape, link_button,
+    ButtonStyle, FormInput, PageResult, Tone, alert, empty_state, link_button,
 };
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
@@ -39,9 +39,9 @@ pub async fn show(
     NameInPath(topic): NameInPath,
     input: FormInput,
 ) -> PageResult {
-    let partition_count = check_readable(&context, &topic)?;
+    let found_topic = readable_topic(&context, &topic, &input)?;
     let page = topic_page(&topic, TopicTab::Records).asset("records.css").asset("records.js");
-    let selection = match Selection::read(&input, partition_count) {
+    let selection = match Selection::read(&input, found_topic.partition_count()) {
         Ok(selection) => selection,
         Err(error) => {
             let input = input.rejected(error);
@@ -51,8 +51,8 @@ pub async fn show(
     };
     let began = Instant::now();
     let is_newest = selection.start == Start::Newest;
-    let ranges = selection.ranges(&context, &topic).await;
-    let starts = selection.ranges_from_start(&context, &topic, &ranges.logs).await?;
+    let mut ranges = selection.ranges(&context, &topic).await;
+    let starts = selection.ranges_from_start(&context, &topic, &mut ranges).await;
     let (direction, position) = read_position(&input, is_newest, &ranges.logs)?;
     let mut searched = Vec::with_capacity(starts.len());
     for (log, start) in ranges.logs.iter().zip(&starts) {
@@ -100,11 +100,7 @@ pub async fn show(
     let content = html! {
         (search_form::render(&topic, &input))
         div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
-        @if let Some(problem) = &found.decode_problem {
-            (alert(Tone::Warning, "This search may miss records", &html! {
-                p { "A record could not be decoded for the filters. " (escape(problem)) }
-            }))
-        }
+        div #undecoded { (list::undecoded(&topic, found.undecoded.as_ref())) }
         @if let Some(partition) = selection.partition.filter(|_| selection.is_key_partition) {
             p.quiet {
                 "Searched only partition " (partition.0) ", where Java clients put this key. "
@@ -131,7 +127,9 @@ pub async fn show(
                 span { "Time (UTC)" } span.record-partition { "Partition" }
                 span.record-offset { "Offset" } span { "Key" } span { "Value" } span {}
             }
-            div #records { (list::rows(&topic, &found.records)) }
+            div #records data-topic-id=(found_topic.id().to_string()) {
+                (list::rows(&topic, &found.records))
+            }
             @if found.records.is_empty() { (nothing_found(&selection, &found)) }
             @else if !pager.0.is_empty() { div.pager { div.record-pages { (pager) } } }
         }

@@ -3,12 +3,13 @@
 use axum::response::IntoResponse;
 use maud::{Markup, html};
 use milena_broker::access::{AclOperation, AclResource};
+use milena_protocol::ids::Uuid;
 use tokio::sync::SemaphorePermit;
 
 use super::export::attachment;
 use super::json_tree;
 use super::list::{format_time, inline_data, record_path, schema_note};
-use super::selection::{check_readable, records_path};
+use super::selection::{readable_topic, records_path};
 use crate::console::fields::{NameInPath, read_offset, read_partition};
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::format::{count, number, size};
@@ -31,6 +32,7 @@ const HEADER_CHARACTERS: usize = 20_000;
 /// A record as it is stored, with the memory reserved for it.
 pub struct StoredRecord {
     pub record: ShownRecord,
+    topic_id: Uuid,
     _room: Option<SemaphorePermit<'static>>,
 }
 
@@ -43,7 +45,7 @@ pub async fn read_record(
     topic: &str,
     input: &FormInput,
 ) -> Result<StoredRecord, Failure> {
-    let partition_count = check_readable(context, topic)?;
+    let partition_count = readable_topic(context, topic, input)?.partition_count();
     let partition = read_partition(input.text("partition"), partition_count)?;
     let partition = partition.ok_or_else(|| Failure::bad_request("the link names no partition"))?;
     let offset = read_offset(input.text("offset"))?;
@@ -57,7 +59,7 @@ pub async fn read_record(
              transaction marker, or has not been produced yet"
         ))
     })?;
-    Ok(StoredRecord { record, _room: page.room })
+    Ok(StoredRecord { record, topic_id: wanted.topic_id, _room: page.room })
 }
 
 /// Shows a record, or with `download=key` or `download=value` returns those bytes as a file.
@@ -66,7 +68,7 @@ pub async fn show(
     NameInPath(topic): NameInPath,
     input: FormInput,
 ) -> PageResult {
-    let StoredRecord { record, _room } = read_record(&context, &topic, &input).await?;
+    let StoredRecord { record, topic_id, _room } = read_record(&context, &topic, &input).await?;
     let (partition, offset) = (record.partition_id, record.offset);
     if let part @ ("key" | "value") = input.text("download") {
         let data = if part == "key" { &record.key } else { &record.value };
@@ -76,9 +78,9 @@ pub async fn show(
         return Ok(attachment(&name, "application/octet-stream", bytes.into_response()));
     }
     let mut content = html! {};
-    let mut decoder = context.decoder().await;
+    let mut decoder = context.decoder();
     let take = |record: ShownRecord| {
-        content = render(&context, &topic, &record);
+        content = render(&context, &topic, topic_id, &record);
         true
     };
     decoder.each(&context, vec![record].into(), take).await;
@@ -91,10 +93,11 @@ pub async fn show(
         .render(&context, &card(&title, &content)))
 }
 
-fn render(context: &HttpRequestContext, topic: &str, record: &ShownRecord) -> Markup {
+fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRecord) -> Markup {
     let (partition, offset) = (record.partition_id, record.offset);
-    let (records, path) = (records_path(topic), record_path(topic, partition, offset));
-    let resend = format!("{records}/new?partition={partition}&offset={offset}");
+    let records = records_path(topic);
+    let path = format!("{}&topic_id={id}", record_path(topic, partition, offset));
+    let resend = format!("{records}/new?partition={partition}&offset={offset}&topic_id={id}");
     let following = format!("{records}?partition={partition}&at={offset}");
     let authorizer = &context.broker.security.authorizer;
     let may_write =

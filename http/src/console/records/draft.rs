@@ -2,10 +2,15 @@
 //! form unchanged keeps its bytes.
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 
 use crate::console::fields::read_partition;
 use crate::console::ui::{FormError, FormInput};
+use crate::records::json_tokens::tokens;
 use crate::records::record_view::{DisplayKind, ShownData, ShownRecord};
+
+/// The format of a key or value that is edited as JSON, and that the draft has yet to encode.
+pub const SCHEMA_FORMAT: &str = "schema";
 
 /// The record that a form describes.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,18 +49,28 @@ fn read_data(input: &FormInput, field: &str) -> Result<Bytes, FormError> {
     match input.text(&format!("{field}_format")) {
         "" | "text" => Ok(text.into()),
         "crlf" => Ok(text.replace('\n', "\r\n").into()),
-        "json" => match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
+        format @ ("json" | SCHEMA_FORMAT) => match serde_json::from_str::<IgnoredAny>(&text) {
+            Ok(_) if format == SCHEMA_FORMAT => Ok(tokens(&text).collect::<String>().into()),
             Ok(_) => Ok(text.into()),
             Err(error) => Err(FormError::invalid(field, format!("this is not JSON: {error}"))),
         },
         "hex" => {
-            let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-            let bytes: Option<Vec<u8>> = digits.chunks(2).map(hex_byte).collect();
             let message = "enter two hexadecimal digits for each byte, such as `00 ff`";
-            bytes.map(Bytes::from).ok_or_else(|| FormError::invalid(field, message))
+            parse_hex(&text).map(Bytes::from).ok_or_else(|| FormError::invalid(field, message))
         }
         _ => Err(FormError::invalid(field, "choose one of the listed formats")),
     }
+}
+
+/// Parses hexadecimal digits, which may be separated by whitespace.
+pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    digits.chunks(2).map(hex_byte).collect()
+}
+
+/// Writes bytes as hexadecimal digits.
+pub fn format_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn hex_byte(digits: &[u8]) -> Option<u8> {
@@ -136,7 +151,7 @@ fn editable(data: &ShownData, is_value: bool) -> (&'static str, String) {
             return ("crlf", lines);
         }
     }
-    ("hex", bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    ("hex", format_hex(&bytes))
 }
 
 #[cfg(test)]

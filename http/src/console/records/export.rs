@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 
 use super::search_form;
-use super::selection::{Selection, Start, check_readable, records_path};
+use super::selection::{Selection, Start, readable_topic, records_path};
 use crate::console::fields::{NameInPath, read_count};
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::{FormInput, PageResult};
@@ -52,7 +52,7 @@ pub async fn download(
     NameInPath(topic): NameInPath,
     input: FormInput,
 ) -> PageResult {
-    let partition_count = check_readable(&context, &topic)?;
+    let partition_count = readable_topic(&context, &topic, &input)?.partition_count();
     let mut selection = match Selection::read(&input, partition_count) {
         Ok(selection) => selection,
         Err(error) => {
@@ -71,7 +71,8 @@ pub async fn download(
     if selection.start == Start::Newest {
         selection.start = Start::Oldest;
     }
-    let ranges = selection.ranges(&context, &topic).await;
+    let mut ranges = selection.ranges(&context, &topic).await;
+    let starts = selection.ranges_from_start(&context, &topic, &mut ranges).await;
     if let Some(partition) = ranges.unavailable.first() {
         return Err(Failure::not_ready(format!(
             "partition {partition} is unavailable; retry, or export the others one by one"
@@ -79,10 +80,9 @@ pub async fn download(
         .into());
     }
     let request = context.read_request(&topic, 0).await?;
-    let ranges = selection.ranges_from_start(&context, &topic, &ranges.logs).await?;
     let export = Export {
         request,
-        ranges: ranges.into(),
+        ranges: starts.into(),
         filter: selection.filter,
         format,
         limit: limit.map_or(u64::MAX, |limit| u64::from(limit.unsigned_abs())),

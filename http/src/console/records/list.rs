@@ -8,6 +8,7 @@ use super::selection::records_path;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{Tone, alert, badge, escape, sentence, user_text};
 use crate::context::error::Failure;
+use crate::records::filter::UndecodedRecord;
 use crate::records::preview::{DataPreview, RecordPreview};
 use crate::records::record_view::{DisplayKind, ShownSchema};
 
@@ -98,4 +99,19 @@ pub fn problems(unavailable: &[i32], failures: &[(i32, Failure)]) -> Markup {
         }
     };
     alert(Tone::Warning, &format!("Records of {} are missing", count(total, "partition")), &body)
+}
+
+/// Renders an alert if a record was left out because the filters could not be applied to it.
+pub fn undecoded(topic: &str, record: Option<&UndecodedRecord>) -> Markup {
+    let Some(UndecodedRecord { partition_id, offset, problem }) = record else { return html! {} };
+    let body = html! {
+        p {
+            "The filters skip records that cannot be decoded, such as "
+            a href=(record_path(topic, *partition_id, *offset)) {
+                "offset " (number(*offset)) " of partition " (partition_id)
+            }
+            ". " (escape(problem))
+        }
+    };
+    alert(Tone::Warning, "This search may miss records", &body)
 }

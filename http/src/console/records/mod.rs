@@ -8,7 +8,7 @@ pub mod export;
 mod json_tree;
 pub mod list;
 pub mod produce;
-mod schema_guard;
+mod schema_fields;
 mod search_form;
 mod selection;
 pub mod tail;

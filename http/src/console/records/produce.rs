@@ -5,8 +5,8 @@ use milena_protocol::api::ApiKey;
 
 use super::detail::read_record;
 use super::draft::{self, Draft};
-use super::schema_guard;
-use super::selection::records_path;
+use super::schema_fields;
+use super::selection::{query_of, records_path};
 use crate::console::fields::NameInPath;
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::topics::lookup::find_topic;
@@ -20,15 +20,18 @@ use crate::records::produce::{RecordContent, TopicProducer};
 
 /// Builds the form.
 pub fn form<'a>(context: &HttpRequestContext, topic: &str, input: &'a FormInput) -> Form<'a> {
-    let key_formats = [("text", "Text"), ("hex", "Hexadecimal")];
-    let value_formats = [
+    let mut key_formats = vec![("text", "Text"), ("hex", "Hexadecimal")];
+    let mut value_formats = vec![
         ("text", "Text"),
         ("json", "JSON, validated"),
         ("crlf", "Text with CRLF line breaks"),
         ("hex", "Hexadecimal"),
     ];
-    let form = Form::new("produce", "Produce record", &records_path(topic), input);
-    schema_guard::explain(form, input)
+    key_formats.extend(schema_fields::format_option(input, "key"));
+    value_formats.extend(schema_fields::format_option(input, "value"));
+    let path = records_path(topic);
+    let form = Form::new("produce", "Produce record", &path, input);
+    schema_fields::explain(form, input, &format!("{path}/new"))
         .row(&[
             Field::text("key", "Key").placeholder("No key"),
             Field::select("key_format", "Key format", &key_formats),
@@ -56,6 +59,7 @@ fn page(topic: &str) -> Page {
 }
 
 /// Shows the form on a page, filled with the record that `partition` and `offset` name, if any.
+/// With `bytes`, a key or value with a schema is not decoded.
 pub async fn edit(
     context: HttpRequestContext,
     NameInPath(topic): NameInPath,
@@ -72,7 +76,10 @@ pub async fn edit(
             ))
             .into());
         }
-        input = schema_guard::with_schemas(&context, &topic, draft::input_of(&stored.record)).await;
+        let position = query_of(&query, &["partition", "offset", "topic_id"]);
+        let bytes_query = (!query.has("bytes")).then(|| format!("{position}bytes=yes"));
+        input = draft::input_of(&stored.record);
+        input = schema_fields::decode(&context, &topic, input, bytes_query).await;
     }
     Ok(form(&context, &topic, &input).respond(&context, page(&topic)))
 }
@@ -98,8 +105,8 @@ async fn produce(
 ) -> Result<(), FormError> {
     context.check(ApiKey::Produce, (AclOperation::Write, AclResource::Topic(topic)))?;
     let partition_count = find_topic(context, topic)?.partition_count();
-    let draft = Draft::read(input, partition_count)?;
-    schema_guard::check(context, topic, input, &draft).await?;
+    let mut draft = Draft::read(input, partition_count)?;
+    schema_fields::encode(context, topic, input, &mut draft).await?;
     let Draft { partition, key, value, headers } = draft;
     let content = RecordContent { timestamp: context.broker.clock.now(), key, value, headers };
     let mut producer = TopicProducer::new(context, topic).await?;

@@ -1,12 +1,14 @@
 //! Which records of a topic the user selected: partitions, a start and a filter.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::OffsetSpec;
 use milena_client::producer::partition_of_key;
+use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
 
@@ -82,13 +84,24 @@ pub struct LogRanges {
     pub unavailable: Vec<i32>,
 }
 
-/// Returns the number of partitions of a topic.
+/// Returns the topic of a request for records. The optional parameter `topic_id` ties the offsets
+/// in the request to one topic of that name.
 ///
 /// # Errors
-/// If the topic does not exist, or the caller may not read it.
-pub fn check_readable(context: &HttpRequestContext, topic: &str) -> Result<i32, Failure> {
-    context.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(topic)))?;
-    Ok(find_topic(context, topic)?.partition_count())
+/// If the topic does not exist or has another id, or the caller may not read it.
+pub fn readable_topic(
+    context: &HttpRequestContext,
+    name: &str,
+    input: &FormInput,
+) -> Result<Arc<TopicImage>, Failure> {
+    context.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(name)))?;
+    let topic = find_topic(context, name)?;
+    if input.raw("topic_id").is_some_and(|id| id != topic.id().to_string()) {
+        return Err(Failure::not_found(format!(
+            "the topic {name} was deleted and recreated; open its Records tab again"
+        )));
+    }
+    Ok(topic)
 }
 
 /// Returns the path of a topic's record browser. The paths of the other record pages start with it.
@@ -163,39 +176,33 @@ impl Selection {
         ranges
     }
 
-    /// Returns the part of each log from the start on, which is empty for [`Start::Newest`].
-    ///
-    /// # Errors
-    /// If the offset of a time cannot be looked up.
+    /// Returns the part of each log from the start on, which is empty for [`Start::Newest`]. A
+    /// partition in which a time cannot be looked up becomes unavailable.
     pub async fn ranges_from_start(
         &self,
         context: &HttpRequestContext,
         topic: &str,
-        logs: &[SearchRange],
-    ) -> Result<Vec<SearchRange>, Failure> {
+        ranges: &mut LogRanges,
+    ) -> Vec<SearchRange> {
         let mut found = BTreeMap::new();
         if let Some(time) = self.start.time() {
-            let filled: Vec<i32> =
-                logs.iter().filter(|log| log.size() > 0).map(|log| log.partition).collect();
-            found = context.look_up_all(topic, &filled, OffsetSpec::Time(time)).await;
+            let filled = ranges.logs.iter().filter(|log| log.size() > 0);
+            let mut filled: Vec<i32> = filled.map(|log| log.partition).collect();
+            let limit = context.lookup_timeout(topic);
+            found = context.look_up_all(topic, &filled, OffsetSpec::Time(time), limit).await;
+            ranges.logs.retain(|log| log.size() == 0 || found.contains_key(&log.partition));
+            filled.retain(|partition| !found.contains_key(partition));
+            ranges.unavailable.extend(filled);
         }
-        let mut ranges = Vec::with_capacity(logs.len());
-        for log in logs {
-            let from = match self.start {
-                Start::Oldest => log.from,
-                Start::Offset(offset) => offset,
-                Start::Time(time) if log.size() > 0 => {
-                    let offset = match found.get(&log.partition) {
-                        Some(record) => record.offset.0,
-                        // This waits longer, and reports why the lookup fails.
-                        None => context.offset_at(topic, log.partition, time).await?,
-                    };
-                    if offset < 0 { log.until } else { offset }
-                }
-                Start::Newest | Start::Time(_) => log.until,
+        let from_start = |log: &SearchRange| {
+            let from = match (self.start, found.get(&log.partition)) {
+                (Start::Oldest, _) => log.from,
+                (Start::Offset(offset), _) => offset,
+                (Start::Time(_), Some(record)) if record.offset.0 >= 0 => record.offset.0,
+                (Start::Newest | Start::Time(_), _) => log.until,
             };
-            ranges.push(SearchRange { from: from.max(log.from).min(log.until), ..*log });
-        }
-        Ok(ranges)
+            SearchRange { from: from.max(log.from).min(log.until), ..*log }
+        };
+        ranges.logs.iter().map(from_start).collect()
     }
 }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::cursor::{self, Cursor};
 use super::list;
-use super::selection::{Selection, check_readable, records_path};
+use super::selection::{Selection, readable_topic, records_path};
 use crate::console::fields::NameInPath;
 use crate::console::topics::header::{TopicTab, topic_page};
 use crate::console::ui::format::count;
@@ -42,7 +42,7 @@ pub async fn poll(
     NameInPath(topic): NameInPath,
     input: FormInput,
 ) -> PageResult {
-    let partition_count = check_readable(&context, &topic)?;
+    let partition_count = readable_topic(&context, &topic, &input)?.partition_count();
     let selection = Selection::read(&input, partition_count)
         .map_err(|_| Failure::bad_request("the filters no longer fit this topic; search again"))?;
     let mut position = cursor::parse(input.text("cursor"))?;
@@ -66,6 +66,7 @@ pub async fn poll(
     }
     let content = html! {
         div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
+        div #undecoded { (list::undecoded(&topic, found.undecoded.as_ref())) }
         div #records data-cursor=(cursor::format(&position)) {
             (list::rows(&topic, &found.records))
             @if skipped > 0 {

@@ -1,0 +1,365 @@
+//! Converts JSON in the form that [`super::message`] writes back to a binary message. As in the
+//! official libraries, fields are written in the order of their numbers.
+
+use super::types::{Field, Kind, MessageType, ProtobufSchema, Scalar};
+use super::well_known::{Shape, TextShape};
+use crate::calendar;
+use crate::decimal::Decimal;
+use crate::decode_failure::DecodeFailure;
+use crate::json_input::{Json, JsonFields, WorkBudget, expected};
+use crate::output::{put_varint, zigzag};
+
+/// The maximum nesting depth of messages. A level of a `Struct` takes two.
+const MAX_DEPTH: usize = 130;
+const NANOS_A_SECOND: i64 = 1_000_000_000;
+/// The work for a message that is written as a string.
+const TEXT_WORK: usize = 1_000;
+
+/// A value without its field number.
+enum WireValue {
+    Varint(u64),
+    Bits64(u64),
+    Bits32(u32),
+    Bytes(Vec<u8>),
+}
+
+impl WireValue {
+    fn signed(value: i64) -> Self {
+        Self::Varint(value.cast_unsigned())
+    }
+
+    fn is_zero(&self) -> bool {
+        match self {
+            Self::Varint(value) | Self::Bits64(value) => *value == 0,
+            Self::Bits32(value) => *value == 0,
+            Self::Bytes(bytes) => bytes.is_empty(),
+        }
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Varint(value) => put_varint(out, *value),
+            Self::Bits64(value) => out.extend(value.to_le_bytes()),
+            Self::Bits32(value) => out.extend(value.to_le_bytes()),
+            Self::Bytes(bytes) => {
+                put_varint(out, bytes.len() as u64);
+                out.extend_from_slice(bytes);
+            }
+        }
+    }
+
+    fn put_field(&self, number: u32, out: &mut Vec<u8>) {
+        let wire_type = match self {
+            Self::Varint(_) => 0,
+            Self::Bits64(_) => 1,
+            Self::Bytes(_) => 2,
+            Self::Bits32(_) => 5,
+        };
+        put_tag(number, wire_type, out);
+        self.put(out);
+    }
+}
+
+fn put_tag(number: u32, wire_type: u64, out: &mut Vec<u8>) {
+    put_varint(out, u64::from(number) << 3 | wire_type);
+}
+
+/// Returns a message whose fields have the numbers from 1 on, and no presence.
+fn plain_message(values: &[WireValue]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (number, value) in (1..).zip(values).filter(|(_, value)| !value.is_zero()) {
+        value.put_field(number, &mut out);
+    }
+    out
+}
+
+impl ProtobufSchema {
+    /// Encodes a message. `path` selects its type in the schema.
+    ///
+    /// # Errors
+    /// If it does not match the schema.
+    pub fn encode(&self, path: &[i64], value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+        if self.has_message_encoding {
+            return Err("the schema sets the feature message_encoding".into());
+        }
+        // Clients number nested messages differently, so only the fields can decide.
+        let mut result = Err(format!("the schema has no message {path:?}").into());
+        for index in [true, false].into_iter().filter_map(|maps| self.message_at(path, maps)) {
+            let budget = WorkBudget::default();
+            result = MessageWriter { schema: self, depth: 0, budget }.message(index, value);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+}
+
+struct MessageWriter<'a> {
+    schema: &'a ProtobufSchema,
+    depth: usize,
+    budget: WorkBudget,
+}
+
+impl MessageWriter<'_> {
+    fn message(&mut self, index: usize, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+        let schema = self.schema;
+        let message = &schema.messages[index];
+        if let Some(problem) = &message.problem {
+            return Err(problem.clone());
+        }
+        self.depth += 1;
+        if self.depth > MAX_DEPTH {
+            return Err("it is nested too deeply".into());
+        }
+        self.budget.spend(value, message.fields.len())?;
+        let bytes = match (message.shape, value) {
+            (Shape::Wrapper, _) => self.unwrapped(message, 1, value)?,
+            (Shape::Value, _) => self.unwrapped(message, value_field(value), value)?,
+            (Shape::Any, _) => self.any(message, value.fields()?)?,
+            (Shape::Object, _) | (Shape::Text(_), Json::Object(_)) => {
+                self.fields(message, value.fields()?)?
+            }
+            (Shape::Text(shape), _) => {
+                self.budget.spend(value, TEXT_WORK)?;
+                parse_text(shape, value)?
+            }
+        };
+        self.depth -= 1;
+        Ok(bytes)
+    }
+
+    fn unwrapped(
+        &mut self,
+        message: &MessageType,
+        number: u32,
+        value: &Json<'_>,
+    ) -> Result<Vec<u8>, DecodeFailure> {
+        let field = message.field(number).ok_or("a well-known type lacks a field")?;
+        let mut out = Vec::new();
+        self.field(message, field, value, &mut out)?;
+        Ok(out)
+    }
+
+    fn any(
+        &mut self,
+        message: &MessageType,
+        mut given: JsonFields<'_>,
+    ) -> Result<Vec<u8>, DecodeFailure> {
+        let Some(url) = given.take("@type") else { return self.fields(message, given) };
+        let (schema, url) = (self.schema, url.text()?);
+        let index = url.rsplit('/').next().and_then(|name| schema.names.get(name));
+        let index = *index.ok_or_else(|| format!("the schema has no type {url:?}"))?;
+        let held = &schema.messages[index];
+        let bytes = if held.shape == Shape::Object {
+            self.budget.spend(&Json::Null, held.fields.len())?;
+            self.fields(held, given)?
+        } else {
+            let value = given.take("value").ok_or("the field \"value\" is missing")?;
+            given.finish()?;
+            self.message(index, value)?
+        };
+        Ok(plain_message(&[WireValue::Bytes(url.into()), WireValue::Bytes(bytes)]))
+    }
+
+    fn fields(
+        &mut self,
+        message: &MessageType,
+        mut given: JsonFields<'_>,
+    ) -> Result<Vec<u8>, DecodeFailure> {
+        let (mut present, mut missing) = (Vec::new(), None);
+        for field in &message.fields {
+            let is_set = |value: &&Json<'_>| !matches!(value, Json::Null) || self.has_null(field);
+            match given.take(&field.name).filter(is_set) {
+                Some(value) => present.push((field, value)),
+                None if field.is_required => missing = Some(&field.name),
+                None => {}
+            }
+        }
+        given.finish()?;
+        if let Some(name) = missing {
+            return Err(format!("the field {name:?} is missing").into());
+        }
+        present.sort_by_key(|(field, _)| field.oneof);
+        for pair in present.windows(2) {
+            let (one, other) = (pair[0].0, pair[1].0);
+            if one.oneof.is_some() && one.oneof == other.oneof {
+                let (one, other) = (&one.name, &other.name);
+                return Err(format!("only one of {one:?} and {other:?} may be set").into());
+            }
+        }
+        present.sort_by_key(|(field, _)| field.number);
+        let mut out = Vec::new();
+        for (field, value) in present {
+            self.field(message, field, value, &mut out).map_err(|it| it.within(&field.name))?;
+        }
+        Ok(out)
+    }
+
+    /// Returns whether null is a value of a field, rather than its absence.
+    fn has_null(&self, field: &Field) -> bool {
+        !field.is_repeated
+            && match field.kind {
+                Kind::Message(index) => self.schema.messages[index].shape == Shape::Value,
+                kind => kind == Kind::Null,
+            }
+    }
+
+    fn field(
+        &mut self,
+        message: &MessageType,
+        field: &Field,
+        value: &Json<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DecodeFailure> {
+        if let Kind::Map(key_type, entry) = field.kind {
+            return self.entries(field.number, (key_type, entry), value, out);
+        }
+        let items = if field.is_repeated { value.items()? } else { std::slice::from_ref(value) };
+        let index = message.indexes.get(&field.number);
+        let is_implicit = index.is_some_and(|index| message.defaults.binary_search(index).is_ok());
+        let mut packed = Vec::new();
+        for item in items {
+            match self.value(field.kind, item)? {
+                WireValue::Bytes(fields) if field.is_group => {
+                    put_tag(field.number, 3, out);
+                    out.extend(fields);
+                    put_tag(field.number, 4, out);
+                }
+                zero if zero.is_zero() && is_implicit && !field.is_repeated => {}
+                // Parsers accept packed numbers whatever the schema says.
+                number if field.is_repeated && !matches!(number, WireValue::Bytes(_)) => {
+                    number.put(&mut packed);
+                }
+                other => other.put_field(field.number, out),
+            }
+        }
+        if !packed.is_empty() {
+            WireValue::Bytes(packed).put_field(field.number, out);
+        }
+        Ok(())
+    }
+
+    fn entries(
+        &mut self,
+        number: u32,
+        (key_type, entry): (Scalar, usize),
+        map: &Json<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DecodeFailure> {
+        let value_type = self.schema.messages[entry].field(2).ok_or("a map has no values")?.kind;
+        for (name, value) in map.members()? {
+            let key = match (key_type, name.as_str()) {
+                (Scalar::String, _) => Json::Text(name.clone()),
+                (_, "true" | "false") => Json::Bool(name == "true"),
+                (_, digits) => Json::Number(digits),
+            };
+            let within = |error: DecodeFailure| error.within(name);
+            let mut entry = Vec::new();
+            scalar(key_type, &key).map_err(within)?.put_field(1, &mut entry);
+            self.value(value_type, value).map_err(within)?.put_field(2, &mut entry);
+            WireValue::Bytes(entry).put_field(number, out);
+        }
+        Ok(())
+    }
+
+    fn value(&mut self, kind: Kind, value: &Json<'_>) -> Result<WireValue, DecodeFailure> {
+        match (kind, value) {
+            (Kind::Scalar(kind), _) => scalar(kind, value),
+            (Kind::Message(index), _) => self.message(index, value).map(WireValue::Bytes),
+            (Kind::Null, Json::Null) => Ok(WireValue::Varint(0)),
+            (Kind::Enum(_) | Kind::Null, Json::Number(_)) => scalar(Scalar::Int32, value),
+            (Kind::Enum(index), _) => {
+                let names = &self.schema.enums[index];
+                self.budget.spend(value, names.len())?;
+                value.parsed("a value of the enum", |text| {
+                    let (number, _) = names.iter().find(|(_, name)| ***name == *text)?;
+                    Some(WireValue::signed(i64::from(*number)))
+                })
+            }
+            (Kind::Null | Kind::Map(..), _) => Err(expected("null")),
+        }
+    }
+}
+
+/// Returns the number of the field of `google.protobuf.Value` that holds this kind of value.
+fn value_field(value: &Json<'_>) -> u32 {
+    match value {
+        Json::Null => 1,
+        Json::Number(_) => 2,
+        Json::Text(_) => 3,
+        Json::Bool(_) => 4,
+        Json::Object(_) => 5,
+        Json::Array(_) => 6,
+    }
+}
+
+fn scalar(kind: Scalar, value: &Json<'_>) -> Result<WireValue, DecodeFailure> {
+    Ok(match kind {
+        Scalar::Double => WireValue::Bits64(value.float::<f64>()?.to_bits()),
+        Scalar::Float => WireValue::Bits32(value.float::<f32>()?.to_bits()),
+        Scalar::Int32 => WireValue::signed(value.integer::<i32>("int32")?.into()),
+        Scalar::Int64 => WireValue::signed(value.integer("int64")?),
+        Scalar::Uint32 => WireValue::Varint(value.integer::<u32>("uint32")?.into()),
+        Scalar::Uint64 => WireValue::Varint(value.integer("uint64")?),
+        Scalar::Sint32 => WireValue::Varint(zigzag(value.integer::<i32>("sint32")?.into())),
+        Scalar::Sint64 => WireValue::Varint(zigzag(value.integer("sint64")?)),
+        Scalar::Fixed32 => WireValue::Bits32(value.integer("fixed32")?),
+        Scalar::Fixed64 => WireValue::Bits64(value.integer("fixed64")?),
+        Scalar::Sfixed32 => WireValue::Bits32(value.integer::<i32>("sfixed32")?.cast_unsigned()),
+        Scalar::Sfixed64 => WireValue::Bits64(value.integer::<i64>("sfixed64")?.cast_unsigned()),
+        Scalar::Bool => WireValue::Varint(value.boolean()?.into()),
+        Scalar::String => WireValue::Bytes(value.text()?.into()),
+        Scalar::Bytes => WireValue::Bytes(value.bytes()?),
+    })
+}
+
+fn parse_text(shape: TextShape, value: &Json<'_>) -> Result<Vec<u8>, DecodeFailure> {
+    let time = |(seconds, nanos): (i64, i64)| {
+        plain_message(&[WireValue::signed(seconds), WireValue::signed(nanos)])
+    };
+    match shape {
+        TextShape::Timestamp => {
+            value.parsed("a time such as \"2026-05-04T13:30:00Z\"", parse_timestamp).map(time)
+        }
+        TextShape::Duration => {
+            value.parsed("a duration such as \"1.5s\"", parse_duration).map(time)
+        }
+        TextShape::FieldMask => value.text().map(field_mask),
+        TextShape::Decimal => {
+            let decimal = value.parsed("a decimal such as \"12.34\"", Decimal::parse)?;
+            Ok(plain_message(&[
+                WireValue::Bytes(decimal.bytes()),
+                WireValue::Varint(decimal.precision()),
+                WireValue::signed(decimal.scale.into()),
+            ]))
+        }
+    }
+}
+
+/// Returns the seconds and nanoseconds. Together they may exceed 64 bits.
+fn parse_timestamp(text: &str) -> Option<(i64, i64)> {
+    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
+    let nanos = calendar::parse_time(time, NANOS_A_SECOND)?;
+    let seconds = calendar::parse_date(date)? * calendar::SECONDS_A_DAY + nanos / NANOS_A_SECOND;
+    Some((seconds, nanos % NANOS_A_SECOND))
+}
+
+fn parse_duration(text: &str) -> Option<(i64, i64)> {
+    let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let (seconds, nanos) = calendar::parse_seconds(magnitude.strip_suffix('s')?, NANOS_A_SECOND)?;
+    Some((sign * seconds, sign * nanos))
+}
+
+fn field_mask(text: &str) -> Vec<u8> {
+    let mut out = Vec::new();
+    for path in text.split_terminator(',') {
+        let mut bytes = Vec::new();
+        for byte in path.bytes() {
+            bytes.extend(byte.is_ascii_uppercase().then_some(b'_'));
+            bytes.push(byte.to_ascii_lowercase());
+        }
+        WireValue::Bytes(bytes).put_field(1, &mut out);
+    }
+    out
+}
