@@ -90,9 +90,10 @@ impl Decoder {
         };
         let SchemaVersion { subject, version, .. } = &found.version;
         let schema = found.schema.as_ref().as_ref().map_err(Clone::clone);
-        let (data, replaced) = schema.and_then(|it| it.encode(&payload, json)).map_err(|error| {
-            format!("It cannot be encoded with version {version} of {subject}: {error}.")
-        })?;
+        let (data, replaced) =
+            schema.and_then(|it| it.encode(&payload, json)).map_err(|error| {
+                format!("It cannot be encoded with version {version} of {subject}: {error}.")
+            })?;
         let prefix = &bytes[..bytes.len() - replaced.len()];
         Ok(EncodedJson { bytes: [prefix, &data].concat(), prefix_bytes: prefix.len() })
     }

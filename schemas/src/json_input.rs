@@ -162,7 +162,9 @@ impl WorkBudget {
         self.0 += match value {
             Json::Number(text) => text.len(),
             Json::Text(text) => text.len(),
-            Json::Object(members) => members.iter().map(|it| VALUE_WORK + it.0.len()).sum::<usize>(),
+            Json::Object(members) => {
+                members.iter().map(|it| VALUE_WORK + it.0.len()).sum::<usize>()
+            }
             Json::Null | Json::Bool(_) | Json::Array(_) => 0,
         };
         if self.is_exhausted() { Err("it has too many parts".into()) } else { Ok(()) }

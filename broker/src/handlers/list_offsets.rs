@@ -19,6 +19,7 @@ use crate::broker::resolve::{self, TopicKey};
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
 use crate::security::AclOperation;
+use crate::tiering::{TimestampSearch, Wanted};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -29,6 +30,13 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// An offset with the timestamp and the leader epoch of its record.
 type TimestampedOffset = (Timestamp, Offset, LeaderEpoch);
+const NOT_FOUND: TimestampedOffset = (Timestamp::NONE, Offset::NONE, LeaderEpoch::NONE);
+
+/// The result for a partition, or the search of its records that gives the result.
+enum Lookup {
+    Known(TimestampedOffset),
+    Search(TimestampSearch),
+}
 
 /// Finds offsets by timestamp or sentinel.
 pub async fn handle(
@@ -46,7 +54,9 @@ pub async fn handle(
             }
         }
     }
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut topics: Vec<ListOffsetsTopicResponse> = Vec::with_capacity(request.topics.len());
+    // Each search has the position of its response.
+    let (mut searches, mut pending) = (Vec::new(), Vec::new());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let allowed = resolve::check(&broker, &context, AclOperation::Describe, &topic.name);
@@ -68,14 +78,33 @@ pub async fn handle(
                     committed_only: request.isolation_level == 1,
                     is_consumer: request.replica_id.0 == -1,
                 };
-                match look.find(&topic.name, &requested) {
-                    Ok(partition) => look.place(partition, requested).await,
-                    Err(code) => Err(code),
-                }
+                look.find(&topic.name, &requested).and_then(|it| look.look_up(it, &requested))
             };
+            let found = found.map(|lookup| match lookup {
+                Lookup::Known(found) => found,
+                Lookup::Search(search) => {
+                    pending.push((topics.len(), partitions.len(), search.partition.clone()));
+                    searches.push(search);
+                    NOT_FOUND
+                }
+            });
             partitions.push(respond(index, found));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
+    }
+    let results = broker.tiering.search_all(searches).await;
+    for ((topic, position, partition), result) in pending.into_iter().zip(results) {
+        let found = match result {
+            Ok(found) => {
+                Ok(found.map_or(NOT_FOUND, |it| (it.timestamp, it.offset, it.leader_epoch)))
+            }
+            Err(error) => {
+                tracing::error!(%partition, %error, "cannot search the log for a timestamp");
+                Err(ErrorCode::KAFKA_STORAGE_ERROR)
+            }
+        };
+        let response = &mut topics[topic].partitions[position];
+        *response = respond(response.partition_index, found);
     }
     ListOffsetsResponse { topics, ..Default::default() }
 }
@@ -84,10 +113,9 @@ fn respond(
     partition_index: milena_protocol::ids::PartitionIndex,
     found: Result<TimestampedOffset, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
-    let none = (Timestamp::NONE, Offset::NONE, LeaderEpoch::NONE);
     let (error_code, (timestamp, offset, leader_epoch)) = match found {
         Ok(place) => (ErrorCode::NONE, place),
-        Err(code) => (code, none),
+        Err(code) => (code, NOT_FOUND),
     };
     ListOffsetsPartitionResponse { partition_index, error_code, timestamp, offset, leader_epoch }
 }
@@ -123,11 +151,11 @@ impl OffsetLookup {
         Ok(partition)
     }
 
-    async fn place(
+    fn look_up(
         &self,
         partition: Arc<Partition>,
-        requested: ListOffsetsPartition,
-    ) -> Result<TimestampedOffset, ErrorCode> {
+        requested: &ListOffsetsPartition,
+    ) -> Result<Lookup, ErrorCode> {
         let offsets = partition.reader().offsets();
         let epoch = partition.leader_epoch();
         let looks_back = matches!(requested.timestamp.0, EARLIEST | EARLIEST_LOCAL);
@@ -146,7 +174,6 @@ impl OffsetLookup {
         } else {
             offsets.high_watermark
         };
-        let none = (Timestamp::NONE, Offset::NONE, LeaderEpoch::NONE);
         let at = |offset: Offset| {
             // The next record will have the leader's epoch.
             let is_written = offset < offsets.log_end_offset;
@@ -154,13 +181,13 @@ impl OffsetLookup {
             (Timestamp::NONE, offset, epoch)
         };
         let tiering = &self.broker.tiering;
-        let found = match requested.timestamp.0 {
-            LATEST => return Ok((Timestamp::NONE, upper, epoch)),
-            EARLIEST => return Ok(at(offsets.log_start_offset)),
-            EARLIEST_LOCAL => return Ok(at(offsets.local_start_offset)),
+        Ok(Lookup::Known(match requested.timestamp.0 {
+            LATEST => (Timestamp::NONE, upper, epoch),
+            EARLIEST => at(offsets.log_start_offset),
+            EARLIEST_LOCAL => at(offsets.local_start_offset),
             LATEST_TIERED => {
                 let last = |(end, epoch): (Offset, _)| (Timestamp::NONE, end.plus(-1), epoch);
-                return Ok(tiering.tiered_end(&partition).map_or(none, last));
+                tiering.tiered_end(&partition).map_or(NOT_FOUND, last)
             }
             EARLIEST_PENDING_UPLOAD => {
                 let start = offsets.log_start_offset;
@@ -168,23 +195,15 @@ impl OffsetLookup {
                     && start == offsets.local_start_offset;
                 let end = tiering.tiered_end(&partition).map(|(end, _)| end.max(start));
                 let first = end.or(is_all_pending.then_some(start));
-                return Ok(first.filter(|first| *first < offsets.log_end_offset).map_or(none, at));
+                first.filter(|first| *first < offsets.log_end_offset).map_or(NOT_FOUND, at)
             }
-            MAX_TIMESTAMP => tiering.max_timestamp_offset(&partition).await,
             timestamp => {
-                tiering.offset_for_timestamp(&partition, Timestamp(timestamp), upper).await
+                let wanted = match timestamp {
+                    MAX_TIMESTAMP => Wanted::Largest,
+                    _ => Wanted::AtLeast(Timestamp(timestamp)),
+                };
+                return Ok(Lookup::Search(TimestampSearch { partition, wanted, upper }));
             }
-        };
-        match found {
-            Ok(found) => {
-                // Records that the client may not see yet do not count.
-                let found = found.filter(|found| found.offset < upper);
-                Ok(found.map_or(none, |found| (found.timestamp, found.offset, found.leader_epoch)))
-            }
-            Err(error) => {
-                tracing::error!(%partition, %error, "cannot search the log for a timestamp");
-                Err(ErrorCode::KAFKA_STORAGE_ERROR)
-            }
-        }
+        }))
     }
 }

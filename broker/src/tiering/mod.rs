@@ -32,4 +32,5 @@ mod upload;
 
 pub use driver::drive_partitions;
 pub use reader::{RemoteRead, TieredSlice};
+pub use search::{TimestampSearch, Wanted};
 pub use state::Tiering;

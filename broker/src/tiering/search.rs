@@ -23,11 +23,18 @@ const AGE_SEARCH_BYTES: usize = 1 << 20;
 
 /// What a search looks for.
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+pub enum Wanted {
     /// The first record at or after a timestamp.
     AtLeast(Timestamp),
     /// The first record with the largest timestamp.
     Largest,
+}
+
+/// A search of one partition, among the records before `upper`.
+pub struct TimestampSearch {
+    pub partition: Arc<Partition>,
+    pub wanted: Wanted,
+    pub upper: Offset,
 }
 
 impl Tiering {
@@ -45,15 +52,32 @@ impl Tiering {
         Ok(found.filter(|found| found.offset < upper))
     }
 
-    /// Finds the first record with the largest timestamp of both tiers (KIP-734).
-    ///
-    /// # Errors
-    /// As [`Tiering::offset_for_timestamp`].
-    pub async fn max_timestamp_offset(
+    /// Runs searches in both tiers, and returns their results in order. The disks are searched in
+    /// one task, because handing a search to a thread takes longer than most searches.
+    pub async fn search_all(
         &self,
-        partition: &Partition,
-    ) -> Result<Option<FoundOffset>, ReadError> {
-        self.search(partition, Wanted::Largest, Offset(i64::MAX)).await
+        searches: Vec<TimestampSearch>,
+    ) -> Vec<Result<Option<FoundOffset>, ReadError>> {
+        let mut results = Vec::with_capacity(searches.len());
+        if searches.is_empty() {
+            return results;
+        }
+        let on_disk = |it: &TimestampSearch| (it.partition.reader().clone(), it.wanted, it.upper);
+        let on_disk: Vec<_> = searches.iter().map(on_disk).collect();
+        let locals = blocking::spawn(move || {
+            let found = on_disk.into_iter().map(|it| search_local(&it.0, it.1, it.2));
+            found.collect::<Vec<_>>()
+        });
+        // The task is lost only when the broker stops.
+        let mut locals = locals.await.unwrap_or_default().into_iter();
+        for TimestampSearch { partition, wanted, upper } in searches {
+            let found = match locals.next().unwrap_or(Err(StorageError::Deleted.into())) {
+                Ok(local) => self.add_remote(&partition, wanted, local).await,
+                Err(error) => Err(error),
+            };
+            results.push(found.map(|found| found.filter(|found| found.offset < upper)));
+        }
+        results
     }
 
     /// Returns the end of the records in the bucket, with the leader epoch of the last one; `None`
@@ -120,6 +144,16 @@ impl Tiering {
         let local = blocking::spawn(move || search_local(&reader, wanted, upper)).await;
         // The task is lost only when the broker stops.
         let local = local.unwrap_or(Err(StorageError::Deleted.into()))?;
+        self.add_remote(partition, wanted, local).await
+    }
+
+    /// Completes a search of the disk with the records that are only in the bucket.
+    async fn add_remote(
+        &self,
+        partition: &Partition,
+        wanted: Wanted,
+        local: Option<FoundOffset>,
+    ) -> Result<Option<FoundOffset>, ReadError> {
         let start = partition.reader().offsets().log_start_offset;
         if !partition.is_only_remote(start) {
             return Ok(local);

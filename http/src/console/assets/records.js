@@ -12,7 +12,10 @@
   const load = async (url, options) => {
     const response = await fetch(url, { ...options, signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    const failure = page.getElementById("failure")?.textContent ?? `The request failed with status ${response.status}.`;
+    const fallback = response.status === 401
+      ? "The node no longer accepts your credentials; reload the page."
+      : `The request failed with status ${response.status}.`;
+    const failure = page.getElementById("failure")?.textContent ?? fallback;
     return { page, status: response.status, failure: response.ok ? null : failure };
   };
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::{GroupListing, lag};
+use milena_broker::access::AclResource;
 use milena_client::admin::ListedGroup;
 
 use super::header::{group_path, state_badge};
@@ -78,7 +79,8 @@ async fn measure(
             continue;
         }
         let mut loads = Vec::with_capacity(batch.len());
-        for id in batch {
+        // Each refresh would otherwise be audited as a denial.
+        for id in batch.iter().filter(|id| context.may_see(AclResource::Group(id))) {
             loads.push(GroupProgress::load(context, id, ROW_TIMEOUT));
         }
         for GroupProgress { group, partitions, .. } in join_all(loads).await.into_iter().flatten() {

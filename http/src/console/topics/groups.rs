@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::groups::lag;
-use milena_client::admin::DescribedGroup;
+use milena_admin::groups::{SHARE, lag};
+use milena_broker::access::AclResource;
+use milena_client::admin::{Admin, DescribedGroup, ListedGroup};
 use tokio::time::{Instant, timeout_at};
 
 use super::actions::page_with_actions;
@@ -42,7 +43,10 @@ pub async fn show(
 ) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let deadline = Instant::now() + TIME_LIMIT;
-    let listing = context.list_all_groups(TIMEOUT).await?;
+    let mut listing = context.list_all_groups(TIMEOUT).await?;
+    // Describe on the cluster lists all groups, but gives access to none.
+    listing.groups.retain(|listed| context.may_see(AclResource::Group(&listed.group)));
+    let admin = context.admin();
     let (mut rows, mut checked) = (Vec::new(), 0);
     for groups in listing.groups.chunks(CONCURRENT_GROUPS) {
         if Instant::now() >= deadline {
@@ -50,7 +54,7 @@ pub async fn show(
         }
         let lookups = groups
             .iter()
-            .map(|listed| timeout_at(deadline, find_consumer(&context, &listed.group, &name)));
+            .map(|listed| timeout_at(deadline, find_consumer(&context, &admin, listed, &name)));
         for row in join_all(lookups).await.into_iter().flatten().flatten() {
             checked += 1;
             rows.extend(row);
@@ -72,15 +76,26 @@ pub async fn show(
 /// Returns a group's row, or `None` if it has neither offsets nor assignments in the topic.
 async fn find_consumer(
     context: &HttpRequestContext,
-    id: &str,
+    admin: &Admin,
+    listed: &ListedGroup,
     topic: &str,
 ) -> Result<Option<GroupRow>, Failure> {
-    let Some(details) = context.find_group(id).await? else { return Ok(None) };
+    // Describing a group takes several requests, which most groups without members can skip.
+    let mut has_offsets = false;
+    if listed.kind != SHARE {
+        has_offsets = admin.group_offsets(&listed.group).await?.keys().any(|it| it.0 == topic);
+        if !has_offsets && listed.state == "Empty" {
+            return Ok(None);
+        }
+    }
+    let Some(details) = context.find_group(&listed.group).await? else { return Ok(None) };
     let group = details.group;
     let assignments = group.members.iter().map(|member| &member.assigned);
     let members = assignments.filter(|assigned| assigned.iter().any(|it| it.0 == topic)).count();
-    let committed = lag::committed(&context.admin(), &group).await?;
-    if members == 0 && committed.iter().all(|lag| lag.partition.0 != topic) {
+    if group.kind == SHARE {
+        has_offsets = lag::committed(admin, &group).await?.iter().any(|it| it.partition.0 == topic);
+    }
+    if members == 0 && !has_offsets {
         return Ok(None);
     }
     // The lag is unknown while a leader does not respond, but the group still belongs in the list.

@@ -10,7 +10,7 @@ use milena_admin::groups::SHARE;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
-use milena_broker::monitoring::{local_range, read_age};
+use milena_broker::monitoring::{OffsetRanges, local_range, read_age};
 use milena_broker::os::blocking;
 use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
@@ -197,9 +197,13 @@ impl HttpRequestContext {
         });
         let (mut lags, mut remote) = measured.await.map_err(|_| shutting_down())?;
         // After a timeout the ranges are unknown, as they are after any other failure of a leader.
-        timeout(LEADER_TIMEOUT, lag::add_ranges(&admin, &mut remote, isolation))
-            .await
-            .unwrap_or(Ok(()))?;
+        let ranges = async {
+            if isolation == Isolation::ReadUncommitted {
+                self.add_ranges_of_leaders(&mut remote).await;
+            }
+            lag::add_ranges(&admin, &mut remote, isolation).await
+        };
+        timeout(LEADER_TIMEOUT, ranges).await.unwrap_or(Ok(()))?;
         if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && group.kind != SHARE)
         {
             let (topic, index) = &unknown.partition;
@@ -222,6 +226,17 @@ impl HttpRequestContext {
             b.offsets().cmp(&a.offsets()).then_with(|| a.partition.cmp(&b.partition))
         });
         Ok(lags)
+    }
+
+    /// Queries the leaders once. Unlike a client, this needs no copy of the topics' metadata.
+    async fn add_ranges_of_leaders(&self, lags: &mut [PartitionLag]) {
+        let partitions = lags.iter().map(|lag| lag.partition.clone()).collect();
+        let ranges = OffsetRanges::at_leaders(&self.broker, partitions, LEADER_TIMEOUT).await;
+        for lag in lags {
+            if let Some(range) = ranges.get(&lag.partition) {
+                lag.set_range(*range);
+            }
+        }
     }
 
     fn may_read(&self, topic: &str) -> bool {
