@@ -16,9 +16,21 @@ const READ_BYTES: usize = 4 << 20;
 pub fn each_batch(
     reader: &LogReader,
     from: Offset,
+    take: impl FnMut(&Batch<'_>) -> Result<(), String>,
+) -> Result<Offset, String> {
+    each_batch_below(reader, from, reader.offsets().log_end_offset, take)
+}
+
+/// As [`each_batch`], but only up to `end`, which must be the end of a batch.
+///
+/// # Errors
+/// As [`each_batch`].
+pub fn each_batch_below(
+    reader: &LogReader,
+    from: Offset,
+    end: Offset,
     mut take: impl FnMut(&Batch<'_>) -> Result<(), String>,
 ) -> Result<Offset, String> {
-    let end = reader.offsets().log_end_offset;
     let mut next = from;
     while next < end {
         let limit = ReadLimit::new(end, READ_BYTES);

@@ -1,4 +1,4 @@
-//! Replays the service's partition, and commits the server's rounds to it.
+//! Commits the server's rounds to the service's partition.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -6,15 +6,11 @@ use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_protocol::record::record::Records;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
-use milena_storage::LogReader;
-use milena_zookeeper::{Recovered, Replay};
 use tokio::time::sleep;
 
 use super::leader::Leader;
 use crate::replicas::partition::{AppendReceipt, NotAcknowledged, Partition, ProduceError};
-use crate::replicas::replay::each_batch;
 use crate::system::blocking;
 use crate::system::clock::WallClock;
 
@@ -26,21 +22,6 @@ pub(super) enum CommitError {
     /// Another broker leads, or has led in between.
     Deposed,
     Failed(String),
-}
-
-/// Replays the whole log, including its uncommitted end: the first round commits that. Blocks.
-pub(super) fn replay(reader: &LogReader) -> Result<Recovered, String> {
-    let offsets = reader.offsets();
-    let mut replay = Replay::default();
-    each_batch(reader, offsets.log_start_offset, |batch| {
-        for record in Records::new(batch.records_bytes(), batch.record_count()) {
-            let record = record.map_err(|error| error.to_string())?;
-            let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-            replay.apply(offset, record.value.unwrap_or_default()).map_err(|it| it.to_string())?;
-        }
-        Ok(())
-    })?;
-    replay.finish(offsets.log_end_offset.0).map_err(|error| error.to_string())
 }
 
 /// Commits rounds, one at a time, during the leadership that began in the epoch `since`.

@@ -7,7 +7,8 @@
 //! | `service` | the state that connections share, and their links to the leader |
 //! | `roles` | creates the topic, and leads or relays as the metadata says |
 //! | `leader` | the server behind its lock, and the routes to its clients |
-//! | `log` | replays the partition, and commits rounds to it |
+//! | `log` | commits rounds to the partition |
+//! | `standby` | replays the partition on a follower, and for a new leader |
 //! | `relay` | a broker's connections to the leader |
 //! | `messages` | what those connections carry |
 //! | `traffic` | counters of this node's client connections |
@@ -18,6 +19,7 @@ mod messages;
 mod relay;
 mod roles;
 mod service;
+mod standby;
 mod traffic;
 
 pub use messages::{ClientInput, RelayZooKeeperRequest, RelayZooKeeperResponse};

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use milena_cluster::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::Compression;
-use milena_zookeeper::TICK_MS;
+use milena_zookeeper::{Recovered, TICK_MS};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::leader::Leader;
 use super::log::{self, CommitError};
 use super::relay::Relay;
 use super::service::{Backend, ZooKeeperService};
+use super::standby::Standby;
 use crate::coordinators::InternalTopic;
 use crate::replicas::partition::Partition;
 use crate::system::blocking;
@@ -24,6 +27,9 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The bounds of the backoff after a role has failed.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How often a follower replays new records, and how long it waits after a replay has failed.
+const STANDBY_INTERVAL: Duration = Duration::from_millis(250);
+const STANDBY_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// What the metadata says about the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,13 +89,50 @@ impl ZooKeeperService {
                 biased;
                 () = metadata.until(|image| Placement::of(image) != placement) => {}
                 never = self.keep_role(placement) => match never {},
+                never = self.keep_standby(placement) => match never {},
             }
+        }
+    }
+
+    /// Replays the log while this broker follows it, so that a failover need not wait for that.
+    async fn keep_standby(&self, placement: Placement) -> Infallible {
+        let this_node = self.resources.replicas.shared().node();
+        let key = match placement {
+            Placement::Topic { id, leader } if leader != this_node => {
+                TopicIdPartition::new(id, PARTITION)
+            }
+            // The next topic or leadership replaces what is left.
+            _ => return std::future::pending().await,
+        };
+        let mut replayed = None;
+        loop {
+            let partition = self.resources.replicas.find(key);
+            let committed = partition.as_ref().map(|it| it.reader().offsets().high_watermark);
+            if replayed.replace(committed) != Some(committed) {
+                let standby = self.standby.clone();
+                let followed = blocking::spawn(move || {
+                    let mut standby = standby.lock();
+                    let Some(partition) = partition else {
+                        *standby = Standby::default();
+                        return Ok(());
+                    };
+                    standby.follow(&partition)
+                });
+                if let Ok(Err(cause)) = followed.await {
+                    tracing::debug!(cause, "cannot replay the ZooKeeper log on this follower");
+                    sleep(STANDBY_RETRY_PAUSE).await;
+                }
+            }
+            sleep(STANDBY_INTERVAL).await;
         }
     }
 
     /// Takes this node's role, and takes it again whenever it fails.
     async fn keep_role(&self, placement: Placement) -> Infallible {
         let (mut pause, mut logged) = (MIN_RETRY_PAUSE, None);
+        if placement == Placement::NoTopic {
+            *self.outage.lock() = None;
+        }
         loop {
             let began_at = Instant::now();
             if let Err(cause) = self.take_role(placement).await {
@@ -139,7 +182,6 @@ impl ZooKeeperService {
 
     /// Creates the topic for the first client. By then, a new cluster has its other brokers.
     async fn create_topic(&self) -> Result<(), String> {
-        *self.outage.lock() = None;
         self.has_client.notified().await;
         let configs = [
             ("cleanup.policy", "delete"),
@@ -157,7 +199,7 @@ impl ZooKeeperService {
             compression: Compression::None,
             commit_timeout: MAX_RETRY_PAUSE,
         };
-        let created = topic.ensure(&self.resources).await;
+        let created = topic.ensure_with_all_replicas(&self.resources).await;
         created.map(drop).map_err(|_| format!("cannot create the topic {ZOOKEEPER_TOPIC}"))
     }
 
@@ -194,11 +236,31 @@ impl ZooKeeperService {
         }
     }
 
-    async fn load(&self, partition: &Partition) -> Result<Leader, String> {
-        let (reader, epoch) = (partition.reader().clone(), partition.leader_epoch());
-        let replayed = blocking::spawn(move || log::replay(&reader)).await;
-        let replayed = replayed.unwrap_or_else(|error| Err(error.to_string()));
-        let recovered = replayed.map_err(|cause| format!("cannot load {partition}: {cause}"))?;
+    async fn load(&self, partition: &Arc<Partition>) -> Result<Leader, String> {
+        let epoch = partition.leader_epoch();
+        let (standby, leading) = (self.standby.clone(), partition.clone());
+        let recovered = blocking::spawn(move || recover(&standby, &leading)).await;
+        let mut recovered = recovered.unwrap_or_else(|error| Err(error.to_string()))?;
+        // Each leader of a deleted topic of this name took a metadata record.
+        recovered.start_above_epoch(self.resources.metadata.image().offset().0);
         Ok(Leader::new(recovered, epoch.0, self.settings.clone()))
     }
+}
+
+/// Returns the state of the whole log, unless acknowledged writes are missing. Blocks.
+fn recover(standby: &Mutex<Standby>, partition: &Partition) -> Result<Recovered, String> {
+    if let Some(report) = partition.unacknowledged_loss() {
+        return Err(format!(
+            "{partition} has lost its latest records; to serve the tree as it was before them, \
+             delete {}",
+            report.display()
+        ));
+    }
+    let standby = std::mem::take(&mut *standby.lock());
+    standby.finish(partition).map_err(|cause| {
+        format!(
+            "cannot load {partition}: {cause}; unless another replica or a backup has the records, \
+             delete the topic to start with an empty tree"
+        )
+    })
 }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::leader::{Leader, Route};
 use super::messages::ClientInput;
 use super::relay::Relay;
+use super::standby::Standby;
 use super::traffic::Traffic;
 use crate::config::Config;
 use crate::coordinators::CoordinatorResources;
@@ -59,6 +60,8 @@ pub struct ZooKeeperService {
     pub(super) has_listeners: bool,
     pub(super) is_started: AtomicBool,
     pub(super) backend: watch::Sender<Option<Backend>>,
+    /// Locked only on blocking threads.
+    pub(super) standby: Arc<Mutex<Standby>>,
     /// Notified when a client waits for a leader. The first one causes the topic to be created.
     pub(super) has_client: Notify,
     /// Why clients are not served, and since when.
@@ -80,6 +83,7 @@ impl ZooKeeperService {
             has_listeners: !config.zookeeper_listeners.is_empty(),
             is_started: AtomicBool::new(false),
             backend: watch::Sender::new(None),
+            standby: Arc::default(),
             has_client: Notify::new(),
             outage: Mutex::new(None),
             next_connection: LazyLock::new(|| AtomicU64::new(random_u64())),

@@ -89,6 +89,33 @@ fn a_leader_without_followers_reports_an_outage_until_one_returns() {
     client.set(REGISTER, b"", -1).unwrap();
 }
 
+#[test]
+fn a_log_that_is_created_while_a_broker_is_down_gets_all_its_replicas() {
+    let mut cluster = Cluster::start(3, &[LISTENER]);
+    cluster.until_live(&[1, 2, 3]);
+    cluster.node(3).kill();
+    cluster.until_live(&[1, 2]);
+    ZooKeeperConnection::open(cluster.node(1).process());
+    let log = topic(&mut cluster.node(1).connect(), LOG);
+    assert_eq!(log.partitions[0].replica_nodes.len(), 3);
+}
+
+#[test]
+fn a_tree_that_has_lost_writes_is_served_only_once_the_loss_is_acknowledged() {
+    let mut cluster = Cluster::alone(&[LISTENER]);
+    let mut client = ZooKeeperConnection::open(cluster.node(1).process());
+    let token = client.create("/lock", b"", CreateMode::Ephemeral).unwrap().czxid;
+    cluster.node(1).stop();
+    let log = cluster.node(1).directory().join(format!("{LOG}-0"));
+    std::fs::remove_file(log.join("00000000000000000000.log")).unwrap();
+    cluster.start_all();
+    until("the loss is reported", || log.join("lost-records").exists());
+    assert_eq!(four_letter_word(cluster.node(1).process(), "isro"), "null");
+    std::fs::remove_file(log.join("lost-records")).unwrap();
+    let mut client = ZooKeeperConnection::open(cluster.node(1).process());
+    assert!(client.create("/lock", b"", CreateMode::Ephemeral).unwrap().czxid > token);
+}
+
 /// What the clients of the fault test share.
 #[derive(Default)]
 struct Race {

@@ -97,6 +97,19 @@ fn kafka_clients_can_neither_read_nor_change_the_log() {
 }
 
 #[test]
+fn deleting_the_log_expires_its_sessions_and_fencing_tokens_still_grow() {
+    let mut broker = Broker::start(&[LISTENER]);
+    let mut holder = ZooKeeperConnection::open(&broker.process);
+    holder.create("/config", b"", CreateMode::Persistent).unwrap();
+    let token = holder.create("/lock", b"", CreateMode::Ephemeral).unwrap().czxid;
+    assert_eq!(broker.delete_topic(LOG), KafkaError::NONE);
+    until("the connection closes", || holder.call(&Request::Ping).is_err());
+    let mut next = ZooKeeperConnection::open(&broker.process);
+    assert!(next.create("/lock", b"", CreateMode::Ephemeral).unwrap().czxid > token);
+    assert!(holder.resume(&broker.process).session.is_expired());
+}
+
+#[test]
 fn four_letter_words_and_the_status_report_the_tree() {
     let mut broker = Broker::start(&[LISTENER]);
     let mut client = ZooKeeperConnection::open(&broker.process);

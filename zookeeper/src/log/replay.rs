@@ -1,14 +1,20 @@
 //! Rebuilds the tree and the sessions from the log. A log that lacks records is an error, never a
 //! smaller tree.
+//!
+//! A follower keeps a replay up to date, so ending one must not take time for each node.
 
 use std::collections::BTreeMap;
 
 use super::entry::{Entry, FORMAT_VERSION};
 use super::journal::RECORD_OVERHEAD_BYTES;
+use crate::path;
 use crate::sessions::SessionTerms;
 use crate::tree::{ChildCounters, Tree};
 use crate::wire::{DecodeError, Reader};
 use crate::zxids::Zxids;
+
+/// Leaves enough epochs for the future.
+const MAX_FIRST_EPOCH: i64 = 1 << 30;
 
 /// Why the log does not yield a tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +51,16 @@ impl Default for Recovered {
     }
 }
 
+impl Recovered {
+    /// Makes the zxids of an empty log start above this epoch, which is their upper half. An
+    /// earlier log may have had such epochs, and its fencing tokens must not come again.
+    pub fn start_above_epoch(&mut self, epoch: i64) {
+        if self.zxids.latest == 0 {
+            self.zxids.latest = epoch.clamp(0, MAX_FIRST_EPOCH) << 32;
+        }
+    }
+}
+
 /// A replay in progress.
 #[derive(Default)]
 pub struct Replay {
@@ -52,7 +68,10 @@ pub struct Replay {
     next_offset: i64,
     /// The end of the latest missing records, until a complete snapshot has followed them.
     missing_before: Option<i64>,
-    has_snapshot_started: bool,
+    /// The size of the log before the latest snapshot, until that snapshot ends.
+    bytes_before_snapshot: Option<usize>,
+    /// The first node that lacked its parent, or was deleted before its children.
+    orphan: Option<String>,
 }
 
 impl Replay {
@@ -65,8 +84,9 @@ impl Replay {
             *self = Self { missing_before: Some(offset), ..Self::default() };
         }
         self.next_offset = offset + 1;
+        self.apply_entries(value).map_err(|cause| ReplayError::Unreadable { offset, cause })?;
         self.state.log_bytes += value.len() + RECORD_OVERHEAD_BYTES;
-        self.apply_entries(value).map_err(|cause| ReplayError::Unreadable { offset, cause })
+        Ok(())
     }
 
     fn apply_entries(&mut self, value: &[u8]) -> Result<(), DecodeError> {
@@ -74,11 +94,13 @@ impl Replay {
         if reader.array()? != [FORMAT_VERSION] {
             return Err(DecodeError::Invalid("format version"));
         }
-        let Recovered { tree, sessions, zxids, .. } = &mut self.state;
         while !reader.rest().is_empty() {
+            let Recovered { tree, sessions, zxids, log_bytes } = &mut self.state;
             match Entry::read(&mut reader)? {
                 Entry::Node(path, node) => {
-                    tree.insert(path.into(), Box::new(node.into_owned()));
+                    if tree.restore(path, node.into_owned()) {
+                        self.count_child(path, 1);
+                    }
                 }
                 // A node that is unknown so far follows in the snapshot, with later counters.
                 Entry::ChildCounters(path, counters) => {
@@ -87,7 +109,12 @@ impl Replay {
                     }
                 }
                 Entry::NodeDeleted(path) => {
-                    tree.remove(path);
+                    if let Some((_, node)) = tree.remove(path) {
+                        if node.children.count > 0 && self.missing_before.is_none() {
+                            self.orphan.get_or_insert_with(|| format!("{path}/"));
+                        }
+                        self.count_child(path, -1);
+                    }
                 }
                 Entry::Session(id, terms) => {
                     sessions.insert(id, terms);
@@ -99,25 +126,45 @@ impl Replay {
                     (zxids.leader_epoch, zxids.gaps) = (leader_epoch, gaps);
                 }
                 Entry::Zxid(zxid) => zxids.latest = zxid,
-                Entry::SnapshotStart => self.has_snapshot_started = true,
-                Entry::SnapshotEnd if self.has_snapshot_started => self.missing_before = None,
-                Entry::SnapshotEnd => {}
+                Entry::SnapshotStart => self.bytes_before_snapshot = Some(*log_bytes),
+                Entry::SnapshotEnd => self.end_snapshot(),
             }
         }
         Ok(())
+    }
+
+    /// Counts a created or deleted node in its parent, unless parents may still be missing.
+    fn count_child(&mut self, path: &str, change: i32) {
+        if self.missing_before.is_some() {
+            return;
+        }
+        match path::parent(path).and_then(|parent| self.state.tree.parent_mut(parent)) {
+            Some(parent) => parent.children.count += change,
+            None => _ = self.orphan.get_or_insert_with(|| path.to_owned()),
+        }
+    }
+
+    fn end_snapshot(&mut self) {
+        let Some(obsolete_bytes) = self.bytes_before_snapshot.take() else { return };
+        self.state.log_bytes -= obsolete_bytes;
+        if self.missing_before.take().is_some() {
+            self.orphan = self.state.tree.count_children().err().map(|path| path.to_string());
+        }
     }
 
     /// Ends the replay of a log whose end offset is `end_offset`.
     ///
     /// # Errors
     /// When records are missing, or the tree is inconsistent.
-    pub fn finish(mut self, end_offset: i64) -> Result<Recovered, ReplayError> {
+    pub fn finish(self, end_offset: i64) -> Result<Recovered, ReplayError> {
         let missing_tail = (self.next_offset != end_offset).then_some(end_offset);
         if let Some(offset) = missing_tail.or(self.missing_before) {
             return Err(ReplayError::MissingRecords(offset));
         }
-        let Recovered { tree, sessions, .. } = &mut self.state;
-        tree.count_children().map_err(|path| ReplayError::Orphan(path.to_string()))?;
+        if let Some(path) = self.orphan {
+            return Err(ReplayError::Orphan(path));
+        }
+        let Recovered { tree, sessions, .. } = &self.state;
         let ended = tree.owners().find(|owner| !sessions.contains_key(owner));
         if let Some(path) = ended.and_then(|owner| tree.ephemerals(owner).next()) {
             return Err(ReplayError::Orphan(path.to_string()));

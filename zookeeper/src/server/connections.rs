@@ -18,8 +18,8 @@ impl Server {
     pub fn open(&mut self, connection: u64, client: Client, new_password: [u8; PASSWORD_BYTES]) {
         let Client { address, subject } = client;
         let identities = Arc::new(Identities::new(address.ip(), subject));
-        let state =
-            Connection { address, identities, new_password, session: None, input: VecDeque::new() };
+        let (session, input, has_yielded) = (None, VecDeque::new(), false);
+        let state = Connection { address, identities, new_password, session, input, has_yielded };
         self.connections.insert(connection, state);
         self.outboxes.open(connection);
     }
@@ -75,9 +75,34 @@ impl Server {
         }
     }
 
+    /// Holds back a connection's further requests until a later round. The driver has one lock for
+    /// all clients, which a pipeline of costly requests with small responses would hold for long.
+    pub(super) fn yield_turn(&mut self, connection: u64) {
+        if let Some(state) = self.connections.get_mut(&connection) {
+            state.has_yielded = true;
+            self.yielded.push_back(connection);
+            self.journal.demand_round();
+        }
+    }
+
+    /// Continues with the requests of the connection that has yielded for the longest time.
+    pub(super) fn resume_yielded(&mut self) {
+        let Some(connection) = self.yielded.pop_front() else { return };
+        if let Some(state) = self.connections.get_mut(&connection) {
+            state.has_yielded = false;
+            // Its pings may be queued behind the costly requests.
+            state.session.into_iter().for_each(|session| self.sessions.renew(session));
+            self.process_input(connection);
+        }
+        if !self.yielded.is_empty() {
+            self.journal.demand_round();
+        }
+    }
+
     fn process_input(&mut self, connection: u64) {
         while !self.outboxes.is_full(connection) {
-            let Some(state) = self.connections.get_mut(&connection) else { return };
+            let state = self.connections.get_mut(&connection).filter(|it| !it.has_yielded);
+            let Some(state) = state else { return };
             let Some(frames) = state.input.front_mut() else { return };
             let length = frame_length(frames, MAX_FRAME_BYTES).ok().flatten();
             let Some(length) = length.filter(|length| 4 + length <= frames.len()) else {

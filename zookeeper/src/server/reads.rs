@@ -11,6 +11,8 @@ use crate::wire::{
 
 /// The limit on the names and data in one response.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
+/// A connection yields after a request that has visited this many nodes.
+const COSTLY_NODES: usize = 1000;
 /// Stands for the zxid of a read that may reflect any change.
 const ALL_CHANGES: i64 = i64::MAX;
 
@@ -111,14 +113,16 @@ impl Server {
 
     pub(super) fn count_descendants(&mut self, caller: &Caller, path: &str) {
         let found = find(&self.tree, path, &caller.identities, Acl::READ);
-        let count = found.map(|_| Response::Number(self.tree.descendant_count(path) as i32));
-        self.respond_to_read(caller, ALL_CHANGES, count);
+        let count = found.map(|_| self.tree.descendant_count(path));
+        self.respond_to_read(caller, ALL_CHANGES, count.map(|it| Response::Number(it as i32)));
+        if count.is_ok_and(|count| count >= COSTLY_NODES) {
+            self.yield_turn(caller.connection);
+        }
     }
 
     pub(super) fn list_ephemerals(&mut self, caller: &Caller, prefix: &str) {
         let barrier = self.read_barrier(caller.connection, ALL_CHANGES);
-        let owned = self.tree.ephemerals(caller.session).map(|path| &**path);
-        let paths = owned.filter(|path| path.starts_with(prefix)).collect();
+        let paths = self.tree.ephemerals_with_prefix(caller.session, prefix);
         caller.respond(&mut self.outboxes, barrier, Ok(Response::Names(paths)));
     }
 

@@ -98,6 +98,7 @@ impl Server {
         let never_stops = is_planted!(self, SessionClockNeverStops);
         let until_ms = if never_stops { u64::MAX } else { self.now.monotonic_ms + LEASE_MS };
         self.sessions.run_clock_until(until_ms);
+        self.resume_yielded();
     }
 
     fn start_snapshot(&mut self) {

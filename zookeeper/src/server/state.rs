@@ -61,6 +61,8 @@ pub(super) struct Connection {
     pub session: Option<i64>,
     /// Frames that wait until the client has read earlier responses.
     pub input: VecDeque<Bytes>,
+    /// Whether its input waits for a turn in `Server::yielded`.
+    pub has_yielded: bool,
 }
 
 /// The origin of a request.
@@ -136,6 +138,8 @@ pub struct Server {
     pub(super) snapshot: SnapshotProgress,
     pub(super) container_check_at_ms: u64,
     pub(super) connections: BTreeMap<u64, Connection>,
+    /// The connections whose latest request was costly. Each commit lets one of them continue.
+    pub(super) yielded: VecDeque<u64>,
     pub(super) watches: Watches,
     pub(super) outboxes: Outboxes,
     pub(super) write_count: u64,
@@ -169,6 +173,7 @@ impl Server {
             snapshot: SnapshotProgress::Idle,
             container_check_at_ms: now.monotonic_ms + settings.container_check_interval_ms,
             connections: BTreeMap::new(),
+            yielded: VecDeque::new(),
             watches: Watches::new(settings.max_watch_bytes),
             outboxes: Outboxes::default(),
             write_count: 0,

@@ -24,7 +24,7 @@ pub enum Lifetime {
 pub struct ChildCounters {
     /// The number of children ever created, which is the next sequence number. It wraps.
     pub created: i32,
-    /// The number of children now. It is not stored, but counted after a replay.
+    /// The number of children now. It is not stored, but counted during a replay.
     pub count: i32,
     pub pzxid: i64,
 }

@@ -98,6 +98,23 @@ impl Tree {
         replaced
     }
 
+    /// Stores a replayed node, which keeps its number of children. Returns whether it is new.
+    pub fn restore(&mut self, path: &str, mut node: Node) -> bool {
+        let Some(current) = self.parent_mut(path) else {
+            self.insert(path.into(), Box::new(node));
+            return true;
+        };
+        node.children.count = current.children.count;
+        if current.lifetime == node.lifetime {
+            let (before, after) = (current.payload_bytes(), node.payload_bytes());
+            *current = node;
+            self.payload_bytes = self.payload_bytes - before + after;
+        } else {
+            self.insert(path.into(), Box::new(node));
+        }
+        false
+    }
+
     /// Removes a node. The parent is not touched.
     pub fn remove(&mut self, path: &str) -> Option<(Arc<str>, Box<Node>)> {
         let (path, node) = self.levels.get_mut(path::depth(path))?.remove_entry(path)?;
@@ -133,7 +150,11 @@ impl Tree {
         self.descendants_at(path, path::depth(path) + 1)
     }
 
+    /// Counts a node's descendants. It visits each of them, unless the node is the root.
     pub fn descendant_count(&self, path: &str) -> usize {
+        if path == "/" {
+            return self.node_count - 1;
+        }
         let depths = path::depth(path) + 1..self.levels.len();
         depths.map(|depth| self.descendants_at(path, depth).count()).sum()
     }
@@ -165,6 +186,13 @@ impl Tree {
 
     pub fn ephemerals(&self, session: i64) -> impl Iterator<Item = &Arc<str>> {
         self.ephemerals.get(&session).into_iter().flat_map(|owned| &owned.paths)
+    }
+
+    /// Returns the ephemeral nodes of a session whose paths start with `prefix`.
+    pub fn ephemerals_with_prefix(&self, session: i64, prefix: &str) -> Vec<&str> {
+        let Some(owned) = self.ephemerals.get(&session) else { return Vec::new() };
+        let paths = owned.paths.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        paths.map(|path| &**path).take_while(|path| path.starts_with(prefix)).collect()
     }
 
     /// Returns what a session's ephemeral nodes count towards its limit.

@@ -5,7 +5,7 @@ use milena_cluster::controller::topics::NewTopic;
 use milena_cluster::wire::{ControllerApi, producer_ids, producer_ids_request};
 use milena_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use milena_protocol::api::create_topics::{
-    CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic,
+    CreateTopicsConfig, CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::BrokerEpoch;
@@ -85,12 +85,16 @@ impl ControllerChannel for ActiveController {
 
 fn creation(topic: NewTopic) -> CreateTopicsRequest {
     let config = |(name, value)| CreateTopicsConfig { name, value };
+    let assignment = |(partition_index, broker_ids)| CreateTopicsReplicaAssignment {
+        partition_index,
+        broker_ids,
+    };
     let topic = CreateTopicsTopic {
         name: topic.name,
         num_partitions: topic.partitions,
         replication_factor: topic.replication_factor,
+        assignments: topic.assignments.into_iter().map(assignment).collect(),
         configs: topic.configs.into_iter().map(config).collect(),
-        ..Default::default()
     };
     CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false }
 }

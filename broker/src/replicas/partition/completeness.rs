@@ -1,5 +1,6 @@
 //! A partition whose log may lack records that it had.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use milena_cluster::replica::incomplete::{LogExtent, OwnLog};
@@ -10,6 +11,9 @@ use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
 use super::Partition;
 use crate::system::thread_work::Work;
+
+/// Ends the line of a loss that concerns the partition, and not only this replica.
+const LOST_EVERYWHERE: &str = "no replica had them";
 
 impl Partition {
     /// Whether its log may lack committed records, so that it must not lead.
@@ -94,6 +98,13 @@ impl Partition {
         state.log_changed();
     }
 
+    /// Returns the file in which [`Self::report_loss`] has reported records, until an operator
+    /// deletes it. Blocks.
+    pub(crate) fn unacknowledged_loss(&self) -> Option<PathBuf> {
+        let path = self.state.lock(Work::Describe).log.loss_report_path();
+        std::fs::read_to_string(&path).ok()?.contains(LOST_EVERYWHERE).then_some(path)
+    }
+
     /// Reports the records that no replica has, given that the best log ends at `best_end`.
     pub(crate) fn report_loss(&self, best_end: Offset, is_own_log: bool) {
         let state = self.state.lock(Work::ChangeRole);
@@ -115,7 +126,7 @@ impl Partition {
                 "{loss}: no available replica has them. Restore them from their source if you can, \
                  then delete the report"
             );
-            if let Err(error) = log.report_loss(&format!("{loss}: no replica had them")) {
+            if let Err(error) = log.report_loss(&format!("{loss}: {LOST_EVERYWHERE}")) {
                 tracing::error!(partition, %error, "cannot write the report of lost records");
             }
         }

@@ -349,6 +349,59 @@ fn a_read_does_not_wait_for_writes_to_other_nodes() {
 }
 
 #[test]
+fn pipelined_counts_of_a_large_subtree_take_one_round_each() {
+    let mut fixture = Fixture::new(settings());
+    fixture.create(1, "/a", CreateMode::Persistent).unwrap();
+    let children = vec![create("/a/", CreateMode::PersistentSequential); 1000];
+    fixture.call(1, Request::Multi(children)).unwrap();
+    for connection in [1, 1, 1, 2, 2] {
+        fixture.send(connection, &Request::GetAllChildrenNumber { path: "/a" });
+    }
+    let first = fixture.server.next_output().unwrap();
+    let response_bytes = 4 + 16 + 4;
+    assert_eq!((first.connection, first.frames.len()), (1, response_bytes));
+    fixture.settle();
+    let sent = [1, 2].map(|connection| fixture.received[&connection].len());
+    assert_eq!(sent, [2 * response_bytes; 2]);
+}
+
+#[test]
+fn ephemeral_nodes_are_listed_by_a_prefix_of_their_text() {
+    let mut fixture = Fixture::new(settings());
+    for path in ["/a", "/b", "/bb", "/c"] {
+        fixture.create(1, path, CreateMode::Ephemeral).unwrap();
+    }
+    let listed = fixture.call(1, Request::GetEphemerals { prefix: "/b" });
+    assert_eq!(listed, Ok(Response::Names(vec!["/b", "/bb"])));
+}
+
+#[test]
+fn a_replay_through_snapshots_yields_the_state_of_one_that_starts_at_the_last() {
+    let mut fixture = Fixture::new(settings());
+    fixture.create(1, "/a", CreateMode::Persistent).unwrap();
+    for _ in 0..200 {
+        let child = fixture.create(1, "/a/", CreateMode::EphemeralSequential).unwrap();
+        fixture.call(1, delete(&child)).unwrap();
+    }
+    fixture.create(1, "/a/b", CreateMode::Persistent).unwrap();
+    let end = fixture.log.len();
+    let latest = (1..end).rev().find_map(|start| fixture.replay(start..end).ok()).unwrap();
+    let whole = fixture.replay(0..end).unwrap();
+    assert_eq!(whole.tree, fixture.server.tree);
+    assert_eq!((&whole.tree, whole.log_bytes), (&latest.tree, latest.log_bytes));
+}
+
+#[test]
+fn a_node_without_its_parent_is_rejected() {
+    let mut fixture = Fixture::new(settings());
+    fixture.create(1, "/a", CreateMode::Persistent).unwrap();
+    fixture.log.pop();
+    fixture.create(1, "/a/b", CreateMode::Persistent).unwrap();
+    let orphan = ReplayError::Orphan("/a/b".to_owned());
+    assert_eq!(fixture.replay(0..fixture.log.len()).err(), Some(orphan));
+}
+
+#[test]
 fn an_import_keeps_the_stat_and_raises_the_zxid() {
     let mut fixture = Fixture::new(settings());
     let zxid = 77 << 32 | 5;

@@ -1,0 +1,157 @@
+//! Replays the service's partition. A follower does so as records are committed, and a new leader
+//! continues from there, so a failover takes no longer with a large tree.
+
+use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use milena_protocol::record::record::Records;
+use milena_storage::LogReader;
+use milena_zookeeper::{Recovered, Replay};
+
+use crate::replicas::partition::Partition;
+use crate::replicas::replay::each_batch_below;
+
+/// The end of the replayed records.
+#[derive(Clone, Copy)]
+struct Position {
+    topic_id: Uuid,
+    end: Offset,
+    last_epoch: LeaderEpoch,
+}
+
+impl Position {
+    /// Returns whether the log still has the replayed records. It does not after an unclean
+    /// election, and it cannot show it once a snapshot has replaced them.
+    fn is_in(&self, log: &LogReader) -> bool {
+        let offsets = log.offsets();
+        (offsets.log_start_offset < self.end && self.end <= offsets.log_end_offset)
+            && log.epoch_at(self.end.plus(-1)) == self.last_epoch
+    }
+}
+
+/// The state that a prefix of the log yields.
+#[derive(Default)]
+pub(super) struct Standby {
+    replay: Replay,
+    position: Option<Position>,
+}
+
+impl Standby {
+    /// Replays a follower's committed records. After an error, it starts anew. Blocks.
+    pub fn follow(&mut self, partition: &Partition) -> Result<(), String> {
+        // The leader has taken the state.
+        if partition.is_leading() {
+            return Ok(());
+        }
+        let log = partition.reader();
+        let replayed = self.advance(partition.topic_id(), log, log.offsets().high_watermark);
+        replayed.inspect_err(|_| *self = Self::default())
+    }
+
+    /// Replays the rest of a leader's log, including its uncommitted end: the first round commits
+    /// that. Blocks.
+    pub fn finish(mut self, partition: &Partition) -> Result<Recovered, String> {
+        let log = partition.reader();
+        let end = log.offsets().log_end_offset;
+        self.advance(partition.topic_id(), log, end)?;
+        self.replay.finish(end.0).map_err(|error| error.to_string())
+    }
+
+    fn advance(&mut self, topic_id: Uuid, log: &LogReader, end: Offset) -> Result<(), String> {
+        if self.position.is_some_and(|it| it.topic_id != topic_id || !it.is_in(log)) {
+            *self = Self::default();
+        }
+        let from = self.position.map_or_else(|| log.offsets().log_start_offset, |it| it.end);
+        each_batch_below(log, from, end, |batch| {
+            let last_epoch = batch.leader_epoch();
+            if self.position.is_some_and(|it| it.last_epoch != last_epoch && !it.is_in(log)) {
+                return Err("the log was truncated during the replay".to_owned());
+            }
+            for record in Records::new(batch.records_bytes(), batch.record_count()) {
+                let record = record.map_err(|error| error.to_string())?;
+                let offset = batch.base_offset().0 + i64::from(record.offset_delta);
+                let applied = self.replay.apply(offset, record.value.unwrap_or_default());
+                applied.map_err(|error| error.to_string())?;
+            }
+            self.position = Some(Position { topic_id, end: batch.next_offset(), last_epoch });
+            Ok(())
+        })?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::BytesMut;
+    use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
+    use milena_protocol::record::{BatchBuilder, BatchOptions};
+    use milena_storage::{
+        AppendContext, AppendOrigin, DirectoryOptions, Log, LogConfig, LogDirectory, RealDisk,
+    };
+    use milena_zookeeper::wire::Writer;
+
+    use super::*;
+
+    const TOPIC: Uuid = Uuid::from_u128(9 << 64);
+
+    fn open(root: &std::path::Path) -> Log {
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root, options, Arc::new(RealDisk)).unwrap();
+        directory.open_log("t", TOPIC, PartitionIndex(0), LogConfig::default()).unwrap()
+    }
+
+    /// Appends a record that opens a session.
+    fn append(log: &mut Log, epoch: i32, session: i64) {
+        let mut value = BytesMut::new();
+        Writer::new(&mut value).raw(&[0, 4]).long(session).int(4000).raw(&[0; 16]);
+        let (mut batch, now) = (BatchBuilder::new(BatchOptions::default()), Timestamp(1));
+        batch.append(now, None, Some(&value[..]), &[]);
+        let context =
+            AppendContext { leader_epoch: LeaderEpoch(epoch), now, origin: AppendOrigin::Client };
+        log.append_as_leader(&batch.build().unwrap(), context).unwrap();
+    }
+
+    fn replayed(mut standby: Standby, topic_id: Uuid, log: &Log) -> Recovered {
+        standby.advance(topic_id, &log.reader(), log.log_end_offset()).unwrap();
+        standby.replay.finish(log.log_end_offset().0).unwrap()
+    }
+
+    /// Returns a log with the sessions 1 and 2, and a standby that has replayed it.
+    fn followed(root: &std::path::Path) -> (Log, Standby) {
+        let (mut log, mut standby) = (open(root), Standby::default());
+        append(&mut log, 0, 1);
+        append(&mut log, 0, 2);
+        standby.advance(TOPIC, &log.reader(), Offset(2)).unwrap();
+        (log, standby)
+    }
+
+    #[test]
+    fn a_new_leader_reads_only_the_records_that_its_standby_lacks() {
+        let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (mut log, standby) = followed(roots[0].path());
+        append(&mut log, 1, 3);
+        // A log whose first records differ shows whether they are read again.
+        let mut other = open(roots[1].path());
+        [(0, 8), (0, 9), (1, 3)].into_iter().for_each(|(epoch, id)| append(&mut other, epoch, id));
+        assert!(replayed(standby, TOPIC, &other) == replayed(Standby::default(), TOPIC, &log));
+    }
+
+    #[test]
+    fn records_that_an_unclean_election_has_replaced_are_forgotten() {
+        let root = tempfile::tempdir().unwrap();
+        let (mut log, standby) = followed(root.path());
+        log.truncate_to(Offset(1), Timestamp(1)).unwrap();
+        append(&mut log, 1, 3);
+        assert!(replayed(standby, TOPIC, &log) == replayed(Standby::default(), TOPIC, &log));
+    }
+
+    #[test]
+    fn the_records_of_a_deleted_topic_are_forgotten() {
+        let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let ((_log, standby), mut next) = (followed(roots[0].path()), open(roots[1].path()));
+        append(&mut next, 0, 8);
+        append(&mut next, 0, 9);
+        let id = Uuid::from_u128(10 << 64);
+        assert!(replayed(standby, id, &next) == replayed(Standby::default(), id, &next));
+    }
+}
