@@ -266,3 +266,34 @@ fn types_of_the_first_release_keep_their_shape() {
     };
     assert_eq!(name, "t");
 }
+
+#[tokio::test]
+async fn a_consumer_of_a_recreated_topic_applies_its_reset_policy() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Process::start(directory.path(), &[]);
+    let create = async |values: &[&'static str]| {
+        let client = connect(&broker).await;
+        let created = Admin::new(client.clone()).create_topics(&[NewTopic::new("t")], false).await;
+        created.unwrap().remove(0).1.unwrap();
+        let producer = Producer::new(client, ProducerOptions::default());
+        for value in values {
+            let delivery = producer.send(NewRecord::new("t").value(*value)).await.unwrap();
+            delivery.wait().await.unwrap();
+        }
+    };
+    create(&["old"]).await;
+    let mut consumers = Vec::new();
+    for reset in [Reset::Beginning, Reset::Fail] {
+        let options = ConsumerOptions { reset, ..ConsumerOptions::default() };
+        let mut consumer = Consumer::new(&connect(&broker).await, options);
+        consumer.assign("t", P0, Start::Beginning);
+        assert_eq!(consumer.poll(Duration::from_secs(20)).await.unwrap().len(), 1);
+        consumers.push(consumer);
+    }
+    Admin::new(connect(&broker).await).delete_topics(&["t"]).await.unwrap().remove(0).1.unwrap();
+    create(&["first", "second"]).await;
+    let records = consumers[0].poll(Duration::from_secs(20)).await.unwrap();
+    assert_eq!(records[0].value.as_deref(), Some(b"first".as_slice()));
+    let error = consumers[1].poll(Duration::from_secs(20)).await.unwrap_err();
+    assert!(error.to_string().contains("recreated"), "{error}");
+}

@@ -21,7 +21,7 @@ pub enum Start {
     Time(Timestamp),
 }
 
-/// What to do if the position is outside of the log.
+/// What to do if the position is outside of the log, or its topic has been recreated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reset {
     /// Continue at the first available record.
@@ -38,7 +38,7 @@ pub enum Reset {
 pub struct ConsumerOptions {
     /// Which records are returned.
     pub isolation: Isolation,
-    /// What to do if the position is outside of the log.
+    /// What to do if the position is outside of the log, or its topic has been recreated.
     pub reset: Reset,
     /// How long the broker may delay a fetch response to collect more records.
     pub max_wait: Duration,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
@@ -74,6 +74,9 @@ struct AssignedPartition {
     read_epoch: LeaderEpoch,
     /// The offset to fetch next.
     fetched: Option<Offset>,
+    /// The id of the topic that the offsets belong to; zero until a fetch has succeeded. Fetches
+    /// keep using it, so that they fail once the topic has been recreated.
+    topic_id: Uuid,
     /// The number of fetched records that are not returned yet.
     waiting: usize,
     /// The number of this assignment. Responses to requests of an earlier one are dropped.
@@ -149,6 +152,7 @@ impl Consumer {
             position,
             read_epoch: LeaderEpoch::NONE,
             fetched: position,
+            topic_id: Uuid::ZERO,
             waiting: 0,
             generation,
             is_paused: false,
@@ -319,7 +323,10 @@ impl Consumer {
             match assigned.fetched {
                 Some(_) if self.leaders_in_flight.contains(&node_id) => {}
                 Some(offset) => {
-                    let topic_id = metadata.topic(&key.0).map(|topic| topic.id).unwrap_or_default();
+                    let topic_id = match metadata.topic(&key.0) {
+                        Some(topic) if assigned.topic_id == Uuid::ZERO => topic.id,
+                        _ => assigned.topic_id,
+                    };
                     let one = FetchTarget { key, topic_id, offset, epoch, generation };
                     wanted.entry(node_id).or_default().push(one);
                 }
@@ -475,6 +482,7 @@ impl Consumer {
             match partition {
                 Ok(partition) => {
                     assigned.trouble = None;
+                    assigned.topic_id = wanted.topic_id;
                     assigned.ends = Some(partition.ends);
                     assigned.fetched = Some(partition.next);
                     assigned.waiting += partition.records.len();
@@ -505,12 +513,11 @@ impl Consumer {
         error: ClientError,
     ) -> Option<ClientError> {
         match error.code() {
+            Some(ErrorCode::UNKNOWN_TOPIC_ID) if self.is_recreated(&wanted.key) => {
+                self.restart_in_recreated_topic(wanted)
+            }
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                let start = match self.options.reset {
-                    Reset::Beginning => Start::Beginning,
-                    Reset::End => Start::End,
-                    Reset::Fail => return Some(error),
-                };
+                let Some(start) = self.reset_start() else { return Some(error) };
                 if let Some(assigned) = self.partitions.get_mut(&wanted.key) {
                     assigned.reset_to(start);
                 }
@@ -524,6 +531,36 @@ impl Consumer {
             }
             _ => Some(error),
         }
+    }
+
+    /// Returns where the reset policy continues; `None` if it fails instead.
+    fn reset_start(&self) -> Option<Start> {
+        match self.options.reset {
+            Reset::Beginning => Some(Start::Beginning),
+            Reset::End => Some(Start::End),
+            Reset::Fail => None,
+        }
+    }
+
+    /// Returns whether the topic now has another id than the one that a partition was read from.
+    fn is_recreated(&self, key: &Key) -> bool {
+        let read = self.partitions.get(key).map_or(Uuid::ZERO, |assigned| assigned.topic_id);
+        let current = self.client.metadata().topic(&key.0).map_or(Uuid::ZERO, |topic| topic.id);
+        read != Uuid::ZERO && current != Uuid::ZERO && read != current
+    }
+
+    /// Applies the reset policy, because the position means nothing in the new topic.
+    fn restart_in_recreated_topic(&mut self, wanted: &FetchTarget) -> Option<ClientError> {
+        let (topic, partition) = &wanted.key;
+        let Some(start) = self.reset_start() else {
+            let message = Some("the topic was deleted and recreated".to_owned());
+            let rejected = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message };
+            return Some(rejected.of(format!("reading {topic} {partition}")));
+        };
+        let is_paused = self.partitions.get(&wanted.key).is_some_and(|it| it.is_paused);
+        self.seek(topic, *partition, start);
+        self.set_paused(topic, *partition, is_paused);
+        None
     }
 
     /// Returns the offset of the first record with this timestamp or a later one, if there is one.
