@@ -19,7 +19,7 @@ use super::identity::{
 };
 use crate::broker::Broker;
 use crate::ca::{self, CaPeers, CaStatus};
-use crate::config::SecureFiles;
+use crate::config::{SecureFiles, SettingSource};
 use crate::controller::QuorumView;
 use crate::security::{CredentialKind, TrustView};
 use crate::system::blocking::run_blocking_in_place;
@@ -170,7 +170,8 @@ impl Pass<'_> {
     /// Shows the warnings in health checks, and logs new ones unless they pass by themselves.
     fn publish_warnings(&self) {
         let status = CaStatus::of(self.view);
-        let warnings = status.warnings();
+        let mut warnings = status.warnings();
+        warnings.extend(self.check_token_key());
         let previous = self.broker.metrics.observed.replace_ca_warnings(warnings.clone());
         let is_settled =
             |ca: &CaState| ca.stage == RotationStage::Stable && !ca.accepts_shared_identity;
@@ -179,6 +180,28 @@ impl Pass<'_> {
                 tracing::warn!(target: LOGGER, "{warning}");
             }
         }
+    }
+
+    /// Restores a lost `delegation-token.key` while this process still has the key. Otherwise
+    /// returns a warning.
+    fn check_token_key(&self) -> Option<String> {
+        let (config, node) = (&self.broker.config, self.broker.node_id);
+        let setting = broker_keys::DELEGATION_TOKEN_SECRET_KEY;
+        if !matches!(config.effective(setting.name()).1, SettingSource::Secure { .. }) {
+            return None;
+        }
+        let Some(key) = config.get(setting).filter(|key| !key.reveal().is_empty()) else {
+            return Some(format!(
+                "node {node} rejects delegation tokens, because it started without \
+                 delegation-token.key: copy that file from another node or a backup, and restart"
+            ));
+        };
+        if !self.files.ca_state().exists() || !self.files.token_secret().is_empty() {
+            return None;
+        }
+        let files = IdentityFiles(self.files);
+        let error = run_blocking_in_place(|| files.store_token_secret(key.reveal())).err()?;
+        Some(format!("node {node} cannot restore its key for delegation tokens: {error}"))
     }
 
     async fn update_files(&self, is_cut_off: bool) -> Result<(), Interruption> {

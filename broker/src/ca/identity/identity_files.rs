@@ -81,9 +81,13 @@ impl IdentityFiles<'_> {
         write(&path, &file)
     }
 
-    /// Stores the default of `delegation.token.secret.key`.
-    pub(super) fn store_token_secret(self, secret: &str) -> Result<(), AuthorityFileError> {
-        write(&self.0.token_secret_file(), secret)
+    /// Stores the default of `delegation.token.secret.key`. An empty one, which comes from a node
+    /// that has lost it, replaces nothing.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn store_token_secret(self, secret: &str) -> Result<(), AuthorityFileError> {
+        if secret.is_empty() { Ok(()) } else { write(&self.0.token_secret_file(), secret) }
     }
 
     /// This CA with its key, if the node has it.

@@ -5,6 +5,7 @@ use milena_harness::process::broker::until;
 use crate::nodes::secure_nodes::SecureNode;
 
 const STATE: &str = "authority-state.json";
+const TOKEN_KEY: &str = "delegation-token.key";
 const BROKER_ONLY: [&str; 2] = ["--set", "process.roles=broker"];
 
 /// Restarts a node without its CA state, and waits until it has restored that.
@@ -57,4 +58,27 @@ fn a_new_token_replaces_a_lost_key() {
     let token = voter.token();
     broker.start(&[&["--join", token.as_str()], &BROKER_ONLY[..]].concat());
     broker.await_healthy(2, 1);
+}
+
+#[test]
+fn a_running_node_restores_its_token_key() {
+    let voter = SecureNode::founder(&[]);
+    voter.await_ca(1);
+    let (path, key) = (voter.file(TOKEN_KEY), voter.read(TOKEN_KEY));
+    std::fs::remove_file(&path).unwrap();
+    until("the restored key", || std::fs::read_to_string(&path).is_ok_and(|it| it == key));
+}
+
+#[test]
+fn a_node_that_starts_without_its_token_key_reports_it() {
+    let mut voter = SecureNode::founder(&[]);
+    voter.await_ca(1);
+    voter.kill();
+    std::fs::remove_file(voter.file(TOKEN_KEY)).unwrap();
+    voter.start(&[]);
+    until("the warning in the log", || voter.log().contains(TOKEN_KEY));
+    until("the warning in the health check", || {
+        let health = voter.command("local.properties", "cluster health").output().unwrap();
+        String::from_utf8_lossy(&health.stdout).contains(TOKEN_KEY)
+    });
 }
