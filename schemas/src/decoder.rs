@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::context;
 use crate::lookup::{Lookup, MAX_CACHE_BYTES, SchemaQuery, SchemaVersion};
 use crate::payload::{Payload, SchemaId};
 
@@ -61,12 +62,17 @@ impl Decoder {
             Some(Lookup::Unavailable(reason)) => return Decoded::DecodeFailure(reason.clone()),
         };
         let SchemaVersion { subject, version, .. } = &found.version;
+        // A number can contain the id of another topic's schema by chance.
+        let may_be_plain =
+            || !payload.is_certain() && !context::split(subject).1.starts_with(topic);
         match found.schema.as_ref() {
+            Err(_) if may_be_plain() => Decoded::Plain,
             Err(error) => Decoded::DecodeFailure(format!(
                 "Its schema, version {version} of {subject}, cannot be read: {error}."
             )),
             Ok(schema) => match schema.json(&payload, limit) {
                 Ok(json) => Decoded::Json(found.version.clone(), json),
+                Err(_) if may_be_plain() => Decoded::Plain,
                 Err(error) => Decoded::DecodeFailure(format!(
                     "It does not match version {version} of {subject}: {error}."
                 )),

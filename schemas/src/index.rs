@@ -22,6 +22,8 @@ use crate::sources::{MAX_SUBJECT_BYTES, SchemaReference};
 const MAX_BYTES: usize = 32 << 20;
 /// The approximate memory use of a version, without its subject name.
 const VERSION_BYTES: usize = 250;
+/// The maximum number of versions whose damaged records are remembered individually.
+const MAX_DAMAGED: usize = 1_000;
 
 /// A version of a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +56,15 @@ pub struct SchemaIndex {
     versions: BTreeMap<VersionKey, IndexedVersion>,
     ids: BTreeSet<(u32, VersionKey)>,
     guids: BTreeSet<(u128, VersionKey)>,
+    /// The versions whose latest record is damaged, with its offset.
+    damaged: BTreeMap<VersionKey, i64>,
+    /// The offset of the first damaged record that no later record can replace.
+    first_damaged: Option<i64>,
+    /// Whether a version was left out because of [`MAX_BYTES`].
+    is_full: bool,
     bytes: usize,
+    /// The offset before which the topic's records have been deleted.
+    pub log_start_offset: i64,
     /// The offset after the last record that was added.
     pub next_offset: i64,
 }
@@ -62,10 +72,8 @@ pub struct SchemaIndex {
 #[derive(Deserialize)]
 struct RecordKey {
     keytype: String,
-    #[serde(default)]
-    subject: String,
-    #[serde(default)]
-    version: i32,
+    subject: Option<String>,
+    version: Option<i32>,
 }
 
 /// The value of a record with a schema.
@@ -91,21 +99,29 @@ impl SchemaIndex {
             return;
         }
         self.next_offset = offset + 1;
-        let Ok(key) = serde_json::from_slice::<RecordKey>(key) else { return };
+        let Ok(key) = serde_json::from_slice::<RecordKey>(key) else {
+            self.first_damaged.get_or_insert(offset);
+            return;
+        };
+        let subject: Arc<str> = key.subject.unwrap_or_default().into();
         match key.keytype.as_str() {
             "SCHEMA" => {
-                let version_key = (Arc::from(key.subject), key.version);
+                let version_key = (subject, key.version.unwrap_or_default());
                 self.remove(&version_key);
-                let value = value.and_then(|value| serde_json::from_slice(value).ok());
-                if let Some(value) = value {
-                    self.insert(version_key, offset, &value);
+                let is_usable = version_key.0.len() <= MAX_SUBJECT_BYTES;
+                match value.map(serde_json::from_slice::<SchemaRecord>) {
+                    None => {}
+                    Some(Ok(value)) if is_usable => self.insert(version_key, offset, &value),
+                    Some(_) if is_usable && self.damaged.len() < MAX_DAMAGED => {
+                        self.damaged.insert(version_key, offset);
+                    }
+                    Some(_) => self.first_damaged = self.first_damaged.or(Some(offset)),
                 }
             }
             "DELETE_SUBJECT" => {
                 let last = value.and_then(|value| {
                     serde_json::from_slice::<SubjectDeletion>(value).ok().map(|it| it.version)
                 });
-                let subject: Arc<str> = key.subject.into();
                 let Some(last) = last.filter(|last| *last >= 0) else { return };
                 let deleted = (subject.clone(), 0)..=(subject, last);
                 for (_, version) in self.versions.range_mut(deleted) {
@@ -117,6 +133,7 @@ impl SchemaIndex {
     }
 
     fn remove(&mut self, version_key: &VersionKey) {
+        self.damaged.remove(version_key);
         if let Some(old) = self.versions.remove(version_key) {
             self.ids.remove(&(old.id, version_key.clone()));
             self.guids.remove(&(old.guid, version_key.clone()));
@@ -126,7 +143,8 @@ impl SchemaIndex {
 
     fn insert(&mut self, version_key: VersionKey, offset: i64, record: &SchemaRecord) {
         let bytes = VERSION_BYTES + version_key.0.len();
-        if version_key.0.len() > MAX_SUBJECT_BYTES || self.bytes + bytes > MAX_BYTES {
+        if self.bytes + bytes > MAX_BYTES {
+            self.is_full = true;
             return;
         }
         let version = IndexedVersion {
@@ -145,7 +163,21 @@ impl SchemaIndex {
 
     /// Returns the offset of the record with a version of a subject.
     pub fn offset_of(&self, subject: &str, version: i32) -> Option<i64> {
-        self.versions.get(&(subject.into(), version)).map(|found| found.offset)
+        let offset = self.versions.get(&(subject.into(), version))?.offset;
+        (offset >= self.log_start_offset).then_some(offset)
+    }
+
+    /// Returns a clause that says why a registered schema may be missing from the index.
+    pub fn incompleteness(&self) -> Option<String> {
+        let damaged = self.damaged.values().copied().chain(self.first_damaged).min();
+        let start = self.log_start_offset;
+        match damaged {
+            Some(offset) => Some(damage_at(offset)),
+            None if start > 0 => {
+                Some(format!("the records of _schemas before offset {start} have been deleted"))
+            }
+            None => self.is_full.then(|| "_schemas has too many schemas to index".to_owned()),
+        }
     }
 
     /// Finds the version that an id refers to in a record whose usual subject is `own`. Several
@@ -173,8 +205,23 @@ impl SchemaIndex {
             _ => 0,
         };
         let best = found.clone().max_by_key(|one| (rank(one), !one.is_deleted, one.version));
-        let best = best.ok_or_else(|| format!("Its schema {id} is not in the topic _schemas."))?;
-        let context = context::split(&best.subject).0;
+        let missing = |why: String| format!("Its schema {id} cannot be found, and {why}.");
+        let best = best.ok_or_else(|| {
+            let absent = || format!("Its schema {id} is not in the topic _schemas.");
+            self.incompleteness().map_or_else(absent, missing)
+        })?;
+        let (context, name) = context::split(&best.subject);
+        // A damaged version of the topic's subject in another context may have the same id.
+        let is_rival = |subject: &str| {
+            let (other_context, other_name) = context::split(subject);
+            other_name == own && other_context != context
+        };
+        if name != own
+            && matches!(id, SchemaId::Number(_))
+            && let Some((_, offset)) = self.damaged.iter().find(|(key, _)| is_rival(&key.0))
+        {
+            return Err(missing(damage_at(*offset)));
+        }
         let mut rivals = found.filter(|one| rank(one) == rank(best) && one.guid != best.guid);
         match rivals.find(|one| context::split(&one.subject).0 != context) {
             None => Ok(best),
@@ -184,6 +231,10 @@ impl SchemaIndex {
             )),
         }
     }
+}
+
+fn damage_at(offset: i64) -> String {
+    format!("the topic _schemas is damaged: its record at offset {offset} is not valid")
 }
 
 /// The GUID of a schema: the MD5 of its text and associated data, as Confluent's registry computes

@@ -61,7 +61,6 @@ pub struct TopicRegistry(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     index: SchemaIndex,
-    log_start_offset: i64,
     /// The parsed schemas, by the offsets of their records.
     parsed: HashMap<i64, Lookup>,
     parsed_bytes: usize,
@@ -90,7 +89,7 @@ impl TopicRegistry {
             // The log was truncated.
             *self.state() = State::default();
         }
-        self.state().log_start_offset = offsets.start;
+        self.state().index.log_start_offset = offsets.start;
         loop {
             let indexed = self.state().index.next_offset;
             let offset = indexed.max(offsets.start);
@@ -138,7 +137,13 @@ impl TopicRegistry {
         let mut collected = Ok(());
         while let Some((subject, version)) = sources.missing().filter(|_| collected.is_ok()) {
             let value = self.read_version(&subject, version, log).await?;
-            collected = sources.add(value.as_deref());
+            let why = if value.is_none() { self.state().index.incompleteness() } else { None };
+            collected = match why {
+                Some(why) => {
+                    Err(format!("version {version} of {subject:?} is missing, and {why}").into())
+                }
+                None => sources.add(value.as_deref()),
+            };
         }
         let found = FoundSchema::parse((root.subject, root.version), &sources, collected);
         let lookup = Lookup::Found(found);
@@ -159,10 +164,7 @@ impl TopicRegistry {
         version: i32,
         log: &mut L,
     ) -> Result<Option<Vec<u8>>, L::Error> {
-        let offset = {
-            let state = self.state();
-            state.index.offset_of(subject, version).filter(|at| *at >= state.log_start_offset)
-        };
+        let offset = self.state().index.offset_of(subject, version);
         let Some(offset) = offset else { return Ok(None) };
         // Compaction may have removed the record since it was indexed.
         let mut records = log.read(offset, true).await?.records.into_iter();

@@ -181,7 +181,7 @@ async fn the_registry_follows_its_topic() {
     };
     let mut log = Log(vec![
         (b"{\"keytype\":\"NOOP\",\"magic\":0}".to_vec(), None),
-        (vec![0xff], Some(vec![0xff])),
+        (br#"{"keytype":"CONFIG","subject":null,"magic":0}"#.to_vec(), Some(b"{}".to_vec())),
         schema("t-value", 1, "", "int"),
         schema("other", 1, "", "int"),
         schema("loop", 2, r#"{"name":"l","subject":"loop","version":1}"#, "int"),
@@ -246,6 +246,35 @@ async fn a_cached_schema_follows_changes_of_its_id_and_its_references() {
     }
     let mut truncated = Log(vec![register("t-value", 1, "age", None)]);
     assert_eq!(decode(&registry, &mut truncated, VALUE).await, r#"t-value 1 Avro {"age":42}"#);
+}
+
+#[tokio::test]
+async fn a_damaged_topic_is_not_reported_as_a_missing_schema() {
+    let cut = |subject: &str| (register(subject, 1, "age", None).0, Some(b"{\"id\":".to_vec()));
+    for records in [
+        vec![register("other", 2, "a", None), cut("t-value")],
+        vec![register("other", 2, "a", None), (vec![0xff], Some(vec![0xff]))],
+        vec![register("t-value", 1, "a", Some("inner")), cut("inner")],
+        vec![register("other", 1, "wrong", None), cut(":.x:t-value")],
+    ] {
+        let decoded = decode(&TopicRegistry::default(), &mut Log(records), VALUE).await;
+        assert!(decoded.ends_with("damaged: its record at offset 1 is not valid."), "{decoded}");
+    }
+}
+
+#[tokio::test]
+async fn a_later_record_replaces_a_damaged_one() {
+    let key = register("t-value", 1, "age", None).0;
+    let mut log = Log(vec![(key.clone(), Some(vec![0xff])), (key, None)]);
+    let decoded = decode(&TopicRegistry::default(), &mut log, VALUE).await;
+    assert_eq!(decoded, "Its schema 1 is not in the topic _schemas.");
+}
+
+#[tokio::test]
+async fn a_number_that_contains_the_id_of_another_topics_schema_is_plain() {
+    let mut log = Log(vec![register("other-value", 1, "age", None)]);
+    let encoded = Encoded { bytes: &20_000_000_u64.to_be_bytes(), ..VALUE };
+    assert_eq!(decode(&TopicRegistry::default(), &mut log, encoded).await, "plain");
 }
 
 #[tokio::test]
