@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use milena_admin::format::duration::parse_duration;
 use milena_admin::format::timestamp;
 use milena_protocol::ids::Timestamp;
 
@@ -16,41 +17,9 @@ pub fn now() -> Timestamp {
 /// # Errors
 /// When the text is not a duration. The message explains the syntax.
 pub fn span(text: &str) -> Result<Duration, String> {
-    let found = match text.strip_prefix('P') {
-        Some(iso) => {
-            let (days, time) = iso.split_once('T').unwrap_or((iso, ""));
-            // Before the T, M means months, whose length varies.
-            let parts = Some(format!("{days}{time}")).filter(|_| !days.contains(['M', 'm']));
-            parts.and_then(|parts| sum_of_parts(&parts.to_ascii_lowercase()))
-        }
-        None => sum_of_parts(text.strip_prefix('+').unwrap_or(text)),
-    };
-    found.ok_or_else(|| {
+    parse_duration(text).ok_or_else(|| {
         format!("{text:?} is not a duration; use a value such as 90s, 15m, 1h30m or 7d")
     })
-}
-
-fn sum_of_parts(mut text: &str) -> Option<Duration> {
-    let mut total_ms = 0_u64;
-    loop {
-        let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, rest) =
-            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
-        let unit_ms = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" | "min" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            "w" => 604_800_000,
-            _ => return None,
-        };
-        total_ms = total_ms.checked_add(count.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
-        if rest.is_empty() {
-            return Some(Duration::from_millis(total_ms));
-        }
-        text = rest;
-    }
 }
 
 /// Parses a number of seconds, or a duration of whole seconds.
@@ -84,7 +53,7 @@ pub fn instant(text: &str) -> Result<Timestamp, String> {
     };
     let millis = text.parse::<i64>().ok().filter(|millis| *millis >= 0).map(Timestamp);
     let found = millis
-        .or_else(|| timestamp::read(text))
+        .or_else(|| timestamp::read(&to_rfc3339(text)?))
         .or_else(|| timestamp::read(&format!("{text}T00:00:00Z")))
         .or_else(ago);
     found.ok_or_else(|| {
@@ -92,6 +61,19 @@ pub fn instant(text: &str) -> Result<Timestamp, String> {
             "{text:?} is not a time; use 2026-02-05T19:14:42Z (with its zone), 2026-02-05, a \
              duration before now such as 2h, or milliseconds since 1970"
         )
+    })
+}
+
+/// Completes an ISO 8601 time without seconds, or with a zone such as `+0100` or `+01`.
+fn to_rfc3339(text: &str) -> Option<String> {
+    let (date, rest) = text.split_at_checked("2026-02-05T".len())?;
+    let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
+    let seconds = if time.len() == "19:14".len() { ":00" } else { "" };
+    Some(match zone.split_at_checked("+01".len()) {
+        Some((hours, minutes)) if matches!(minutes.len(), 0 | 2) => {
+            format!("{date}{time}{seconds}{hours}:{minutes:0<2}")
+        }
+        _ => format!("{date}{time}{seconds}{zone}"),
     })
 }
 
@@ -115,6 +97,13 @@ mod tests {
         assert_eq!((timeout_seconds("120"), timeout_seconds("2m")), (Ok(120), Ok(120)));
         for bad in ["0", "2d", "1500ms", "-1"] {
             assert!(timeout_seconds(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_time_needs_no_seconds_and_its_zone_no_colon() {
+        for text in ["2021-02-05T00:00Z", "2021-02-05T01:30:00+0130", "2021-02-04 23:00-01"] {
+            assert_eq!(instant(text), Ok(Timestamp(1_612_483_200_000)), "{text}");
         }
     }
 

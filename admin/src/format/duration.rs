@@ -4,6 +4,43 @@ use std::time::Duration;
 
 use milena_protocol::ids::Timestamp;
 
+/// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    match text.strip_prefix('P') {
+        Some(iso) => {
+            let (days, time) = iso.split_once('T').unwrap_or((iso, ""));
+            // Before the T, M means months, whose length varies.
+            let parts = Some(format!("{days}{time}")).filter(|_| !days.contains(['M', 'm']));
+            parts.and_then(|parts| sum_of_parts(&parts.to_ascii_lowercase()))
+        }
+        None => sum_of_parts(text.strip_prefix('+').unwrap_or(text)),
+    }
+}
+
+fn sum_of_parts(mut text: &str) -> Option<Duration> {
+    let mut total_ms = 0_u64;
+    loop {
+        let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+        let (unit, rest) =
+            rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+        let unit_ms = match unit {
+            "ms" => 1,
+            "s" => 1_000,
+            "m" | "min" => 60_000,
+            "h" => 3_600_000,
+            "d" => 86_400_000,
+            "w" => 604_800_000,
+            _ => return None,
+        };
+        total_ms = total_ms.checked_add(count.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
+        if rest.is_empty() {
+            return Some(Duration::from_millis(total_ms));
+        }
+        text = rest;
+    }
+}
+
 /// Formats a duration in its two largest units, rounded down: `12 ms`, `1.2 s`, `45 s`, `3 min`,
 /// `3 h 12 min` or `5 d 3 h`.
 #[must_use]

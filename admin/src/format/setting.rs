@@ -1,6 +1,8 @@
 //! Setting values with units, such as `retention.ms=7d` or `segment.bytes=512MiB`. Brokers accept
 //! only plain numbers, so tools convert the value before they send it.
 
+use super::duration::parse_duration;
+
 /// Units with their factors. The first spelling of each is used for formatting.
 type Units = &'static [(&'static [&'static str], i64)];
 
@@ -82,7 +84,11 @@ pub fn remove_unit(name: &str, value: &str) -> Result<String, String> {
     let Some(units) = units_of(name).filter(|_| text.contains(char::is_alphabetic)) else {
         return Ok(value.to_owned());
     };
-    parse(text, units).map(|number| number.to_string()).ok_or_else(|| {
+    let compound = || {
+        let duration = parse_duration(text).filter(|_| units == TIME_UNITS)?;
+        i64::try_from(duration.as_millis()).ok()
+    };
+    parse(text, units).or_else(compound).map(|number| number.to_string()).ok_or_else(|| {
         let expected = if units == TIME_UNITS {
             "a duration such as 30s, 15min, 12h or 7d, or a number of milliseconds"
         } else {
@@ -133,6 +139,8 @@ mod tests {
         for (name, value, expected) in [
             ("retention.ms", "7d", "604800000"),
             ("retention.ms", "1.5 hours", "5400000"),
+            ("retention.ms", "1h30m", "5400000"),
+            ("retention.ms", "P7D", "604800000"),
             ("retention.ms", "-1", "-1"),
             ("segment.bytes", "512MiB", "536870912"),
             ("retention.bytes", "2 gb", "2000000000"),
