@@ -33,7 +33,10 @@ def compile_files(texts: list[tuple[str, str]]) -> Any:
             Path(directory, path).write_text(text)
         output = Path(directory, "descriptors")
         arguments = [f"-I{include}" for include in [directory, *INCLUDES]]
-        arguments += ["--include_imports", f"-o{output}", texts[-1][0]]
+        # protoc warns of unused imports only in the files that it is given.
+        root = f'syntax = "proto3"; import public "{texts[-1][0]}";'
+        Path(directory, "all.proto").write_text(root)
+        arguments += ["--include_imports", f"-o{output}", "all.proto"]
         if protoc.main(["protoc", *arguments]) != 0:
             raise ValueError(f"protoc rejects {texts}")
         pool = descriptor_pool.DescriptorPool()
