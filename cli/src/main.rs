@@ -14,6 +14,7 @@ mod config_explain;
 mod confirmation;
 mod connect;
 mod debug;
+mod denial;
 mod group;
 mod local_node;
 mod lock;
@@ -72,7 +73,7 @@ use crate::user::UserCommand;
 use crate::watch::Watch;
 use crate::zookeeper::ZooKeeperCommand;
 use clap::builder::FalseyValueParser;
-use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use milena_broker::monitoring::logging;
 use milena_broker::os::{descriptors, service_manager};
 use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
@@ -128,8 +129,14 @@ impl Line {
     fn of_process() -> Self {
         match ServeLine::try_parse() {
             Ok(line) => Self { command: None, serve: line.serve, profile: None },
-            Err(_) => Self::try_parse().unwrap_or_else(|error| usage_error::exit(&error)),
+            Err(_) => Self::parse_command().unwrap_or_else(|error| usage_error::exit(&error)),
         }
+    }
+
+    fn parse_command() -> Result<Self, clap::Error> {
+        let matches = Self::command().try_get_matches()?;
+        denial::remember_command(&matches);
+        Self::from_arg_matches(&matches)
     }
 }
 

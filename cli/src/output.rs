@@ -14,6 +14,8 @@ pub use milena_admin::format::counts::{counted, format_count};
 pub use milena_admin::format::size::format_bytes;
 use milena_admin::reassignment::MigrationError;
 
+use crate::denial;
+
 /// Why a command failed.
 #[derive(Debug)]
 pub enum CliError {
@@ -98,6 +100,17 @@ impl CliError {
         }
     }
 
+    /// Names the permission that the request needs, if it was denied.
+    #[must_use]
+    pub fn with_permission(self, permission: &str) -> Self {
+        match self {
+            Self::Client(error) if error.code().is_some_and(denial::is_denial) => {
+                Self::Cannot(format!("{error}\n        {}", denial::step_for(permission)))
+            }
+            other => other,
+        }
+    }
+
     /// Returns whether the error has already been printed.
     #[must_use]
     pub fn is_reported(&self) -> bool {
@@ -165,18 +178,23 @@ const LOOK_AT_HEALTH: &str =
     "`milena cluster health` shows what is wrong; --bootstrap HOST:PORT connects to another broker";
 
 /// Returns the suggested next step for an error.
-fn next_step(error: &ClientError) -> Option<&'static str> {
+fn next_step(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Unreachable { .. }
         | ClientError::Disconnected { .. }
         | ClientError::TimedOut { .. }
-        | ClientError::GaveUp { .. } => Some(LOOK_AT_HEALTH),
+        | ClientError::GaveUp { .. } => Some(LOOK_AT_HEALTH.to_owned()),
         _ => next_step_of(error.code()?),
     }
 }
 
 /// Returns the suggested next step for an error code.
-pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
+pub fn next_step_of(code: ErrorCode) -> Option<String> {
+    denial::next_step(code).or_else(|| general_step(code).map(str::to_owned))
+}
+
+/// Returns the next step that is the same for every command.
+fn general_step(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             Some("`milena topic list` shows the existing topics, `milena topic create` creates one")
@@ -202,9 +220,10 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::INVALID_UPDATE_VERSION => {
             Some("`milena cluster features` shows the levels and what the brokers support")
         }
-        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
-            Some("set delegation.token.secret.key, to the same value on all nodes")
-        }
+        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => Some(
+            "set delegation.token.secret.key, to the same value on all nodes; with --secure, \
+             `milena cluster health` names the nodes that have lost the key",
+        ),
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => Some(
             "authenticate as a user, not as a node, anonymously or with another token; --owner \
              specifies another user",
@@ -215,14 +234,6 @@ pub fn next_step_of(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::SECURITY_DISABLED => Some(
             "set authorizer.class.name and super.users on all nodes; see `milena config explain \
              authorizer.class.name`",
-        ),
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED
-        | ErrorCode::GROUP_AUTHORIZATION_FAILED
-        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
-        | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
-        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => Some(
-            "an administrator can allow it with `milena acl add`; the audit log names the missing \
-             permission",
         ),
         // No majority of controllers, too few replicas, or no space.
         ErrorCode::NOT_CONTROLLER

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use milena_admin::format::controls::escape_controls;
 use milena_client::admin::Admin;
+use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::change::{Action, Change};
@@ -69,7 +70,7 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
                 && let Err(error) = await_controller(&admin, change.send(&admin, false)).await
             {
                 let _ = arguments.print(&done, false, out);
-                return Err(error.with_left_behind(format!(
+                return Err(error.with_permission(change.permission()).with_left_behind(format!(
                     "stopped after {}; apply the file again to make the rest",
                     counted(done.len(), "change")
                 )));
@@ -106,7 +107,11 @@ impl Apply {
         for (line, change) in &changes {
             match await_controller(admin, change.send(admin, true)).await {
                 Err(CliError::Client(error)) if error.code().is_some() => {
-                    let message = CliError::Client(error).to_string();
+                    let message = if error.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) {
+                        format!("{error}\n        comparing it needs DESCRIBE on the topic")
+                    } else {
+                        CliError::Client(error).with_permission(change.permission()).to_string()
+                    };
                     problems.push(Problem { line: *line, message });
                 }
                 other => other?,

@@ -103,6 +103,18 @@ impl Change {
         }
     }
 
+    /// Returns the permission that the change needs.
+    pub fn permission(&self) -> &'static str {
+        match self {
+            Self::CreateTopic(_) => "CREATE on the topic",
+            Self::Configure { .. } => "ALTER_CONFIGS on the topic",
+            Self::AddPartitions { .. } => "ALTER on the topic",
+            Self::DeleteTopic(_) => "DELETE on the topic",
+            Self::Quota { .. } => "ALTER_CONFIGS on the cluster",
+            Self::AddAcls(_) | Self::RemoveAcls(_) => "ALTER on the cluster",
+        }
+    }
+
     /// Makes the change, or only has the controller validate it. The protocol has no validation for
     /// ACLs and for the deletion of a topic.
     pub async fn send(&self, admin: &Admin, validate_only: bool) -> Result<(), ClientError> {

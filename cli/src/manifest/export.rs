@@ -11,7 +11,7 @@ use milena_client::admin::{
 use milena_protocol::acl::WILDCARD;
 use milena_protocol::error_code::ErrorCode;
 
-use super::state;
+use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
 use crate::connect::{Connect, block_on};
 use crate::output::CliError;
 
@@ -46,11 +46,11 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> Result<(), CliError> {
             match admin.describe_acls(&AclFilter::default()).await {
                 // Without an authorizer there are no ACLs.
                 Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => {}
-                acls => write_acls(acls?, &mut text)?,
+                acls => write_acls(acls.map_err(needs(READ_ACLS))?, &mut text)?,
             }
         }
         if includes(Kind::Quotas) {
-            for (entity, limits) in admin.quotas().await? {
+            for (entity, limits) in admin.quotas().await.map_err(needs(READ_QUOTAS))? {
                 write_quota(&entity, &limits, &mut text)?;
             }
         }
@@ -68,7 +68,8 @@ async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> Result<(), CliError>
         writeln!(text, "\n[[topic]]\nname = {}", quote(&topic.name))?;
         writeln!(text, "partitions = {}", topic.partitions.len())?;
         writeln!(text, "replication_factor = {}", state::replication_factor(&topic))?;
-        for (key, value) in state::overrides(admin, &topic.name).await? {
+        let overrides = state::overrides(admin, &topic.name).await;
+        for (key, value) in overrides.map_err(needs(READ_SETTINGS))? {
             let value = with_unit(&key, &value).unwrap_or(value);
             writeln!(text, "config.{} = {}", quote(&key), quote(&value))?;
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 
 use milena_admin::acls::{Grant, parse_host, parse_principal};
@@ -110,7 +111,8 @@ pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
     let line_of = |offset: usize| 1 + line_ends.partition_point(|end| *end < offset);
     let document: Document = toml::from_str(text).map_err(|error: toml::de::Error| {
         let line = error.span().map(|span| line_of(span.start));
-        vec![Problem { line, message: error.message().to_owned() }]
+        let step = "the file must be TOML in the form that `milena export` prints";
+        vec![Problem { line, message: format!("{}\n        {step}", error.message()) }]
     })?;
     let (mut manifest, mut problems) = (Manifest::default(), Vec::new());
     if let Some(entries) = document.topic {
@@ -138,6 +140,7 @@ pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
                 problems.push(Problem::at(line, message));
             }
         }
+        problems.extend(name_collisions(topics));
     }
     if let Some(entries) = document.acl {
         let acls = manifest.acls.insert(BTreeMap::new());
@@ -165,6 +168,19 @@ pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
         }
     }
     if problems.is_empty() { Ok(manifest) } else { Err(problems) }
+}
+
+/// Finds names that differ only in `.` and `_`. The controller validates each new topic on its own,
+/// and would reject the second only after the first has been created.
+fn name_collisions(topics: &BTreeMap<String, DeclaredTopic>) -> Vec<Problem> {
+    let (mut seen, mut problems) = (BTreeMap::new(), Vec::new());
+    for (name, topic) in topics {
+        if let Some(other) = seen.insert(name.replace('.', "_"), name) {
+            let message = format!("topics {other} and {name} differ only in '.' and '_'");
+            problems.push(Problem::at(topic.line, message));
+        }
+    }
+    problems
 }
 
 /// Adds a setting as text. TOML reads an unquoted `retention.ms` as the key `ms` in a table.
@@ -248,11 +264,14 @@ impl AclEntry {
 
 impl QuotaEntry {
     fn quota(self) -> Result<(QuotaEntity, Quotas), String> {
+        // As brokers spell it. Otherwise pruning would delete the declared quota.
+        let address = self.ip.as_ref().and_then(|ip| ip.parse::<IpAddr>().ok());
+        let ip = address.map(|address| address.to_canonical().to_string()).or(self.ip);
         let mut entity = QuotaEntity::default();
         for (subject, name, is_default) in [
             (QuotaSubject::User, self.user, self.default_user),
             (QuotaSubject::ClientId, self.client_id, self.default_client_id),
-            (QuotaSubject::Ip, self.ip, self.default_ip),
+            (QuotaSubject::Ip, ip, self.default_ip),
         ] {
             if name.is_some() && is_default {
                 let subject = subject.name();

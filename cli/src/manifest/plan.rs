@@ -9,7 +9,7 @@ use milena_client::metadata::Topic;
 
 use super::change::{Change, ValueChange};
 use super::file::{DeclaredTopic, Manifest, Problem};
-use super::state;
+use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
 use crate::output::CliError;
 
 /// The most ACLs in one request, well below the controller's limit of records per operation.
@@ -44,17 +44,18 @@ impl Plan {
         admin: &Admin,
         manifest: &Manifest,
         prune: &[Prune],
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Self, CliError> {
         let mut plan = Self::default();
         if let Some(topics) = &manifest.topics {
             plan.compare_topics(admin, topics, prune).await?;
         }
         if let Some(quotas) = &manifest.quotas {
-            let existing = admin.quotas().await?.into_iter().collect();
+            let existing = admin.quotas().await.map_err(needs(READ_QUOTAS))?.into_iter().collect();
             plan.compare_quotas(quotas, &existing, prune.contains(&Prune::Quotas));
         }
         if let Some(acls) = &manifest.acls {
-            let existing = admin.describe_acls(&AclFilter::default()).await?.into_iter().collect();
+            let existing = admin.describe_acls(&AclFilter::default()).await;
+            let existing = existing.map_err(needs(READ_ACLS))?.into_iter().collect();
             plan.compare_acls(acls, &existing, prune.contains(&Prune::Acls));
         }
         Ok(plan)
@@ -96,7 +97,8 @@ impl Plan {
                     }
                 }
                 Err(error) if error.code().is_some() => {
-                    self.problems.push(Problem::at(wanted.line, CliError::from(error).to_string()));
+                    let message = needs(READ_SETTINGS)(error).to_string();
+                    self.problems.push(Problem::at(wanted.line, message));
                 }
                 Err(error) => return Err(error),
             }
@@ -193,5 +195,10 @@ fn is_only_respelled(setting: &ValueChange<String>) -> bool {
     let (Some(old), Some(new)) = (&setting.old, &setting.new) else { return false };
     let is_same_ratio = old.contains('.')
         && old.parse::<f64>().is_ok_and(|old| new.parse::<f64>().ok() == Some(old));
-    is_same_ratio || old.split(',').map(str::trim).eq(new.split(',').map(str::trim))
+    let is_same_integer = old.parse::<i64>().is_ok_and(|old| new.trim().parse() == Ok(old));
+    let is_same_flag = matches!(old.as_str(), "true" | "false") && old.eq_ignore_ascii_case(new);
+    is_same_ratio
+        || is_same_integer
+        || is_same_flag
+        || old.split(',').map(str::trim).eq(new.split(',').map(str::trim))
 }

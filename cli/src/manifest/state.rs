@@ -6,6 +6,15 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, ConfigSource, Resource};
 use milena_client::metadata::Topic;
 
+use crate::output::CliError;
+
+/// The permission to read a topic's settings.
+pub const READ_SETTINGS: &str = "DESCRIBE_CONFIGS on the topic";
+/// The permission to read ACLs.
+pub const READ_ACLS: &str = "DESCRIBE on the cluster";
+/// The permission to read quotas.
+pub const READ_QUOTAS: &str = "DESCRIBE_CONFIGS on the cluster";
+
 /// Returns the settings that a topic overrides, except those that a throttled reassignment sets
 /// while it runs.
 pub async fn overrides(
@@ -22,4 +31,9 @@ pub async fn overrides(
 /// Returns the lowest number of replicas, because a partition has more during a reassignment.
 pub fn replication_factor(topic: &Topic) -> usize {
     topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0)
+}
+
+/// Returns a conversion of errors that names a permission after a denial.
+pub fn needs(permission: &'static str) -> impl FnOnce(ClientError) -> CliError {
+    move |error| CliError::from(error).with_permission(permission)
 }

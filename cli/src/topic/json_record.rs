@@ -5,10 +5,16 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// The most bytes that JSON needs for one byte of a record, as in `\u0000`.
 pub const MAX_EXPANSION: usize = 6;
+
+/// Returns whether a line looks like the output of `topic consume --json`.
+pub fn is_printed(line: &[u8]) -> bool {
+    line.starts_with(br#"{"headers":["#)
+        && (line.ends_with(br#""tstype":"create"}"#) || line.ends_with(br#""logappend"}"#))
+}
 
 /// Parses a line. The key and the partition of `template` take precedence over those in the line,
 /// and its headers follow those in the line.
@@ -16,9 +22,13 @@ pub const MAX_EXPANSION: usize = 6;
 /// # Errors
 /// A message that names the invalid field.
 pub fn parse(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
-    let Ok(Value::Object(fields)) = serde_json::from_slice(line) else {
-        return Err("it is not a JSON object such as `topic consume --json` prints".to_owned());
-    };
+    let fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
+        let column = error.column();
+        format!(
+            "it is not a JSON object (column {column}); write one on each line, as \
+             `topic consume --json` and `jq -c` do"
+        )
+    })?;
     // Otherwise a misspelled field would make a tombstone.
     if !fields.contains_key("payload") {
         return Err("it has no \"payload\"; write \"payload\": null for a tombstone".to_owned());

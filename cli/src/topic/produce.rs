@@ -23,6 +23,7 @@ use super::format::separator;
 use super::json_record;
 use super::lines::{self, InputLine};
 use crate::connect::{Connect, block_on};
+use crate::denial;
 use crate::output::{CliError, counted, print_failure, print_stderr};
 use crate::setting::setting;
 use crate::wait_notice::await_replicas;
@@ -321,6 +322,13 @@ impl<W: Write> RecordWriter<'_, W> {
                 }
             };
             let is_json = self.arguments.input_format() == InputFormat::Json;
+            if self.number == 1 && self.arguments.input.is_none() && json_record::is_printed(&line)
+            {
+                print_stderr(
+                    "warning: each line is stored as a value; to copy the records that \
+                     `topic consume --json` has printed, use --input json",
+                );
+            }
             let mut record = match parse_line(self.arguments, template, line) {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
@@ -382,7 +390,14 @@ impl<W: Write> RecordWriter<'_, W> {
                     self.counts.refused += 1;
                     ended = ended.and(Err(CliError::Client(error)));
                 }
-                Err(error) => self.rejected(number, &error),
+                Err(error) => {
+                    self.rejected(number, &error);
+                    if self.counts.refused == 1
+                        && let Some(step) = error.code().and_then(denial::next_step)
+                    {
+                        print_stderr(format_args!("        {step}"));
+                    }
+                }
             }
         }
         self.out.flush()?;

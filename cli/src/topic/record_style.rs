@@ -1,6 +1,6 @@
 //! The output of consumed records.
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -36,8 +36,7 @@ impl RecordStyle {
             None => DecodedRecord::default(),
         };
         if self.json {
-            writeln!(out, "{}", json(record, &decoded))?;
-            return Ok(());
+            return Ok(write_json(record, decoded, out)?);
         }
         let null: &[u8] = if self.null { b"NULL" } else { b"" };
         if decoded.key.is_none() && decoded.value.is_none() {
@@ -52,31 +51,28 @@ impl RecordStyle {
     }
 }
 
-/// Converts a record to kcat's JSON format. Bytes that are not text become `{"base64": …}`, and
-/// decoded keys and values are embedded as JSON.
-fn json(record: &ConsumedRecord, decoded: &DecodedRecord) -> Value {
-    let part = |decoded: &Option<String>, bytes: Option<&Bytes>| {
-        let document = decoded.as_ref().and_then(|json| serde_json::from_str(json).ok());
-        document.unwrap_or_else(|| text(bytes))
-    };
-    let headers: Vec<Value> = record
+/// Prints a record in kcat's JSON format. Bytes that are not text become `{"base64": …}`. Decoded
+/// keys and values are embedded unchanged, because parsing them would round their numbers.
+fn write_json(
+    record: &ConsumedRecord,
+    decoded: DecodedRecord,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    let key = decoded.key.unwrap_or_else(|| text(record.key.as_ref()).to_string());
+    let payload = decoded.value.unwrap_or_else(|| text(record.value.as_ref()).to_string());
+    let headers: Value = record
         .headers
         .iter()
         .flat_map(|(name, value)| [json!(name), text(value.as_ref())])
         .collect();
-    json!({
-        "topic": *record.topic,
-        "partition": record.partition.0,
-        "offset": record.offset.0,
-        "tstype": match record.timestamp_kind {
-            TimestampKind::Created => "create",
-            TimestampKind::Appended => "logappend",
-        },
-        "ts": record.timestamp.0,
-        "headers": headers,
-        "key": part(&decoded.key, record.key.as_ref()),
-        "payload": part(&decoded.value, record.value.as_ref()),
-    })
+    let (topic, partition) = (json!(*record.topic), record.partition.0);
+    let (offset, ts) = (record.offset.0, record.timestamp.0);
+    let tstype = match record.timestamp_kind {
+        TimestampKind::Created => "create",
+        TimestampKind::Appended => "logappend",
+    };
+    write!(out, r#"{{"headers":{headers},"key":{key},"offset":{offset},"partition":{partition},"#)?;
+    writeln!(out, r#""payload":{payload},"topic":{topic},"ts":{ts},"tstype":"{tstype}"}}"#)
 }
 
 fn text(bytes: Option<&Bytes>) -> Value {

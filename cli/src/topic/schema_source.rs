@@ -138,6 +138,9 @@ impl SchemaLog for SchemaTopic {
                 });
                 return Ok(LogPart { records: records.collect(), next_offset });
             }
+            if let Some(stall) = consumer.take_stall() {
+                return Err(stall);
+            }
         }
     }
 }

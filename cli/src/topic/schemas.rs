@@ -35,6 +35,9 @@ pub struct RecordDecoder {
     /// When the decoder's first lookup ended; `None` while it has none.
     filled_at: Option<Instant>,
     has_read_registry: bool,
+    /// Why the last lookup failed, and until when further ones are not attempted.
+    failure: Option<(String, Instant)>,
+    has_warned: bool,
     notices: u32,
 }
 
@@ -49,6 +52,8 @@ impl RecordDecoder {
             decoder: Decoder::default(),
             filled_at: None,
             has_read_registry: false,
+            failure: None,
+            has_warned: false,
             notices: 0,
         })
     }
@@ -57,7 +62,8 @@ impl RecordDecoder {
     /// is omitted; a mismatch is reported on standard error.
     ///
     /// # Errors
-    /// If the registry cannot be read the first time. Later failures are only reported.
+    /// If the record certainly has a schema, and the registry has never been readable. Later
+    /// failures are only reported.
     pub async fn decode(&mut self, record: &ConsumedRecord) -> Result<DecodedRecord, CliError> {
         if self.filled_at.take_if(|at| at.elapsed() > LOOKUP_LIFETIME).is_some() {
             self.decoder = Decoder::default();
@@ -81,34 +87,59 @@ impl RecordDecoder {
         let header = record.headers.iter().rev().find(|(header, _)| header == name);
         let header = header.and_then(|(_, value)| value.as_deref());
         let encoded = Encoded { topic: &record.topic, is_key, header, bytes };
+        let mut failure = None;
         let reason = loop {
             match self.decoder.decode(encoded, MAX_JSON_BYTES) {
-                Decoded::Plain => return Ok(None),
+                Decoded::Plain => {
+                    if let Some(why) = failure
+                        && !std::mem::replace(&mut self.has_warned, true)
+                    {
+                        print_stderr(format_args!("warning: records are not decoded: {why}"));
+                    }
+                    return Ok(None);
+                }
                 Decoded::Json(_, json) => return Ok(Some(json)),
                 Decoded::DecodeFailure(reason) => break reason,
-                Decoded::Unready(query) => self.look_up(query).await?,
+                Decoded::Unready(query) => failure = self.look_up(query).await.err(),
             }
         };
+        if let Some(why) = failure.filter(|_| !self.has_read_registry) {
+            return Err(CliError::Cannot(why));
+        }
         self.notices = self.notices.saturating_add(1);
         if self.notices <= NOTICES {
             let part = if is_key { "key" } else { "value" };
             let ConsumedRecord { topic, partition, offset, .. } = record;
             print_stderr(format_args!("{topic}-{partition} at offset {offset}, {part}: {reason}"));
+        } else if self.notices == NOTICES + 1 {
+            print_stderr("further records that cannot be decoded are printed without a notice");
         }
         Ok(None)
     }
 
-    async fn look_up(&mut self, query: SchemaQuery) -> Result<(), CliError> {
-        let lookup = match self.source.find(&query).await {
-            Ok(lookup) => lookup,
-            Err(error) if self.has_read_registry => {
-                Lookup::Unavailable(format!("Its schema cannot be read: {error}."))
+    /// Passes the result of a lookup to the decoder, also if the registry cannot be read.
+    async fn look_up(&mut self, query: SchemaQuery) -> Result<(), String> {
+        let (lookup, result) = match self.find(&query).await {
+            Ok(lookup) => (lookup, Ok(())),
+            Err(why) => {
+                (Lookup::Unavailable(format!("Its schema cannot be read: {why}.")), Err(why))
             }
-            Err(error) => return Err(error),
         };
-        self.has_read_registry = true;
+        self.has_read_registry |= result.is_ok();
         self.filled_at.get_or_insert_with(Instant::now);
         self.decoder.insert(query, lookup);
-        Ok(())
+        result
+    }
+
+    /// A failure is reused for as long as it took, or each record could wait for a timeout.
+    async fn find(&mut self, query: &SchemaQuery) -> Result<Lookup, String> {
+        let started_at = Instant::now();
+        if let Some((why, _)) = self.failure.as_ref().filter(|(_, until)| started_at < *until) {
+            return Err(why.clone());
+        }
+        let found = self.source.find(query).await.map_err(|error| error.to_string());
+        let until = Instant::now() + started_at.elapsed();
+        self.failure = found.as_ref().err().map(|why| (why.clone(), until));
+        found
     }
 }

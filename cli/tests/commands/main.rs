@@ -4,6 +4,8 @@ mod basics;
 mod conditional_append;
 mod confirmation;
 mod dead_letters;
+mod decode;
+mod denials;
 mod lock;
 mod loggers;
 mod manifest;

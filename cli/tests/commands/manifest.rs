@@ -96,6 +96,16 @@ fn only_the_pruned_kinds_are_deleted() {
 }
 
 #[test]
+fn another_spelling_is_neither_a_change_nor_pruned() {
+    let shell = Shell::start();
+    let file = "[[topic]]\nname = 't'\nconfig.preallocate = 'TRUE'\nconfig.flush.messages = '+9'\n\
+                [[quota]]\nip = '2001:DB8:0::1'\nlimits.connection_creation_rate = 5\n";
+    shell.write("file.toml", file);
+    shell.out("apply -f file.toml");
+    until("a match", || shell.out("apply -f file.toml --prune quotas --dry-run") == MATCHES);
+}
+
+#[test]
 fn an_empty_file_is_not_reported_as_a_match() {
     let output = succeeded(Shell::start().run_with_input("apply -f -", "# Nothing yet.\n"));
     assert!(output.starts_with("the file declares no topics"), "{output}");
@@ -108,6 +118,8 @@ fn an_invalid_file_is_reported_with_its_line() {
         ("partitons = 3", "bad.toml:4: unknown field `partitons`"),
         ("partitions = \"3\"", "bad.toml:4: invalid type"),
         ("partitions 3", "bad.toml:4: "),
+        ("partitions: 3", "must be TOML"),
+        ("[[topic]]\nname = 'b.c'\n[[topic]]\nname = 'b_c'", "bad.toml:6: topics b.c and b_c"),
         ("config.\"retention.ms\" = \"7GB\"", "bad.toml:4: retention.ms must be a duration"),
         ("[[topic]]\nname = \"a\"", "bad.toml:4: topic a is already declared in line 2"),
         ("[[acl]]\nprincipal = \"a\"\noperations = [\"fly\"]", "bad.toml:4: unknown operation"),

@@ -72,11 +72,21 @@ fn invalid_json_lines_are_reported_and_the_others_are_written() {
     let lines = "oops\n{\"value\":\"a\"}\n\n{\"payload\":{\"age\":1}}\n{\"payload\":\"b\"}\n";
     let output = shell.run_with_input("topic produce t --input json", lines);
     assert_failed(&output, 1, &["record 1:", "record 2:", "record 4:", "1 written, 3 rejected"]);
+    assert_failed(&output, 1, &["write one on each line"]);
     let elsewhere = r#"{"payload":"c","partition":7}"#;
     let output = shell.run_with_input("topic produce t --input json", elsewhere);
     assert_failed(&output, 1, &["--repartition"]);
     succeeded(shell.run_with_input("topic produce t --input json --repartition", elsewhere));
     assert_eq!(shell.out("topic consume t -e"), "b\nc\n");
+}
+
+#[test]
+fn consumed_json_without_its_input_format_gets_a_warning() {
+    let shell = three_records();
+    let consumed = shell.out("topic consume t -e --json");
+    let output = shell.run_with_input("topic produce t --json", &consumed);
+    assert_failed(&output, 0, &["use --input json"]);
+    assert_eq!(shell.out("topic consume t -e -o 3"), consumed);
 }
 
 #[test]

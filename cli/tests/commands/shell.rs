@@ -2,7 +2,7 @@
 //! permissions.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use milena_harness::milena;
@@ -32,6 +32,15 @@ impl Shell {
         Self { node: Process::launch(Command::new(milena()), &data, SETTINGS), directory }
     }
 
+    /// Stops the node, lets `change` modify its data directory, and starts it again.
+    pub fn restart(self, change: impl FnOnce(&Path)) -> Self {
+        let Self { node, directory } = self;
+        let data = directory.path().join("data");
+        assert!(node.stop().success());
+        change(&data);
+        Self { node: Process::launch(Command::new(milena()), &data, SETTINGS), directory }
+    }
+
     /// Writes a file into the working directory of the commands.
     pub fn write(&self, name: &str, contents: impl AsRef<[u8]>) -> PathBuf {
         let path = self.directory.path().join(name);
@@ -57,7 +66,8 @@ impl Shell {
 
     pub fn run_as_bob(&self, line: &str) -> Output {
         let mut command = self.command(line, &self.node.listeners["SASL_PLAINTEXT"]);
-        command.arg("--command-config").arg(self.write("bob.properties", BOB)).output().unwrap()
+        command.arg("--command-config").arg(self.write("bob.properties", BOB));
+        command.stdin(File::open(self.write("input", "from bob\n")).unwrap()).output().unwrap()
     }
 
     /// Runs a command that must succeed, and returns its standard output.

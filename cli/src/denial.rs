@@ -1,0 +1,78 @@
+//! Names the permission that a denied command needs. Kafka's errors name only the resource type.
+
+use std::sync::OnceLock;
+
+use clap::ArgMatches;
+use milena_protocol::error_code::ErrorCode;
+
+/// The running command, such as `topic create`. It is global because errors arise in many places.
+static COMMAND: OnceLock<String> = OnceLock::new();
+
+const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
+const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+
+/// What a command needs after an error. The first row that starts the command's name applies.
+const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
+    ("topic create", TOPIC, "CREATE on the topic"),
+    ("topic describe", TOPIC, "DESCRIBE and DESCRIBE_CONFIGS on the topic"),
+    ("topic alter", TOPIC, "ALTER_CONFIGS on the topic for settings, and ALTER for partitions"),
+    ("topic delete", TOPIC, "DELETE on the topic"),
+    ("topic trim", TOPIC, "DELETE on the topic"),
+    ("topic produce", TOPIC, "WRITE on the topic"),
+    // Whoever may write to any topic gets a producer id.
+    ("topic produce", CLUSTER, "WRITE on the topic"),
+    ("topic consume", TOPIC, "READ on the topic"),
+    ("topic consume", GROUP, "READ on the group"),
+    ("group describe", GROUP, "DESCRIBE on the group"),
+    ("group describe", TOPIC, "DESCRIBE on the group's topics"),
+    ("group seek", GROUP, "READ on the group"),
+    ("group seek", TOPIC, "READ on the topic"),
+    ("group config", GROUP, "DESCRIBE_CONFIGS on the group, and ALTER_CONFIGS for changes"),
+    ("group delete", GROUP, "DELETE on the group"),
+    ("acl list", CLUSTER, "DESCRIBE on the cluster"),
+    ("acl check", CLUSTER, "DESCRIBE on the cluster"),
+    ("acl", CLUSTER, "ALTER on the cluster"),
+    ("user list", CLUSTER, "DESCRIBE on the cluster"),
+    ("user", CLUSTER, "ALTER on the cluster"),
+    ("quota list", CLUSTER, "DESCRIBE_CONFIGS on the cluster"),
+    ("quota", CLUSTER, "ALTER_CONFIGS on the cluster"),
+    ("cluster config", CLUSTER, "DESCRIBE_CONFIGS on the cluster, and ALTER_CONFIGS for changes"),
+    ("cluster balance", CLUSTER, "DESCRIBE on the cluster, and ALTER for changes"),
+    ("cluster disks", CLUSTER, "DESCRIBE on the cluster, and ALTER for changes"),
+    ("client list", CLUSTER, "DESCRIBE on the cluster"),
+    ("client describe", CLUSTER, "DESCRIBE on the cluster"),
+    ("tier status", CLUSTER, "DESCRIBE on the cluster"),
+];
+
+/// Remembers which command this process runs.
+pub fn remember_command(matches: &ArgMatches) {
+    let levels = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    COMMAND.get_or_init(|| levels.map(|(name, _)| name).collect::<Vec<_>>().join(" "));
+}
+
+/// Returns whether an error means that a permission is missing.
+pub fn is_denial(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        TOPIC
+            | GROUP
+            | CLUSTER
+            | ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED
+            | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+    )
+}
+
+/// Returns the next step after a denial of the running command; `None` for other errors.
+pub fn next_step(code: ErrorCode) -> Option<String> {
+    let command = COMMAND.get().map_or("", String::as_str);
+    let row = PERMISSIONS.iter().find(|row| command.starts_with(row.0) && row.1 == code);
+    let unknown = "an administrator can allow it with `milena acl add`; the audit log names the \
+                   missing permission";
+    is_denial(code).then(|| row.map_or_else(|| unknown.to_owned(), |row| step_for(row.2)))
+}
+
+/// Returns the next step for a permission, such as `READ on the topic`.
+pub fn step_for(permission: &str) -> String {
+    format!("this needs {permission}; an administrator can grant it with `milena acl add`")
+}
