@@ -83,10 +83,13 @@ fn interop(root: &Path, arguments: &[String]) -> TaskResult {
 }
 
 /// Runs the nemesis on the broker that the interop suites test, with the jars that its Java
-/// producer needs.
+/// producer needs, and the object store of `--tiered`.
 fn nemesis(root: &Path, arguments: &[String]) -> TaskResult {
     let place = TestEnvironment::of(root)?;
     packages::kafka(&place)?;
+    if arguments.iter().any(|argument| argument == "--tiered") {
+        packages::minio(&place)?;
+    }
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root).args(["run", "--quiet", "--release", "-p", "milena-nemesis"]);
     cargo.args(["--features", "librdkafka", "--"]).env("MILENA_BIN", &place.binary);

@@ -35,6 +35,7 @@ pub fn plan(
     RunPlan {
         broker,
         previous: None,
+        minio: None,
         nodes: 1,
         wiring: NetworkMode::Loopback,
         faults: vec![Kind::Kill, Kind::KillStart],

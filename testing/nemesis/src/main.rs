@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use milena_nemesis::cluster::broker::BrokerProgram;
-use milena_nemesis::cluster::{kafka, process};
+use milena_nemesis::cluster::{kafka, process, store};
 use milena_nemesis::fault::damage::Damage;
 use milena_nemesis::fault::kind::Kind;
 use milena_nemesis::fault::schedule::DurationRange;
@@ -137,6 +137,13 @@ struct Run {
     /// Also write a compacted topic, and check that no deleted or aborted value reappears.
     #[arg(long)]
     compacted: bool,
+    /// Tier the topics into a MinIO server, with a local retention of two seconds. The nodes share
+    /// the loopback interface with it.
+    #[arg(long, conflicts_with_all = ["network", "previous"])]
+    tiered: bool,
+    /// The MinIO server. Defaults to the one that `cargo xtask nemesis` installs.
+    #[arg(long, requires = "tiered")]
+    minio: Option<PathBuf>,
     /// How long a fault lasts, in seconds.
     #[arg(long, default_value = "1..5", value_parser = span)]
     fault_seconds: DurationRange,
@@ -271,7 +278,8 @@ fn select_network(run: &Run) -> Result<NetworkMode, CommandError> {
     if namespace::is_entered() {
         return Ok(NetworkMode::on_loopback(&run.faults));
     }
-    let wiring = NetworkMode::choose(run.network, &run.faults, namespace::check_network)?;
+    let request = if run.tiered { WiringRequest::Proxy } else { run.network };
+    let wiring = NetworkMode::choose(request, &run.faults, namespace::check_network)?;
     let has_network = wiring == NetworkMode::Namespaces;
     if has_network {
         // The new network namespace has no outside access, so fetch the build dependencies first.
@@ -302,6 +310,7 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
             BrokerName::Kafka => BrokerProgram::kafka(run.programs.jars.as_deref())?,
         },
         previous: previous.transpose()?,
+        minio: run.tiered.then(|| store::find_minio(run.minio.as_deref())).transpose()?,
         nodes: usize::from(run.nodes),
         wiring,
         faults: run.faults.clone(),

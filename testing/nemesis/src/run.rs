@@ -15,6 +15,7 @@ use crate::cluster::members::{LaunchOptions, NodeProcesses};
 use crate::cluster::plan::{self, ClusterNode};
 use crate::cluster::properties::{QuorumKind, min_in_sync};
 use crate::cluster::secure::ClientIdentity;
+use crate::cluster::store::ObjectStore;
 use crate::cluster::watch::ClusterWatcher;
 use crate::fault::damage::Damage;
 use crate::fault::injector::FaultInjector;
@@ -40,7 +41,7 @@ use crate::workload::clients::{ClientCounts, ClientThreads};
 use crate::workload::probe::ControllerProbe;
 use crate::workload::queue::{finish, setup};
 use crate::workload::settings::{ClientSettings, TOPIC};
-use crate::workload::{churn, final_read, topics};
+use crate::workload::{churn, final_read, offload, topics};
 
 /// An error that prevents a run from completing.
 pub type RunError = Box<dyn Error + Send + Sync>;
@@ -80,6 +81,8 @@ pub struct RunPlan {
     pub broker: BrokerProgram,
     /// Its previous release, for rollbacks.
     pub previous: Option<BrokerProgram>,
+    /// The MinIO server, if the topics are tiered.
+    pub minio: Option<PathBuf>,
     /// Whether the nodes run with `--secure`.
     pub is_secure: bool,
     /// The number of nodes.
@@ -138,6 +141,9 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     injector.start()?;
     let made = topics::create(&settings, plan.nodes, min_in_sync(plan.nodes), plan.is_durable);
     runtime.block_on(made).map_err(|why| startup_failure(&injector.members, &why))?;
+    if plan.minio.is_some() {
+        offload::enable(&injector.members)?;
+    }
     let has_queue = plan.counts.share_members > 0;
     if has_queue {
         let (copies, in_sync) = (plan.nodes.min(3), min_in_sync(plan.nodes));
@@ -168,6 +174,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     let rounds = run_schedule(plan, &mut runner, random.fork());
     std::thread::sleep(CALM);
     clients.stop()?;
+    let offloaded = plan.minio.as_ref().map(|_| runtime.block_on(offload::wait(&settings.bootstrap)));
     let was_read_to_the_end = final_read::run(&settings, &recorder)?;
     let table = table.map(|table| table.finish(&settings)).transpose()?;
     let changes = probe.acknowledged();
@@ -178,6 +185,10 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     });
     let queue = verdict.transpose()?;
     runtime.shutdown_background();
+    let tier_violations = offloaded.map(|offloaded| {
+        let verified = verify_bucket(plan, &mut runner.injector).map_err(|it| it.to_string());
+        [offloaded, verified].into_iter().filter_map(Result::err).collect()
+    });
     let nodes = runner.injector.members.nodes().to_vec();
     drop(runner);
     if plan.faults.contains(&Kind::DiskFull) {
@@ -201,6 +212,7 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
         verdict: HistoryVerdict::of(&history),
         queue,
         table,
+        tier_violations,
         was_read_to_the_end,
         unconfirmed: plan.must_confirm_all.then(|| outcome::count_unconfirmed(&history)),
         not_whole: rounds.iter().filter(|round| round.whole.is_none()).count(),
@@ -214,9 +226,18 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     Ok(outcome)
 }
 
+/// Kills the nodes, so that compaction replaces no object meanwhile, and checks the bucket.
+fn verify_bucket(plan: &RunPlan, injector: &mut FaultInjector) -> std::io::Result<()> {
+    injector.node_ids().into_iter().try_for_each(|id| injector.members.kill(id))?;
+    match (&injector.store, &plan.broker) {
+        (Some(store), BrokerProgram::Milena { binary }) => store.verify(binary),
+        _ => Ok(()),
+    }
+}
+
 /// Creates the nodes and their network, without starting any node.
 fn prepare(plan: &RunPlan, runtime: &Handle, random: &mut Rng) -> Result<FaultInjector, RunError> {
-    check_secure(plan)?;
+    check_plan(plan)?;
     let is_behind_proxies = plan.wiring == NetworkMode::Proxies;
     let has_spare = plan.faults.contains(&Kind::Address);
     if has_spare && is_behind_proxies {
@@ -234,16 +255,18 @@ fn prepare(plan: &RunPlan, runtime: &Handle, random: &mut Rng) -> Result<FaultIn
         gateways = Some(TlsGateways::begin(runtime, clients, &nodes)?);
     }
     let spare = nodes.split_off(plan.nodes).pop();
-    let members = members(plan, nodes, spare, clients)?;
+    let prepare_store = |binary: &PathBuf| ObjectStore::prepare(binary, &plan.directory);
+    let store = plan.minio.as_ref().map(prepare_store).transpose()?;
+    let members = members(plan, nodes, spare, clients, store.as_ref())?;
     // A seed must give the same faults in every network mode.
     let is_disturbed = plan.faults.iter().any(|kind| kind.is_of_network());
     let mut chance = if is_disturbed { random.fork() } else { random.clone() };
     let proxies = is_behind_proxies.then(|| ProxyNetwork::begin(runtime, &members, &mut chance));
     let network = wires.map(FaultyNetwork::Wires).or(proxies.map(FaultyNetwork::Proxies));
-    Ok(FaultInjector::new(members, network, plan.damages.clone(), gateways))
+    Ok(FaultInjector::new(members, store, network, plan.damages.clone(), gateways))
 }
 
-fn check_secure(plan: &RunPlan) -> Result<(), RunError> {
+fn check_plan(plan: &RunPlan) -> Result<(), RunError> {
     if let Some(kind) = plan.faults.iter().find(|kind| kind.needs_secure() && !plan.is_secure) {
         return Err(format!("{} needs `--secure`", kind.name()).into());
     }
@@ -251,6 +274,12 @@ fn check_secure(plan: &RunPlan) -> Result<(), RunError> {
         return Err("node-remove needs `--nodes 4` or more".into());
     }
     let is_current = matches!(plan.broker, BrokerProgram::Milena { .. }) && plan.previous.is_none();
+    if let Some(kind) = plan.faults.iter().find(|kind| kind.is_of_store() && plan.minio.is_none()) {
+        return Err(format!("{} needs `--tiered`", kind.name()).into());
+    }
+    if plan.minio.is_some() && !is_current {
+        return Err("`--tiered` needs `--broker milena`".into());
+    }
     if plan.is_secure && !is_current {
         return Err("`--secure` needs `--broker milena`, without `--previous`".into());
     }
@@ -262,6 +291,7 @@ fn members(
     nodes: Vec<ClusterNode>,
     spare: Option<ClusterNode>,
     secure: Option<ClientIdentity>,
+    store: Option<&ObjectStore>,
 ) -> Result<NodeProcesses, RunError> {
     if plan.faults.contains(&Kind::Fsync) {
         sync::require_strace()?;
@@ -275,6 +305,7 @@ fn members(
     let is_dynamic = plan.faults.iter().any(|kind| kind.needs_dynamic_quorum());
     let is_storage_busy = plan.has_compacted_topic || plan.faults.contains(&Kind::Damage);
     let storage = BUSY_STORAGE.iter().filter(|_| is_storage_busy).map(ToString::to_string);
+    let storage = storage.chain(store.into_iter().flat_map(ObjectStore::node_settings));
     let options = LaunchOptions {
         secure,
         broker: plan.broker.clone(),

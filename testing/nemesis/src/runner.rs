@@ -183,13 +183,13 @@ pub fn describe_round(round: &FaultRound) -> String {
         None => "NEVER".to_owned(),
     };
     let led: Vec<String> = round.led.iter().map(|key| key.0.to_string()).collect();
+    let role = if round.was_controller { ", controller" } else { "" };
+    let victim = format!(" of node {} (leads {}{role})", round.node.0, led.join(" "));
     let mut line = format!(
-        "{}{} of node {} (leads {}{}) for {:.1} s; in sync after {}, recovered after {}",
+        "{}{}{} for {:.1} s; in sync after {}, recovered after {}",
         if round.overlaps { "+" } else { "" },
         round.kind.name(),
-        round.node.0,
-        led.join(" "),
-        if round.was_controller { ", controller" } else { "" },
+        if round.kind.is_of_store() { "" } else { victim.as_str() },
         seconds(round.began.0, round.healed.0),
         after(round.in_sync),
         after(round.whole),

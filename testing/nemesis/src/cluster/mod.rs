@@ -10,4 +10,5 @@ pub mod plan;
 pub mod process;
 pub mod properties;
 pub mod secure;
+pub mod store;
 pub mod watch;

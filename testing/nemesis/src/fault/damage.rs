@@ -14,6 +14,8 @@ use crate::topic_names::TOPIC;
 /// The files that a node can rebuild from its segments, by their extension or name.
 const DERIVED_FILES: [&str; 6] =
     ["index", "timeindex", "txnindex", "snapshot", "producers", "leader-epoch-checkpoint"];
+/// The file that a replica of a tiered topic has.
+const TIER_START_FILE: &str = "milena-tier-start";
 /// The directory of the metadata log.
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
@@ -137,8 +139,12 @@ impl DamagedReplica {
         let partition = file_name(&self.directory).rsplit_once('-');
         // The other topics are compacted, so they have gaps.
         let is_dense = partition.is_some_and(|(topic, _)| topic == TOPIC);
-        let mut next_offset = 0;
-        for segment in segments(&self.directory)? {
+        let segments = segments(&self.directory)?;
+        // The earlier records of a tiered replica are in the bucket.
+        let first = segments.first().filter(|_| self.directory.join(TIER_START_FILE).exists());
+        let local_start = first.and_then(|it| file_name(it).strip_suffix(".log")?.parse().ok());
+        let mut next_offset: i64 = local_start.unwrap_or(0);
+        for segment in segments {
             let defect = |what: String| io::Error::other(format!("{}: {what}", segment.display()));
             let bytes = fs::read(&segment)?;
             let mut rest = bytes.as_slice();

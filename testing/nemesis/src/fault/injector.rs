@@ -16,6 +16,7 @@ use crate::cluster::gateway::TlsGateways;
 use crate::cluster::members::NodeProcesses;
 use crate::cluster::plan::NodeId;
 use crate::cluster::process::ChildProcess;
+use crate::cluster::store::ObjectStore;
 use crate::network::faults::FaultyNetwork;
 
 /// The latest point during startup at which a node is killed, in milliseconds.
@@ -33,6 +34,7 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct FaultInjector {
     pub members: NodeProcesses,
+    pub store: Option<ObjectStore>,
     network: Option<FaultyNetwork>,
     ballast: Option<PathBuf>,
     tracer: Option<ChildProcess>,
@@ -56,12 +58,14 @@ impl FaultInjector {
     #[must_use]
     pub fn new(
         members: NodeProcesses,
+        store: Option<ObjectStore>,
         network: Option<FaultyNetwork>,
         damages: Vec<Damage>,
         gateways: Option<TlsGateways>,
     ) -> Self {
         Self {
             members,
+            store,
             network,
             ballast: None,
             tracer: None,
@@ -75,11 +79,12 @@ impl FaultInjector {
         }
     }
 
-    /// Starts the nodes that are not running.
+    /// Starts the store and the nodes that are not running.
     ///
     /// # Errors
     /// When a broker cannot be launched.
     pub fn start(&mut self) -> io::Result<()> {
+        self.store.as_mut().map_or(Ok(()), ObjectStore::start)?;
         if let Some(network) = &self.network {
             self.members.nodes().iter().for_each(|node| network.up(node.id));
         }
@@ -135,6 +140,8 @@ impl FaultInjector {
                     Some(ChildProcess::start(&command, &node.directory.join("ca.log"))?);
             }
             Kind::NodeRemove => self.removing = Some(self.start_removal(victim)?),
+            Kind::StoreKill => self.store.iter_mut().for_each(ObjectStore::kill),
+            Kind::StorePause => self.store_process().map_or(Ok(()), ChildProcess::pause)?,
             Kind::Clock => {
                 let seconds = CLOCK_JUMPS[random.index(CLOCK_JUMPS.len())];
                 clock::set_offset(&node, seconds)?;
@@ -163,6 +170,10 @@ impl FaultInjector {
     #[must_use]
     pub fn node_ids(&self) -> Vec<NodeId> {
         self.members.nodes().iter().map(|node| node.id).collect()
+    }
+
+    fn store_process(&mut self) -> Option<&mut ChildProcess> {
+        self.store.as_mut()?.process()
     }
 
     fn kill(&mut self, victim: NodeId) -> io::Result<()> {
@@ -213,6 +224,7 @@ impl FaultInjector {
         }
         match kind {
             Kind::Pause => self.members.process(victim).map_or(Ok(()), ChildProcess::resume),
+            Kind::StorePause => self.store_process().map_or(Ok(()), ChildProcess::resume),
             // After a failed sync only a new process knows the state of the files.
             Kind::Fsync => self.members.kill(victim),
             Kind::Rollback => self.switch_release(victim, false),

@@ -48,6 +48,11 @@ pub enum Kind {
     /// A node is removed, and joins again on an empty disk afterwards. Needs `--secure` and more
     /// than three nodes.
     NodeRemove,
+    /// kill -9 of the object store, then a restart. Needs `--tiered`.
+    StoreKill,
+    /// SIGSTOP of the object store, then SIGCONT, after which it applies the writes that were
+    /// waiting. Needs `--tiered`.
+    StorePause,
 }
 
 impl Kind {
@@ -76,6 +81,12 @@ impl Kind {
         matches!(self, Self::CaRotate | Self::NodeRemove)
     }
 
+    /// Returns whether the fault hits the object store instead of a node.
+    #[must_use]
+    pub fn is_of_store(self) -> bool {
+        matches!(self, Self::StoreKill | Self::StorePause)
+    }
+
     /// Returns whether the fault needs a quorum whose voters and addresses can change.
     #[must_use]
     pub fn needs_dynamic_quorum(self) -> bool {
@@ -95,10 +106,12 @@ impl Kind {
         let blocks_removal = |one, other| one == Self::NodeRemove && other != Self::CaRotate;
         let excludes = |one, other| blocks_removal(one, other) || conflicts(one, other);
         let share_network = self.is_of_network() && second.is_of_network();
+        let share_store = self.is_of_store() && second.is_of_store();
         self != second
             // A change of voters needs a healthy quorum.
             && second != Self::Voter
             && !share_network
+            && !share_store
             && !excludes(self, second)
             && !excludes(second, self)
     }
@@ -127,6 +140,8 @@ impl Kind {
             Self::Clock => "clock",
             Self::CaRotate => "ca-rotate",
             Self::NodeRemove => "node-remove",
+            Self::StoreKill => "store-kill",
+            Self::StorePause => "store-pause",
         }
     }
 }

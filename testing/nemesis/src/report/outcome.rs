@@ -41,6 +41,8 @@ pub struct RunOutcome {
     pub queue: Option<QueueVerdict>,
     /// The verdict on the compacted topic, if there was one.
     pub table: Option<TableVerdict>,
+    /// With tiered topics: why the final read did not come from the bucket, and damage there.
+    pub tier_violations: Option<Vec<String>>,
     /// Whether the final read reached the end of every partition.
     pub was_read_to_the_end: bool,
     /// Records that a producer gave up on, or that were acknowledged without an offset. `None` if
@@ -63,6 +65,7 @@ impl RunOutcome {
         self.verdict.is_good()
             && self.queue.as_ref().is_none_or(QueueVerdict::is_good)
             && self.table.as_ref().is_none_or(TableVerdict::is_good)
+            && self.tier_violations.as_ref().is_none_or(Vec::is_empty)
             && self.was_read_to_the_end
             && self.unconfirmed.unwrap_or(0) == 0
             && self.crashes() == 0

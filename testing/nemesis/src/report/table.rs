@@ -61,6 +61,12 @@ impl fmt::Display for RunOutcome {
         }
         writeln!(f, "p50 / p99 / max in ms, (count)")?;
         writeln!(f)?;
+        if self.tier_violations.as_ref().is_some_and(Vec::is_empty) {
+            writeln!(f, "the final read came from the bucket, and all objects are intact")?;
+        }
+        for violation in self.tier_violations.iter().flatten() {
+            writeln!(f, "VIOLATION: {violation}")?;
+        }
         if !self.was_read_to_the_end {
             writeln!(f, "VIOLATION: the last read did not reach the end of every partition")?;
         }

@@ -7,6 +7,7 @@ pub mod consumer;
 pub mod final_read;
 pub mod foreign;
 pub mod group;
+pub mod offload;
 pub mod payload;
 pub mod probe;
 pub mod producer;

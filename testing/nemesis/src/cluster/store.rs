@@ -1,0 +1,110 @@
+//! The object store of a run with tiered topics: a MinIO server on loopback, with one bucket.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::process::ChildProcess;
+use crate::tool;
+
+/// Where `cargo xtask nemesis` installs the server, relative to the repository root.
+const INSTALLED: &str = "target/interop/minio/environment/bin/minio";
+const BUCKET: &str = "nemesis";
+const KEY_ID: &str = "nemesis";
+const SECRET: &str = "nemesis-secret-key";
+/// Makes uploads, retention and compaction run several times in each round.
+const FREQUENT_TASKS: [&str; 3] = [
+    "milena.tier.upload.interval.ms=1000",
+    "remote.log.manager.task.interval.ms=1000",
+    "log.retention.check.interval.ms=1000",
+];
+
+/// Finds the MinIO server at the given path or in the default location.
+///
+/// # Errors
+/// When there is none.
+pub fn find_minio(given: Option<&Path>) -> io::Result<PathBuf> {
+    let path = given.unwrap_or(Path::new(INSTALLED));
+    path.canonicalize().map_err(|_| {
+        io::Error::other(format!("no MinIO at {path:?}: `cargo xtask nemesis` installs it"))
+    })
+}
+
+/// The server, which keeps its objects and its port across restarts.
+#[derive(Debug)]
+pub struct ObjectStore {
+    binary: PathBuf,
+    directory: PathBuf,
+    port: u16,
+    process: Option<ChildProcess>,
+}
+
+impl ObjectStore {
+    /// Creates the bucket under a directory, without starting the server.
+    ///
+    /// # Errors
+    /// When it cannot be created, or there is no free port.
+    pub fn prepare(binary: &Path, below: &Path) -> io::Result<Self> {
+        let directory = below.join("minio");
+        std::fs::create_dir_all(directory.join("data").join(BUCKET))?;
+        Ok(Self { binary: binary.into(), directory, port: super::plan::free_port()?, process: None })
+    }
+
+    /// Returns the settings with which nodes use the bucket.
+    #[must_use]
+    pub fn node_settings(&self) -> Vec<String> {
+        let access = [
+            format!("milena.tier.url={}", self.url()),
+            format!("milena.tier.access.key.id={KEY_ID}"),
+            format!("milena.tier.secret.access.key={SECRET}"),
+        ];
+        access.into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
+    }
+
+    /// Starts the server unless it is running. The calling thread must outlive it.
+    ///
+    /// # Errors
+    /// When it cannot be launched.
+    pub fn start(&mut self) -> io::Result<()> {
+        if self.process.is_some() {
+            return Ok(());
+        }
+        // `ChildProcess` passes on only the arguments of a command.
+        let mut command = tool::find("env");
+        command
+            .args([format!("MINIO_ROOT_USER={KEY_ID}"), format!("MINIO_ROOT_PASSWORD={SECRET}")])
+            // Without these it contacts its maker and opens a second port.
+            .args(["MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"])
+            .arg(&self.binary)
+            .args(["server", "--quiet", "--address", &format!("127.0.0.1:{}", self.port)])
+            .arg("--certs-dir")
+            .args(["certificates", "data"].map(|name| self.directory.join(name)));
+        self.process = Some(ChildProcess::start(&command, &self.directory.join("log"))?);
+        Ok(())
+    }
+
+    /// Kills the server with SIGKILL.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// Returns the server's process, unless it has been killed.
+    pub fn process(&mut self) -> Option<&mut ChildProcess> {
+        self.process.as_mut()
+    }
+
+    /// Checks every object in the bucket with `milena tier verify`.
+    ///
+    /// # Errors
+    /// When one is damaged or missing, with the command's output.
+    pub fn verify(&self, milena: &Path) -> io::Result<()> {
+        let mut command = Command::new(milena);
+        command.args(["tier", "verify", &self.url()]).env_remove("AWS_SESSION_TOKEN");
+        command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
+        tool::run(&mut command, "")
+    }
+
+    fn url(&self) -> String {
+        format!("s3://{BUCKET}/cluster?endpoint=http://127.0.0.1:{}", self.port)
+    }
+}
