@@ -81,6 +81,8 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
                 log_start_offset: offsets.log_start_offset,
                 high_watermark: offsets.high_watermark,
                 log_bytes: partition.reader().size_bytes(),
+                retention_bytes: (partition.reader().uploaded_end().is_none())
+                    .then(|| broker.tiering.retention_bytes(partition)),
                 fetch_lag: partition.fetch_lag(),
                 has_failed: partition.failure().is_some(),
                 replica_lags: lead.map(|lead| lead.lags).unwrap_or_default(),

@@ -238,6 +238,8 @@ pub struct PartitionState {
     pub high_watermark: Offset,
     /// The size on disk.
     pub log_bytes: u64,
+    /// `retention.bytes`; `None` if the topic is tiered.
+    pub retention_bytes: Option<i64>,
     /// This node's lag behind the leader in records, if it is a follower.
     pub fetch_lag: Option<i64>,
     /// Whether this node has stopped following the leader after an error.

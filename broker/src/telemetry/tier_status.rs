@@ -14,6 +14,13 @@ pub struct PartitionTierStatus {
     /// The size of the batches in the bucket.
     pub remote_bytes: u64,
     pub objects: usize,
+    /// The size of the batches on the disk.
+    pub local_bytes: u64,
+    /// `retention.bytes` and the effective `local.retention.bytes`; negative without a limit.
+    pub retention_bytes: i64,
+    pub local_retention_bytes: i64,
+    /// The remote reads that fetches are waiting for.
+    pub pending_reads: usize,
     /// The objects below the log start that are not deleted yet, and their size.
     pub expired_objects: usize,
     pub expired_bytes: u64,

@@ -174,7 +174,7 @@ impl RemoteLog {
         }
     }
 
-    pub(super) fn status(&self) -> PartitionTierStatus {
+    pub(super) fn status(&self, retention_bytes: i64, local_retention_bytes: i64) -> PartitionTierStatus {
         let (partition, manifest) = (&self.partition, self.manifest().unwrap_or_default());
         let (reader, is_leader) = (partition.reader(), partition.is_leading());
         let offsets = reader.offsets();
@@ -197,6 +197,10 @@ impl RemoteLog {
             uploaded_end: manifest.end_offset,
             remote_bytes: manifest.records_bytes(),
             objects: manifest.objects.len(),
+            local_bytes: reader.size_bytes(),
+            retention_bytes,
+            local_retention_bytes,
+            pending_reads: state.loading.len(),
             expired_objects: expired,
             expired_bytes: manifest.objects[..expired].iter().map(|it| it.records_bytes).sum(),
             lag_bytes,

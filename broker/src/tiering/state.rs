@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use milena_cluster::configs::{
-    ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys,
+    ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys, topic_keys,
 };
 use milena_protocol::ids::NodeId;
 use milena_protocol::partition::TopicIdPartition;
@@ -92,9 +92,19 @@ impl Tiering {
     pub fn status(&self) -> Vec<PartitionTierStatus> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
         let tiered = logs.iter().filter(|log| log.partition.reader().uploaded_end().is_some());
-        let mut all: Vec<PartitionTierStatus> = tiered.map(|log| log.status()).collect();
+        let describe = |log: &Arc<RemoteLog>| {
+            let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
+            log.status(self.retention_bytes(&log.partition), local.unwrap_or(-1))
+        };
+        let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
         all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
         all
+    }
+
+    /// The limit of a partition's size in both tiers together; negative if it has none.
+    #[must_use]
+    pub fn retention_bytes(&self, partition: &Partition) -> i64 {
+        self.resolve(|resolver| resolver.topic(partition.topic(), topic_keys::RETENTION_BYTES))
     }
 
     /// Whether the partition's last request to the store has succeeded.

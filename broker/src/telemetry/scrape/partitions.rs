@@ -61,6 +61,14 @@ impl MetricsCollector {
                 partition_gauge(&mut family, state, metric(state))?;
             }
         }
+        let name = "kafka_log_log_retentionsizeinpercent";
+        let help = "Size as a percentage of retention.bytes, unless the topic is tiered";
+        let mut family = page.family(name, help, MetricType::Gauge)?;
+        for state in reported.clone() {
+            if let Some(percent) = state.retention_bytes.and_then(|it| percent(state.log_bytes, it)) {
+                partition_gauge(&mut family, state, percent)?;
+            }
+        }
         let name = "kafka_topic_partition_under_replicated_partition";
         let mut family =
             page.family(name, "Whether the partition is under-replicated", MetricType::Gauge)?;
@@ -145,6 +153,11 @@ impl MetricsCollector {
         }
         Ok(())
     }
+}
+
+/// A size as a percentage of a retention limit; `None` unless the limit is positive.
+pub(super) fn percent(bytes: u64, limit: i64) -> Option<i64> {
+    (limit > 0).then(|| (bytes as i64).saturating_mul(100) / limit)
 }
 
 fn partition_gauge(family: &mut Family<'_>, state: &PartitionState, value: i64) -> fmt::Result {

@@ -72,6 +72,7 @@ fn node() -> NodeState {
             log_start_offset: Offset(5),
             high_watermark: Offset(9),
             log_bytes: 77,
+            retention_bytes: Some(154),
             replica_lags: vec![(NodeId(2), 3)],
             fetch_lag: None,
             has_failed: false,

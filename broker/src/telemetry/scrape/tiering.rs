@@ -6,6 +6,7 @@ use prometheus_client::metrics::MetricType;
 
 use super::super::tier_status::PartitionTierStatus;
 use super::page::NO_LABELS;
+use super::partitions::{MAX_PARTITIONS, percent};
 use super::{MetricsCollector, MetricsPage};
 
 /// A metric's name, its help, and its value for one partition.
@@ -38,6 +39,18 @@ const GAUGES: [TierMetric; 6] = [
     ("remotelogmetadatacount", "Objects in the remote tier", |it| it.objects as u64),
 ];
 
+/// Like [`TierMetric`], for a size as a percentage of its limit.
+type RetentionMetric = (&'static str, &'static str, fn(&PartitionTierStatus) -> Option<i64>);
+
+const RETENTION: [RetentionMetric; 2] = [
+    ("retentionsizeinpercent", "Size in both tiers as a percentage of retention.bytes", |it| {
+        percent(it.remote_bytes + it.lag_bytes, it.retention_bytes)
+    }),
+    ("localretentionsizeinpercent", "Size on disk as a percentage of local.retention.bytes", |it| {
+        percent(it.local_bytes, it.local_retention_bytes)
+    }),
+];
+
 impl MetricsCollector {
     pub(super) fn tiering(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let all = &self.state.tiered;
@@ -59,6 +72,19 @@ impl MetricsCollector {
                 }
             }
         }
+        for (name, help, value) in RETENTION {
+            let led = all.iter().filter(|it| it.is_leader).take(MAX_PARTITIONS);
+            let rows = led.filter_map(|it| {
+                let labels = [("topic", it.topic.to_string()), ("partition", it.index.to_string())];
+                Some((labels, value(it)?))
+            });
+            page.rows(&format!("kafka_log_remote_remotelogmanager_{name}"), help, rows)?;
+        }
+        page.gauge(
+            "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize",
+            "Remote reads that fetches are waiting for",
+            all.iter().map(|it| it.pending_reads).sum::<usize>(),
+        )?;
         let lags = topics().map(|topic| {
             let lag_ms = topic.iter().map(|it| it.lag_ms).max().unwrap_or(0);
             ([("topic", topic[0].topic.as_str())], lag_ms as f64 / 1000.0)

@@ -52,6 +52,37 @@ fn both_tiers_serve_the_same_bytes_also_after_a_restart() {
 }
 
 #[test]
+fn sizes_are_reported_as_percentages_of_retention() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[("retention.ms", "-1"), ("retention.bytes", "1000000")]);
+    tiered.write(large(300_000));
+    let percent = |name: &str| {
+        let series = format!("kafka_log_{name}sizeinpercent{{topic=\"t\",partition=\"0\"}}");
+        metric(tiered.elected(), &series) as i64
+    };
+    assert_eq!(percent("log_retention"), 30);
+    let tiering = [("remote.storage.enable", "true"), ("local.retention.bytes", "500000")];
+    assert_eq!(tiered.alter(&tiering), ErrorCode::NONE);
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let remote = ["retention", "localretention"];
+    assert_eq!(remote.map(|name| percent(&format!("remote_remotelogmanager_{name}"))), [30, 60]);
+    assert_eq!(percent("log_retention"), 0);
+}
+
+#[test]
+fn a_read_that_waits_for_the_store_is_reported_as_queued() {
+    let tiered = offloaded(&[1]);
+    tiered.set_store_away(true);
+    let mut connection = tiered.connect();
+    let consumer = std::thread::spawn(move || consume(&mut connection, 0));
+    let queued = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
+    until("a queued read", || metric(tiered.elected(), queued) > 0.0);
+    tiered.set_store_away(false);
+    consumer.join().unwrap();
+    until("an empty queue", || metric(tiered.elected(), queued) < 1.0);
+}
+
+#[test]
 fn offsets_are_listed_in_both_tiers() {
     let tiered = offloaded(&[100, 900, 300]);
     let stop = [("remote.log.copy.disable", "true"), ("local.retention.bytes", "-2")];
