@@ -10,7 +10,7 @@
 #   off        start time, idle memory and throughput without tiered topics
 # Variables, in addition to those of brokers.sh:
 #   MINIO                the server (default: the one that `cargo xtask interop tier` installs)
-#   MIB                  the size of the topics (default: 1024)
+#   MIB                  the size of the topics, at least 256 (default: 1024)
 #   ROUNDS, RUN_SECONDS  the number and duration of the runs behind each median (default: 3 and 2)
 #   WARM_UP              how long Kafka is warmed up, in seconds (default: 20; 0 leaves Kafka out)
 #   READERS              the consumers of `readers` (default: 1000)

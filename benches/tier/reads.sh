@@ -61,15 +61,20 @@ measure_directory() {
 }
 
 measure_minio() {
-    local puts gets
+    local before first gets
     start_store minio
     start_tiered
     create_topic milena remote 1 true
-    puts=$(requests put)
-    fill milena remote "$mib"
-    "$milena" cluster config set milena.tier.upload.interval.ms=100 >/dev/null
-    await "the uploads" is_uploaded
-    echo "PUTs per GiB: $((($(requests put) - puts << 20) / records))"
+    # The first object comes with the writes that a new node and a new leader send once.
+    fill milena remote 64
+    await "the first upload" has_caught_up remote
+    before=$("$milena" tier status --json) first=$records
+    fill milena remote $((mib - 64))
+    records=$((records + first))
+    await "the uploads" has_caught_up remote
+    "$milena" tier status --json | jq --raw-output --argjson before "$before" '
+        (.topics.remote.remote_bytes - $before.topics.remote.remote_bytes) as $bytes
+        | "PUTs per GiB: \((.requests.put - $before.requests.put) * pow(2; 30) / $bytes | round)"'
 
     stop
     append_settings milena "${frequent_tasks[@]}"

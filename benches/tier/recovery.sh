@@ -87,7 +87,7 @@ replace_once() {
     await "the brokers" has_brokers 3
     create_topic milena orders 12 "$1"
     fill milena orders $((mib / 2))
-    [[ $1 == false ]] || await "the uploads" is_uploaded
+    [[ $1 == false ]] || await "the uploads" lags_less_than 1 orders
     kill -KILL "${pids[2]}"
     wait "${pids[2]}" 2>/dev/null || true
     rm -rf "$data/milena-3"

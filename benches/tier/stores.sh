@@ -104,7 +104,11 @@ offload() {
     await "the removal of the local segments" is_offloaded "$@"
 }
 
-is_uploaded() { "$milena" tier status --json | jq -e '[.topics[].pending_bytes] | add == 0' >/dev/null; }
+# lags_less_than BYTES TOPIC
+lags_less_than() { "$milena" tier status --json | jq -e ".topics.$2.pending_bytes < $1" >/dev/null; }
+
+# has_caught_up TOPIC: whether less than an object waits for its upload
+has_caught_up() { lags_less_than $((64 << 20)) "$1"; }
 
 # requests get|put|list: the number of requests that the brokers have sent to the store
 requests() { "$milena" tier status --json | jq ".requests.$1"; }

@@ -21,11 +21,6 @@ print_latency() {
     echo "$line $(summary "$2-batched.json" .broker.cpu_seconds_per_gib) CPU-s/GiB"
 }
 
-# Whether less than an object waits for its upload.
-has_caught_up() {
-    "$milena" tier status --json | jq -e '.topics.tiered.pending_bytes < 67108864' >/dev/null
-}
-
 measure_latency() {
     local store
     for store in directory minio; do
@@ -37,11 +32,11 @@ measure_latency() {
         create_topic milena tiered 1 true
         produce_steadily tiered warm-up
         for _ in $(seq "$rounds"); do
-            await "the uploads" has_caught_up
+            await "the uploads" has_caught_up tiered
             produce_steadily plain plain
             produce_steadily tiered uploads
             [[ $store == minio ]] || continue
-            await "the uploads" has_caught_up
+            await "the uploads" has_caught_up tiered
             kill -STOP "${store_pids[0]}"
             produce_steadily tiered paused
             kill -CONT "${store_pids[0]}"
