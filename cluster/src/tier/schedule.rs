@@ -12,6 +12,8 @@ use crate::time::MonotonicTime;
 
 /// The most times that a backlog remembers. With more, every second one is forgotten.
 const MAX_MARKS: usize = 128;
+/// Uploads start this fraction of the interval early: all partitions can be due at the same time.
+const UPLOAD_MARGIN_DIVISOR: u32 = 5;
 const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
 
 /// The settings that decide when records are uploaded.
@@ -42,11 +44,21 @@ pub struct UploadPlan {
     pub max_bytes: u64,
 }
 
+/// The records that one observation has found.
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    end: Offset,
+    seen_at: MonotonicTime,
+    /// The previous observation, which is long ago if the leader was waiting for the store.
+    unseen_at: MonotonicTime,
+}
+
 /// The committed records of a leader that are not uploaded, and since when.
 #[derive(Clone, Debug, Default)]
 pub struct UploadBacklog {
-    /// When the high watermark was first seen at an offset. Both ascend.
-    marks: VecDeque<(Offset, MonotonicTime)>,
+    /// In the order of offsets and times.
+    marks: VecDeque<Mark>,
+    observed_at: Option<MonotonicTime>,
     /// The end of the records from before this leadership, which have waited for an unknown time.
     inherited_end: Option<Offset>,
 }
@@ -55,20 +67,21 @@ impl UploadBacklog {
     /// Notes the offsets that are committed and not uploaded.
     pub fn observe(&mut self, now: MonotonicTime, pending: Range<Offset>) {
         self.inherited_end.get_or_insert(pending.end);
-        self.marks.retain(|(end, _)| *end > pending.start);
-        if self.marks.back().map_or(pending.start, |(end, _)| *end) >= pending.end {
+        let unseen_at = self.observed_at.replace(now).unwrap_or(now);
+        self.marks.retain(|mark| mark.end > pending.start);
+        if self.marks.back().map_or(pending.start, |mark| mark.end) >= pending.end {
             return;
         }
         if self.marks.len() == MAX_MARKS {
             self.marks = self.marks.iter().copied().step_by(2).collect();
         }
-        self.marks.push_back((pending.end, now));
+        self.marks.push_back(Mark { end: pending.end, seen_at: now, unseen_at });
     }
 
     /// When the oldest record was first seen.
     #[must_use]
     pub fn oldest(&self) -> Option<MonotonicTime> {
-        self.marks.front().map(|(_, at)| *at)
+        self.marks.front().map(|mark| mark.seen_at)
     }
 
     /// Plans an upload from `ready`, the stable and synced offsets, whose size is `bytes`.
@@ -80,12 +93,13 @@ impl UploadBacklog {
         ready: Range<Offset>,
         bytes: u64,
     ) -> Option<UploadPlan> {
-        let (topic, age) = (&policy.topic, now.since(self.oldest()?));
+        let (topic, oldest) = (&policy.topic, self.marks.front()?);
+        let age = now.since(oldest.seen_at);
         let exceeds = |value: u64, limit: i64| u64::try_from(limit).is_ok_and(|it| value >= it);
         let blocks_retention = exceeds(bytes, topic.local_retention_bytes)
             || exceeds(age.as_millis() as u64, topic.local_retention_ms);
-        // Two checks may pass: one until the records are seen, and one until they are found due.
-        let is_due = age + 2 * policy.check_interval() >= policy.interval
+        let margin = policy.check_interval() + policy.interval / UPLOAD_MARGIN_DIVISOR;
+        let is_due = now.since(oldest.unseen_at) + margin >= policy.interval
             || self.inherited_end > Some(ready.start)
             || (blocks_retention && age >= policy.task_interval);
         if !is_due && bytes < policy.object_bytes {
@@ -97,14 +111,14 @@ impl UploadBacklog {
         }
         let is_old =
             |at: MonotonicTime| exceeds(now.since(at).as_millis() as u64, topic.copy_lag_ms);
-        let old_end = self.marks.iter().take_while(|(_, at)| is_old(*at)).last();
+        let old_end = self.marks.iter().take_while(|mark| is_old(mark.seen_at)).last();
         let surplus =
             u64::try_from(topic.copy_lag_bytes).map_or(0, |lag| bytes.saturating_sub(lag));
         match old_end {
             _ if surplus >= policy.object_bytes => Some(whole),
             // Without the wait, every check would upload the few records that have come of age.
-            Some((end, _)) if age >= lag(topic) + policy.task_interval => {
-                Some(UploadPlan { upper: ready.end.min(*end), ..whole })
+            Some(mark) if age >= lag(topic) + policy.task_interval => {
+                Some(UploadPlan { upper: ready.end.min(mark.end), ..whole })
             }
             _ if is_due && surplus >= policy.object_bytes.min(bytes / 2).max(1) => {
                 Some(UploadPlan { max_bytes: surplus, ..whole })
@@ -216,7 +230,15 @@ mod tests {
     fn records_wait_for_a_full_object_or_the_interval() {
         assert_eq!(plan(POLICY.topic, 200, 999), None);
         assert_eq!(plan(POLICY.topic, 2, 1000), Some((20, 1000)));
-        assert_eq!(plan(POLICY.topic, 299, 1), Some((20, 1000)));
+        assert_eq!(plan(POLICY.topic, 240, 1), Some((20, 1000)));
+    }
+
+    #[test]
+    fn records_that_are_seen_late_are_uploaded_within_the_interval() {
+        let mut backlog = UploadBacklog::default();
+        backlog.observe(MonotonicTime(0), Offset(0)..Offset(0));
+        backlog.observe(MonotonicTime(250_000), Offset(0)..Offset(10));
+        assert!(backlog.plan(MonotonicTime(250_000), &POLICY, Offset(0)..Offset(10), 1).is_some());
     }
 
     #[test]
