@@ -14,12 +14,15 @@ dump_orders() {
         sort
 }
 
+has_manifests() { (($(requests put) >= $1)); }
+
 # restore_once STORE PARTITIONS INTERVAL_SECONDS
 restore_once() {
     local began prepared started read written
     start_store "$1"
     start_tiered "milena.tier.upload.interval.ms=$(($3 * 1000))"
     create_topic milena orders "$2" true
+    await "the manifests" has_manifests "$2"
     # All partitions become due at the same time, which is the hardest case for the interval.
     numbered "$2" 10 | "$milena" topic produce orders --input json --timeout 120 2>"$data/probe"
     sleep "$3" &

@@ -47,6 +47,14 @@ pub enum RemoteRead {
     },
 }
 
+/// What happens to the records that a read finds.
+#[derive(Clone, Copy)]
+enum Purpose {
+    Serve,
+    /// They stay in memory for the fetch that is woken.
+    Preload,
+}
+
 impl Tiering {
     /// Reads below the local start, without waiting. The partition's `progress` is woken when a
     /// pending read is worth repeating.
@@ -141,7 +149,7 @@ impl Tiering {
         limit: ReadLimit,
     ) -> Option<TieredSlice> {
         let manifest = log.manifest().filter(|manifest| covers(manifest, from))?;
-        self.read_listed(&manifest, from, limit).now_or_never()?.ok()
+        self.read_listed(&manifest, from, limit, Purpose::Serve).now_or_never()?.ok()
     }
 
     /// Loads the records at an offset after a delay, and then wakes the partition's waiters.
@@ -161,7 +169,7 @@ impl Tiering {
         tasks::spawn(async move {
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
-            } else if tiering.read_remote(&log, from, limit).await.is_err() {
+            } else if tiering.read_and_note(&log, from, limit, Purpose::Preload).await.is_err() {
                 // Waiters learn of damage at once, and of anything else when a retry is due.
                 log.partition.progress().wake();
                 tokio::time::sleep(RETRY_PAUSE).await;
@@ -177,7 +185,17 @@ impl Tiering {
         from: Offset,
         limit: ReadLimit,
     ) -> Result<TieredSlice, TieringError> {
-        let read = self.read_current(log, from, limit).await;
+        self.read_and_note(log, from, limit, Purpose::Serve).await
+    }
+
+    async fn read_and_note(
+        &self,
+        log: &RemoteLog,
+        from: Offset,
+        limit: ReadLimit,
+        purpose: Purpose,
+    ) -> Result<TieredSlice, TieringError> {
+        let read = self.read_current(log, from, limit, purpose).await;
         log.note_read(from, read.as_ref().err());
         read
     }
@@ -187,10 +205,11 @@ impl Tiering {
         log: &RemoteLog,
         from: Offset,
         limit: ReadLimit,
+        purpose: Purpose,
     ) -> Result<TieredSlice, TieringError> {
         let mut manifest = self.manifest_covering(log, from).await?;
         loop {
-            match self.read_listed(&manifest, from, limit).await {
+            match self.read_listed(&manifest, from, limit, purpose).await {
                 // Retention or compaction may have replaced the object.
                 Err(TieringError::Bucket(error)) if error.is_not_found() => {
                     let newer = log.reload(&*self.bucket()?.store).await?;
@@ -228,11 +247,17 @@ impl Tiering {
         manifest: &Manifest,
         mut from: Offset,
         limit: ReadLimit,
+        purpose: Purpose,
     ) -> Result<TieredSlice, TieringError> {
         let reader = &self.bucket()?.reader;
+        let accepted_bytes = match purpose {
+            Purpose::Serve if limit.at_least_one_batch => usize::MAX,
+            Purpose::Serve => limit.max_bytes,
+            Purpose::Preload => 0,
+        };
         let upper = limit.upper.min(manifest.end_offset);
         loop {
-            let found = reader.read(manifest, from, limit.max_bytes).await?;
+            let found = reader.offer(manifest, from, limit.max_bytes, accepted_bytes).await?;
             let found = found.ok_or(TieringError::Missing(from..manifest.end_offset))?;
             let mut records = found.records;
             if limit.skips_empty {

@@ -9,15 +9,19 @@ use milena_cluster::tier::{AbortedRange, Manifest, TierObject, TierPartition};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::crc32c;
+use tokio::sync::Semaphore;
 
 use super::cache::{self, Cache, Load, Part, PartKey, Progress, Reservation};
 use crate::error::TierError;
 use crate::format::object::{self, BLOCK_BYTES, Block, ObjectIndex};
 use crate::layout;
-use crate::store::Store;
+use crate::store::{Store, allocated_bytes};
 
 /// The most blocks that are loaded ahead of one reader: 480 MB/s if a request takes 50 ms.
 const MAX_WINDOW: usize = 24;
+/// Each running request has a connection, whose buffers are outside the memory budget. These carry
+/// 1.3 GB/s if a request takes 50 ms.
+const MAX_REQUESTS: usize = 64;
 
 /// Consecutive whole batches from the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,7 @@ pub struct RemoteSlice {
 pub struct TierReader {
     store: Arc<dyn Store>,
     cache: Arc<Cache>,
+    requests: Arc<Semaphore>,
 }
 
 /// An object with its partition.
@@ -63,7 +68,8 @@ impl TierReader {
     /// Creates a reader that holds at most `budget_bytes`, or two batches if those are larger.
     #[must_use]
     pub fn new(store: Arc<dyn Store>, budget_bytes: u64) -> Self {
-        Self { store, cache: Arc::new(Cache::new(budget_bytes)) }
+        let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
+        Self { store, cache: Arc::new(Cache::new(budget_bytes)), requests }
     }
 
     /// The memory of cached blocks, running requests, and slices that have not been dropped.
@@ -90,6 +96,22 @@ impl TierReader {
         from: Offset,
         max_bytes: usize,
     ) -> Result<Option<RemoteSlice>, TierError> {
+        self.offer(manifest, from, max_bytes, usize::MAX).await
+    }
+
+    /// Like [`Self::read`], for a caller that uses the slice only if it has at most
+    /// `accepted_bytes`. A larger one still counts as unread, and so stays in memory for the next
+    /// call even if other readers wait.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn offer(
+        &self,
+        manifest: &Manifest,
+        from: Offset,
+        max_bytes: usize,
+        accepted_bytes: usize,
+    ) -> Result<Option<RemoteSlice>, TierError> {
         let objects = manifest.objects_from(from);
         for (position, object) in objects.iter().enumerate() {
             let source = Source { partition: manifest.partition, object: *object };
@@ -101,11 +123,13 @@ impl TierReader {
             let block = self.block(source, number).await?;
             let found = select_batches(&block, from..object.end_offset, max_bytes);
             let Some((positions, offsets)) = found else { continue };
-            let is_finished = positions.end == block.len();
-            let progress = if is_finished { Progress::Finished } else { Progress::Started };
-            let window = self.cache.touch(source.part(Some(number)), progress);
-            if is_finished {
-                self.read_ahead(manifest.partition, &objects[position..], number + 1, window);
+            if positions.len() <= accepted_bytes {
+                let is_finished = positions.end == block.len();
+                let progress = if is_finished { Progress::Finished } else { Progress::Started };
+                let window = self.cache.touch(source.part(Some(number)), progress);
+                if is_finished {
+                    self.read_ahead(manifest.partition, &objects[position..], number + 1, window);
+                }
             }
             let mut aborted: Vec<AbortedRange> = Vec::new();
             let overlaps = |it: &&AbortedRange| {
@@ -208,7 +232,8 @@ impl TierReader {
         let part = outcome.wait_for(Option::is_some).await.ok().and_then(|part| part.clone());
         match part.transpose()? {
             Some(Part::Index(index, _)) => {
-                self.cache.touch(source.part(None), Progress::Started);
+                // Evicting an index frees little, and makes the blocks in memory unreadable.
+                self.cache.touch(source.part(None), Progress::Unread);
                 Ok(index)
             }
             _ => Err(TierError::Busy { key: source.key() }),
@@ -246,7 +271,7 @@ impl TierReader {
                 continue;
             }
             // The block's size is in an index that may not be loaded yet.
-            let bytes = object.records_bytes.min(BLOCK_BYTES);
+            let bytes = allocated_bytes(object.records_bytes.min(BLOCK_BYTES));
             let Some(reservation) = self.cache.reserve_spare(bytes) else { return };
             if let (_, Some(load)) = self.cache.find(key, MAX_WINDOW.min(window * 2)) {
                 tokio::spawn(self.clone().load_block(source, number, load, Some(reservation)));
@@ -276,7 +301,7 @@ impl TierReader {
             let key = source.key();
             // The index has been checked against the manifest's block count.
             let block = self.index(source).await?.blocks[number].clone();
-            let bytes = block.positions.end - block.positions.start;
+            let bytes = allocated_bytes(block.positions.end - block.positions.start);
             let reservation = match spare.filter(|_| bytes <= BLOCK_BYTES) {
                 Some(reservation) => reservation,
                 None => self.reserve(&key, bytes).await?,
@@ -301,6 +326,7 @@ impl TierReader {
     }
 
     async fn fetch(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
+        let _turn = self.requests.acquire().await;
         let bytes = self.store.get_range(key, range.clone()).await?;
         match bytes.len() as u64 == range.end - range.start {
             true => Ok(bytes),

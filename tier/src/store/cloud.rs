@@ -18,6 +18,7 @@ use object_store::{
     BackoffConfig, GetOptions, ObjectStore, PutMode, PutPayload, RetryConfig, UpdateVersion,
 };
 
+use super::buffers::BufferPool;
 use super::contract::{Condition, Listing, Store, StoreFuture, Version};
 use super::location::{Bucket, Credentials, Provider, parse_endpoint};
 use super::transport::{Transport, TransportError};
@@ -39,6 +40,7 @@ const MAX_WHOLE_BYTES: u64 = 1 << 30;
 pub(super) struct CloudStore {
     client: Box<dyn ObjectStore>,
     bucket: Bucket,
+    buffers: BufferPool,
 }
 
 impl fmt::Debug for CloudStore {
@@ -54,7 +56,8 @@ impl CloudStore {
             Provider::Google => open_google(bucket, credentials),
             Provider::Azure => open_azure(bucket, credentials),
         };
-        Ok(Self { client: client.map_err(TierError::Configuration)?, bucket: bucket.clone() })
+        let client = client.map_err(TierError::Configuration)?;
+        Ok(Self { client, bucket: bucket.clone(), buffers: BufferPool::default() })
     }
 
     fn path(&self, key: &str) -> Path {
@@ -193,11 +196,23 @@ impl Store for CloudStore {
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         Box::pin(async move {
             let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-            match self.client.get_opts(&self.path(key), options).await {
-                Ok(found) => found.bytes().await.map_err(|error| convert_error(key, &error)),
-                Err(error) if status(&error.to_string()) == Some(416) => Ok(Bytes::new()),
-                Err(error) => Err(convert_error(key, &error)),
+            let found = match self.client.get_opts(&self.path(key), options).await {
+                Ok(found) => found,
+                Err(error) if status(&error.to_string()) == Some(416) => return Ok(Bytes::new()),
+                Err(error) => return Err(convert_error(key, &error)),
+            };
+            let mut buffer = self.buffers.take((found.range.end - found.range.start) as usize);
+            let (mut chunks, mut filled) = (found.into_stream(), 0);
+            while let Some(chunk) = chunks.next().await {
+                let chunk = chunk.map_err(|error| convert_error(key, &error))?;
+                let Some(target) = buffer.rest(filled).get_mut(..chunk.len()) else {
+                    let reason = "the store has sent more than the requested range";
+                    return Err(StoreError::new(StoreErrorKind::Unavailable, key, reason));
+                };
+                target.copy_from_slice(&chunk);
+                filled += chunk.len();
             }
+            Ok(buffer.freeze(filled))
         })
     }
 

@@ -7,9 +7,9 @@
 use std::collections::hash_map::RandomState;
 use std::fs::{self, File, TryLockError};
 use std::hash::BuildHasher as _;
-use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
+use super::buffers::BufferPool;
 use super::contract::{Condition, Listing, Store, StoreFuture, Version};
 use crate::error::{StoreError, StoreErrorKind};
 
@@ -33,11 +34,12 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 pub(super) struct DirectoryStore {
     root: PathBuf,
     threads: Arc<Semaphore>,
+    buffers: Arc<BufferPool>,
 }
 
 impl DirectoryStore {
     pub(super) fn new(root: PathBuf) -> Self {
-        Self { root, threads: Arc::new(Semaphore::new(MAX_THREADS)) }
+        Self { root, threads: Arc::new(Semaphore::new(MAX_THREADS)), buffers: Arc::default() }
     }
 
     /// Runs `work` with the path of `key` on a blocking thread.
@@ -87,13 +89,13 @@ impl Store for DirectoryStore {
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
+        let buffers = Arc::clone(&self.buffers);
         self.run(key, move |path| {
-            let mut file = File::open(path)?;
+            let file = File::open(path)?;
             let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
-            file.seek(SeekFrom::Start(range.start))?;
-            let mut content = Vec::with_capacity(length as usize);
-            file.take(length).read_to_end(&mut content)?;
-            Ok(content.into())
+            let mut buffer = buffers.take(length as usize);
+            file.read_exact_at(buffer.rest(0), range.start)?;
+            Ok(buffer.freeze(length as usize))
         })
     }
 

@@ -1,5 +1,6 @@
 //! Object stores behind one small trait.
 
+mod buffers;
 mod cloud;
 mod contract;
 mod counted;
@@ -9,6 +10,7 @@ mod memory;
 mod open;
 mod transport;
 
+pub(crate) use buffers::allocated_bytes;
 pub use contract::{Condition, Listing, Store, StoreFuture, Version};
 pub use counted::{CountedStore, RequestCounts, StoreCounts};
 pub use location::{Credentials, StoreUrl};

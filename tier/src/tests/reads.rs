@@ -124,6 +124,22 @@ async fn many_readers_all_finish_within_a_small_budget() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_preloaded_block_waits_for_its_reader_while_others_need_memory() {
+    let (store, mut writer) = claimed().await;
+    append(&mut writer, content(0..64, QUARTER_BLOCK)).await.unwrap();
+    store.inject(|_, _| Some(Fault::Delay(Duration::from_millis(50))));
+    let counted = Arc::new(CountedStore::new(store));
+    let reader = TierReader::new(counted.clone(), 4 * MIB);
+    let read = async |block: i64| {
+        reader.offer(writer.manifest(), Offset(block * 4), 1, 0).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        reader.read(writer.manifest(), Offset(block * 4), 1).await.unwrap();
+    };
+    futures_util::future::join_all((0..16).map(read)).await;
+    assert_eq!(counted.counts().get.requests, 16 + 1, "each block and the index once");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slice_holds_its_memory_until_it_is_dropped() {
     let (store, mut writer) = claimed().await;
     append(&mut writer, content(0..4, QUARTER_BLOCK)).await.unwrap();
