@@ -174,7 +174,11 @@ impl RemoteLog {
         }
     }
 
-    pub(super) fn status(&self, retention_bytes: i64, local_retention_bytes: i64) -> PartitionTierStatus {
+    pub(super) fn status(
+        &self,
+        retention_bytes: i64,
+        local_retention_bytes: i64,
+    ) -> PartitionTierStatus {
         let (partition, manifest) = (&self.partition, self.manifest().unwrap_or_default());
         let (reader, is_leader) = (partition.reader(), partition.is_leading());
         let offsets = reader.offsets();

@@ -174,7 +174,8 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     let rounds = run_schedule(plan, &mut runner, random.fork());
     std::thread::sleep(CALM);
     clients.stop()?;
-    let offloaded = plan.minio.as_ref().map(|_| runtime.block_on(offload::wait(&settings.bootstrap)));
+    let offloaded =
+        plan.minio.as_ref().map(|_| runtime.block_on(offload::wait(&settings.bootstrap)));
     let was_read_to_the_end = final_read::run(&settings, &recorder)?;
     let table = table.map(|table| table.finish(&settings)).transpose()?;
     let changes = probe.acknowledged();

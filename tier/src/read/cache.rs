@@ -26,6 +26,10 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a load that waits for memory looks for parts that it may evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
+/// A block that was loaded this quickly came from the page cache, or from a store as fast as that.
+const QUICK_LOAD: Duration = Duration::from_millis(2);
+/// The blocks that are read ahead of a store without latency. Each millisecond adds one.
+const LEAST_WINDOW: usize = 2;
 /// The unit of the budget.
 const UNIT_BYTES: u64 = 1024;
 
@@ -62,12 +66,15 @@ struct Entry {
     used_at: Option<Instant>,
     /// How many blocks to read ahead when a reader arrives at this one.
     window: usize,
+    /// Zero while it is being loaded.
+    load_time: Duration,
 }
 
 /// The duty to load a part.
 pub(super) struct Load {
     key: PartKey,
     outcome: watch::Sender<Outcome>,
+    started_at: Instant,
 }
 
 #[derive(Debug)]
@@ -112,14 +119,16 @@ impl Cache {
             }
         }
         let (sender, outcome) = watch::channel(None);
-        let progress = Progress::Unread;
-        entries.insert(key, Entry { outcome: outcome.clone(), progress, used_at: None, window });
-        (outcome, Some(Load { key, outcome: sender }))
+        let (progress, load_time) = (Progress::Unread, Duration::ZERO);
+        let entry = Entry { outcome: outcome.clone(), progress, used_at: None, window, load_time };
+        entries.insert(key, entry);
+        (outcome, Some(Load { key, outcome: sender, started_at: Instant::now() }))
     }
 
     pub(super) fn complete(&self, load: Load, result: Result<Part, TierError>) {
         if let Some(entry) = self.entries.lock().get_mut(&load.key) {
             entry.used_at = Some(Instant::now());
+            entry.load_time = load.started_at.elapsed();
         }
         load.outcome.send_replace(Some(result));
     }
@@ -130,7 +139,17 @@ impl Cache {
         let Some(entry) = entries.get_mut(&key) else { return 1 };
         entry.progress = progress;
         entry.used_at = entry.used_at.map(|_| Instant::now());
-        entry.window
+        entry.window.min(LEAST_WINDOW + entry.load_time.as_millis() as usize)
+    }
+
+    /// Drops a finished block that is quick to load again. A reader of a fast store then cycles
+    /// through a few buffers, which stay in the processor's cache.
+    pub(super) fn drop_if_quick(&self, key: PartKey) {
+        let mut entries = self.entries.lock();
+        let is_spent = |it: &Entry| it.progress == Progress::Finished && it.load_time < QUICK_LOAD;
+        if entries.get(&key).is_some_and(is_spent) {
+            entries.remove(&key);
+        }
     }
 
     /// Reserves memory for a part that a reader is waiting for; `None` after a timeout.

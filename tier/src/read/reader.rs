@@ -128,6 +128,9 @@ impl TierReader {
                 let progress = if is_finished { Progress::Finished } else { Progress::Started };
                 let window = self.cache.touch(source.part(Some(number)), progress);
                 if is_finished {
+                    if let Some(previous) = number.checked_sub(1) {
+                        self.cache.drop_if_quick(source.part(Some(previous)));
+                    }
                     self.read_ahead(manifest.partition, &objects[position..], number + 1, window);
                 }
             }

@@ -110,6 +110,17 @@ async fn read_ahead_hides_the_latency_and_reads_each_block_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_of_a_fast_store_holds_few_blocks() {
+    let (store, mut writer) = claimed().await;
+    append(&mut writer, content(0..128, QUARTER_BLOCK)).await.unwrap();
+    let (reader, mut offset) = (TierReader::new(store, 64 * MIB), Offset::ZERO);
+    while let Some(slice) = reader.read(writer.manifest(), offset, 1 << 20).await.unwrap() {
+        offset = slice.end_offset;
+        assert!(reader.used_bytes() < 5 * MIB, "{} bytes", reader.used_bytes());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_readers_all_finish_within_a_small_budget() {
     let (store, mut writer) = claimed().await;
     append(&mut writer, content(0..128, QUARTER_BLOCK)).await.unwrap();

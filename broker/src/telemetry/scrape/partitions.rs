@@ -65,7 +65,8 @@ impl MetricsCollector {
         let help = "Size as a percentage of retention.bytes, unless the topic is tiered";
         let mut family = page.family(name, help, MetricType::Gauge)?;
         for state in reported.clone() {
-            if let Some(percent) = state.retention_bytes.and_then(|it| percent(state.log_bytes, it)) {
+            if let Some(percent) = state.retention_bytes.and_then(|it| percent(state.log_bytes, it))
+            {
                 partition_gauge(&mut family, state, percent)?;
             }
         }

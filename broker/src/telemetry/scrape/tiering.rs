@@ -46,9 +46,11 @@ const RETENTION: [RetentionMetric; 2] = [
     ("retentionsizeinpercent", "Size in both tiers as a percentage of retention.bytes", |it| {
         percent(it.remote_bytes + it.lag_bytes, it.retention_bytes)
     }),
-    ("localretentionsizeinpercent", "Size on disk as a percentage of local.retention.bytes", |it| {
-        percent(it.local_bytes, it.local_retention_bytes)
-    }),
+    (
+        "localretentionsizeinpercent",
+        "Size on disk as a percentage of local.retention.bytes",
+        |it| percent(it.local_bytes, it.local_retention_bytes),
+    ),
 ];
 
 impl MetricsCollector {

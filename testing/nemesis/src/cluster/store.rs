@@ -47,7 +47,12 @@ impl ObjectStore {
     pub fn prepare(binary: &Path, below: &Path) -> io::Result<Self> {
         let directory = below.join("minio");
         std::fs::create_dir_all(directory.join("data").join(BUCKET))?;
-        Ok(Self { binary: binary.into(), directory, port: super::plan::free_port()?, process: None })
+        Ok(Self {
+            binary: binary.into(),
+            directory,
+            port: super::plan::free_port()?,
+            process: None,
+        })
     }
 
     /// Returns the settings with which nodes use the bucket.
