@@ -30,9 +30,10 @@ use crate::broker::{Broker, throttle};
 use crate::limits::quota_meters::ClientQuota;
 use crate::replicas::fetch_session::{
     FetchContext, FetchPartitionKey, FetchSessionRequest, IdlePartitions, PartitionFetchParams,
-    max_follower_sweep_interval,
+    WantedPartition,
 };
 use crate::replicas::partition::Partition;
+use crate::replicas::sweep::max_follower_sweep_interval;
 use crate::request::RequestContext;
 use crate::request::tracer::FetchTimes;
 use crate::security::{AclOperation, AclResource};
@@ -114,7 +115,7 @@ pub async fn handle(
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
     let security_version = broker.metadata.security_version();
-    let mut session_request = session_request(request, by_id, security_version);
+    let mut session_request = session_request(&broker, request, by_id, security_version);
     if let FetcherKind::Follower(..) = fetcher {
         let max_lag = broker.replicas.max_lag();
         session_request.max_sweep_interval = max_follower_sweep_interval(max_lag, max_wait);
@@ -134,9 +135,12 @@ pub async fn handle(
         FetchContext::Incremental(session, wanted, idle) => (Some(session), wanted, true, idle),
     };
     let operation = FetchOperation { broker, context, by_id, limits, fetcher, rack };
+    let session_id = session.as_ref().map_or(0, |session| session.lock().id());
+    let unanswered = operation.broker.fetch_sessions.begin_fetch(session_id);
     let mut targets = operation.targets(wanted);
     let mut times = operation.broker.tracer.as_ref().map(|_| FetchTimes::resolved());
     let mut results = operation.read_or_wait(&mut targets, idle, deadline, &mut times).await;
+    unanswered.complete();
     operation.report_failing_store(&mut results);
     if operation.broker.metadata.security_version() != security_version {
         operation.withhold_denied(&targets, &mut results);
@@ -197,14 +201,15 @@ fn full_wait(max_wait_ms: i32) -> Duration {
 
 /// Removes duplicate partitions, so that a fetch costs no more than one for all of the broker's
 /// partitions. Only a fetch that names more than those pays for the search.
-fn remove_repeats(broker: &Broker, wanted: &mut Vec<(FetchPartitionKey, PartitionFetchParams)>) {
+fn remove_repeats(broker: &Broker, wanted: &mut Vec<WantedPartition>) {
     if wanted.len() > FEW_PARTITIONS && wanted.len() > broker.replicas.count() {
         let mut seen = HashSet::new();
-        wanted.retain(|(key, _)| seen.insert(key.clone()));
+        wanted.retain(|partition| seen.insert(partition.key.clone()));
     }
 }
 
 fn session_request(
+    broker: &Broker,
     request: FetchRequest,
     by_id: bool,
     security_version: u64,
@@ -214,20 +219,26 @@ fn session_request(
         topic: if by_id { Text::default() } else { topic.clone() },
         partition,
     };
+    // Otherwise a follower's new high watermark would be a reason to visit the partition.
+    let uses_high_watermark = broker.config.is_read_by_rack;
     let wanted = request
         .topics
         .iter()
         .flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {
-                let wanted = PartitionFetchParams {
+                let params = PartitionFetchParams {
                     fetch_offset: partition.fetch_offset,
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
                     max_bytes: partition.partition_max_bytes,
                     log_start_offset: partition.log_start_offset,
-                    high_watermark: partition.high_watermark,
+                    high_watermark: match uses_high_watermark {
+                        true => partition.high_watermark,
+                        false => Offset(i64::MAX),
+                    },
                 };
-                (key(&topic.topic, topic.topic_id, partition.partition), wanted)
+                let key = key(&topic.topic, topic.topic_id, partition.partition);
+                WantedPartition { key, params, slot: 0 }
             })
         })
         .collect();
@@ -271,8 +282,7 @@ enum FetcherKind {
 /// A partition to read, or the error that prevents it.
 #[derive(Clone)]
 struct FetchTarget {
-    key: FetchPartitionKey,
-    wanted: PartitionFetchParams,
+    wanted: WantedPartition,
     partition: Result<Arc<Partition>, ErrorCode>,
 }
 
@@ -358,29 +368,27 @@ impl FetchOperation {
 
     /// Resolves the partitions to read. A topic is looked up and authorized once per run of
     /// consecutive partitions.
-    fn targets(
-        &self,
-        wanted: Vec<(FetchPartitionKey, PartitionFetchParams)>,
-    ) -> Arc<[FetchTarget]> {
+    fn targets(&self, wanted: Vec<WantedPartition>) -> Vec<FetchTarget> {
         let is_impostor = self.is_impostor();
         let mut last: Option<(FetchPartitionKey, Result<ResolvedTopic, ErrorCode>)> = None;
-        let target = |(key, wanted): (FetchPartitionKey, PartitionFetchParams)| {
+        let target = |wanted: WantedPartition| {
+            let WantedPartition { key, params, .. } = &wanted;
             let is_same = |(last, _): &(FetchPartitionKey, _)| {
                 last.topic_id == key.topic_id && last.topic == key.topic
             };
             let find = || match is_impostor {
                 true => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-                false => self.topic(&key),
+                false => self.topic(key),
             };
             let known = last.take().filter(is_same).unwrap_or_else(|| (key.clone(), find()));
             let (_, topic) = last.insert(known);
             let partition = match topic {
                 Ok(topic) => self.partition(topic, key.partition).inspect_err(|_| {
-                    self.note_rejected(TopicIdPartition::new(topic.id, key.partition), wanted)
+                    self.note_rejected(TopicIdPartition::new(topic.id, key.partition), *params)
                 }),
                 Err(code) => Err(*code),
             };
-            FetchTarget { key, wanted, partition }
+            FetchTarget { wanted, partition }
         };
         wanted.into_iter().map(target).collect()
     }
@@ -392,7 +400,7 @@ impl FetchOperation {
         let is_impostor = self.is_impostor();
         for (target, result) in targets.iter().zip(results) {
             if target.partition.is_ok()
-                && (is_impostor || self.topic(&target.key).is_err_and(|code| code == DENIED))
+                && (is_impostor || self.topic(&target.wanted.key).is_err_and(|code| code == DENIED))
             {
                 *result = PartitionReadResult::fault(DENIED);
             }

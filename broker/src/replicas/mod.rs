@@ -33,6 +33,7 @@ mod replica_state;
 pub mod replication_quotas;
 pub mod role;
 mod stable_offset;
+pub mod sweep;
 pub mod tier_link;
 mod transaction_gate;
 pub mod unreachable_leaders;

@@ -8,8 +8,28 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 
 use super::partition::Partition;
 
-/// The partitions of one topic, by number.
-type HostedPartitions = BTreeMap<PartitionIndex, Arc<Partition>>;
+/// The partitions of one topic.
+#[derive(Clone, Debug, Default)]
+struct HostedPartitions {
+    by_index: Vec<Option<Arc<Partition>>>,
+    count: usize,
+}
+
+impl HostedPartitions {
+    fn all(&self) -> impl Iterator<Item = Arc<Partition>> {
+        self.by_index.iter().flatten().cloned()
+    }
+
+    fn set(&mut self, index: PartitionIndex, partition: Option<Arc<Partition>>) {
+        let Ok(index) = usize::try_from(index.0) else { return };
+        if index >= self.by_index.len() {
+            self.by_index.resize(index + 1, None);
+        }
+        self.count += usize::from(partition.is_some());
+        let before = std::mem::replace(&mut self.by_index[index], partition);
+        self.count -= usize::from(before.is_some());
+    }
+}
 
 /// The partitions that this broker hosts.
 ///
@@ -24,20 +44,20 @@ impl PartitionRegistry {
     /// A partition whose log this broker keeps.
     #[must_use]
     pub fn find(&self, topic_id: &Uuid, index: PartitionIndex) -> Option<Arc<Partition>> {
-        self.topics.load().get(topic_id)?.get(&index).cloned()
+        self.topics.load().get(topic_id)?.by_index.get(usize::try_from(index.0).ok()?)?.clone()
     }
 
     /// Every partition, topic by topic.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
-        topics.values().flat_map(|hosted| hosted.values().cloned()).collect()
+        topics.values().flat_map(|hosted| hosted.all()).collect()
     }
 
     /// How many partitions there are.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.topics.load().values().map(|hosted| hosted.len()).sum()
+        self.topics.load().values().map(|hosted| hosted.count).sum()
     }
 
     /// Takes partitions into service, all at once.
@@ -45,7 +65,7 @@ impl PartitionRegistry {
         let mut topics = (**self.topics.load()).clone();
         for partition in partitions {
             let hosted = topics.entry(partition.topic_id()).or_default();
-            Arc::make_mut(hosted).insert(partition.index(), partition);
+            Arc::make_mut(hosted).set(partition.index(), Some(partition));
         }
         self.topics.store(Arc::new(topics));
     }
@@ -55,15 +75,15 @@ impl PartitionRegistry {
         let mut topics = (**self.topics.load()).clone();
         let removed = topics.remove(&topic_id);
         self.topics.store(Arc::new(topics));
-        removed.map(|hosted| hosted.values().cloned().collect()).unwrap_or_default()
+        removed.map(|hosted| hosted.all().collect()).unwrap_or_default()
     }
 
     /// Takes one partition out of service.
     pub fn remove(&self, topic_id: Uuid, index: PartitionIndex) {
         let mut topics = (**self.topics.load()).clone();
         if let Some(hosted) = topics.get_mut(&topic_id) {
-            Arc::make_mut(hosted).remove(&index);
-            if hosted.is_empty() {
+            Arc::make_mut(hosted).set(index, None);
+            if hosted.count == 0 {
                 topics.remove(&topic_id);
             }
         }
@@ -74,6 +94,6 @@ impl PartitionRegistry {
     #[must_use]
     pub fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
-        topics.get(&topic_id).map(|hosted| hosted.values().cloned().collect()).unwrap_or_default()
+        topics.get(&topic_id).map(|hosted| hosted.all().collect()).unwrap_or_default()
     }
 }

@@ -33,7 +33,7 @@ impl FetchOperation {
     /// disk.
     pub(super) async fn read(
         &self,
-        targets: &Arc<[FetchTarget]>,
+        targets: &[FetchTarget],
         attempt: ReadAttempt,
     ) -> Vec<PartitionReadResult> {
         if !targets.iter().any(|target| self.may_block(target)) {
@@ -42,7 +42,7 @@ impl FetchOperation {
                 return results;
             }
         }
-        let (operation, wanted) = (self.clone(), Arc::clone(targets));
+        let (operation, wanted) = (self.clone(), targets.to_vec());
         let read = move || operation.read_on(&wanted, attempt, ReadThread::Blocking);
         blocking::spawn(read).await.unwrap_or_else(|_| {
             // The broker is shutting down.
@@ -55,9 +55,12 @@ impl FetchOperation {
     fn may_block(&self, target: &FetchTarget) -> bool {
         target.partition.as_ref().is_ok_and(|partition| {
             let offsets = partition.reader().offsets();
+            if target.wanted.params.fetch_offset >= offsets.log_end_offset {
+                return false;
+            }
             let left = ResponseBudget::new(self.limits.max_bytes, QuotaAllowance::Unlimited);
-            let limit = self.limit(partition, offsets, target.wanted, left);
-            let from = target.wanted.fetch_offset;
+            let limit = self.limit(partition, offsets, target.wanted.params, left);
+            let from = target.wanted.params.fetch_offset;
             from >= offsets.local_start_offset && partition.reader().may_block(from, limit)
         })
     }
@@ -101,7 +104,7 @@ impl FetchOperation {
             .map(|target| {
                 let found = match &target.partition {
                     Ok(partition) => {
-                        self.read_one(partition, target.wanted, left, (attempt, thread))
+                        self.read_one(partition, target.wanted.params, left, (attempt, thread))
                     }
                     Err(code) => PartitionReadResult::fault(self.downgraded(*code)),
                 };
@@ -130,7 +133,9 @@ impl FetchOperation {
         if let Some(found) = self.redirect(partition, wanted) {
             return found;
         }
+        let diverging = diverging(partition, wanted);
         if attempt == ReadAttempt::First
+            && diverging.is_none()
             && let Err(code) = self.record_follower_fetch(partition, wanted)
         {
             return PartitionReadResult::fault(code);
@@ -149,7 +154,7 @@ impl FetchOperation {
         if self.is_position_query() {
             return PartitionReadResult { high_watermark: partition.replicated_end(), ..found };
         }
-        if let Some(diverging) = diverging(partition, wanted) {
+        if let Some(diverging) = diverging {
             match diverging {
                 Ok(common_end) => found.diverging = Some(common_end),
                 Err(code) => return PartitionReadResult::fault(code),
@@ -257,7 +262,7 @@ impl FetchOperation {
     }
 
     /// Notes that a follower has all records before its fetch offset, if that offset is in this
-    /// log.
+    /// log. Its log must not diverge.
     fn record_follower_fetch(
         &self,
         partition: &Partition,
@@ -266,7 +271,7 @@ impl FetchOperation {
         let FetcherKind::Follower(follower, broker_epoch) = self.fetcher else { return Ok(()) };
         let offsets = partition.reader().offsets();
         let range = offsets.log_start_offset..=offsets.log_end_offset;
-        if !range.contains(&wanted.fetch_offset) || diverging(partition, wanted).is_some() {
+        if !range.contains(&wanted.fetch_offset) {
             return Ok(());
         }
         let leader_epoch = match wanted.current_leader_epoch {

@@ -29,7 +29,7 @@ impl FetchOperation {
         let large = reads.filter(|(_, found)| found.records.len() >= MIN_FILE_VIEW_BYTES);
         let views = large.filter_map(|(target, found)| {
             let reader = Arc::clone(target.partition.as_ref().ok()?.reader());
-            Some(FileView::new(reader, target.wanted.fetch_offset, found.records.clone()))
+            Some(FileView::new(reader, target.wanted.params.fetch_offset, found.records.clone()))
         });
         views.collect()
     }
@@ -55,11 +55,11 @@ impl FetchOperation {
                 must_include: found.must_include(),
             };
             let has_changed =
-                session.as_mut().is_none_or(|session| session.update(&target.key, update));
+                session.as_mut().is_none_or(|session| session.update(&target.wanted, update));
+            if let Some(session) = session.as_mut().filter(|_| !update.has_records) {
+                self.mark_idle(session, target);
+            }
             if only_changes && !has_changed {
-                if let Some(session) = &mut session {
-                    self.mark_idle(session, target, update.offsets);
-                }
                 continue;
             }
             if let (Ok(partition), FetcherKind::Follower(..)) = (&target.partition, self.fetcher) {
@@ -75,7 +75,7 @@ impl FetchOperation {
                     metrics.failed_fetch(partition.counters(metrics));
                 }
             }
-            let key = &target.key;
+            let key = &target.wanted.key;
             let hint = self.hint(&mut hints, key, found.error_code);
             let mut partition = partition_response(key.partition, found);
             if let Some((leader_id, leader_epoch)) = hint {
@@ -98,25 +98,6 @@ impl FetchOperation {
             node_endpoints: hints.endpoints().map(node_endpoint).collect(),
             ..Default::default()
         }
-    }
-
-    /// Lets later fetches skip a partition that had nothing to report, until it makes progress.
-    fn mark_idle(&self, session: &mut FetchSession, target: &FetchTarget, sent: SentOffsets) {
-        let Ok(partition) = &target.partition else { return };
-        let lists = [partition.progress(), partition.log_end_waiters()];
-        // A consumer reads only up to the high watermark.
-        let lists = if self.fetcher == FetcherKind::Consumer { &lists[..1] } else { &lists[..] };
-        session.mark_idle(&target.key, target.wanted, lists, || {
-            let offsets = partition.reader().offsets();
-            offsets.high_watermark == sent.high_watermark
-                && offsets.log_start_offset == sent.log_start_offset
-                && !self.has_news(target)
-                && match self.fetcher {
-                    // It can join the ISR only if the leader sees its fetches.
-                    FetcherKind::Follower(follower, _) => partition.gates_high_watermark(follower),
-                    FetcherKind::Consumer | FetcherKind::Tool => true,
-                }
-        });
     }
 
     /// Provides the current leader to a client that fetched from a non-leader. This requires

@@ -1,22 +1,29 @@
 //! Decides when a fetch completes: immediately, or after its partitions' offsets have advanced.
 
-use std::ops::ControlFlow;
-
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_storage::LogOffsets;
 
 use super::read::ReadAttempt;
 use super::remote::awaits_remote;
 use super::*;
+use crate::replicas::fetch_session::{FetchSession, SentOffsets, WatchedLists};
 use crate::replicas::partition_waiters::{PartitionWaiters, WaiterRegistration};
 use crate::system::task_timer;
 
+/// Why a fetch stops waiting.
+enum WaitEnd {
+    Enough(Vec<PartitionReadResult>),
+    /// These idle partitions have made progress.
+    Changed(Vec<WantedPartition>),
+    Timeout,
+}
+
 impl FetchOperation {
-    /// Reads the partitions and, if that yields too little, waits for more and reads again. Idle
-    /// partitions that make progress meanwhile are added to `targets`.
+    /// Reads the partitions and, if that yields too little, waits for more and reads again.
+    /// Partitions of a session leave `targets` when they become idle, and return with progress.
     pub(super) async fn read_or_wait(
         &self,
-        targets: &mut Arc<[FetchTarget]>,
+        targets: &mut Vec<FetchTarget>,
         idle: Option<IdlePartitions>,
         deadline: Instant,
         times: &mut Option<FetchTimes>,
@@ -28,23 +35,60 @@ impl FetchOperation {
         }
         times.iter_mut().for_each(FetchTimes::waits);
         loop {
+            if let Some(idle) = &idle {
+                let mut session = idle.session.lock();
+                targets.retain(|target| !self.mark_idle(&mut session, target));
+            }
             match self.wait(targets, idle.as_ref(), deadline, times).await {
-                ControlFlow::Break(results) => return results,
-                ControlFlow::Continue(more) => {
-                    *targets = targets.iter().chain(more.iter()).cloned().collect();
-                }
+                WaitEnd::Enough(results) => return results,
+                WaitEnd::Changed(changed) => targets.extend(self.targets(changed)),
+                WaitEnd::Timeout => break,
             }
         }
+        times.iter_mut().for_each(FetchTimes::resumes);
+        if let Some(idle) = &idle {
+            targets.extend(self.targets(idle.take_all_changed()));
+        }
+        self.read(targets, ReadAttempt::Later).await
+    }
+
+    /// Lets fetches skip a partition until it makes progress. Returns false if it has something to
+    /// report.
+    pub(super) fn mark_idle(&self, session: &mut FetchSession, target: &FetchTarget) -> bool {
+        let Ok(partition) = &target.partition else { return false };
+        if self.has_news(target) {
+            return false;
+        }
+        let (progress, log_end) = (partition.progress(), partition.log_end_waiters());
+        let both = [progress, log_end];
+        let (urgent, deferred) = match self.fetcher {
+            // A consumer reads only up to the high watermark.
+            FetcherKind::Consumer => (&both[..1], None),
+            FetcherKind::Follower(..) if !self.broker.config.is_read_by_rack => {
+                (&both[1..], Some(progress))
+            }
+            FetcherKind::Follower(..) | FetcherKind::Tool => (&both[..], None),
+        };
+        session.mark_idle(&target.wanted, WatchedLists { urgent, deferred }, || {
+            let LogOffsets { high_watermark, log_start_offset, .. } = partition.reader().offsets();
+            let is_idle = !self.has_news(target)
+                && match self.fetcher {
+                    // It can join the ISR only if the leader sees its fetches.
+                    FetcherKind::Follower(follower, _) => partition.gates_high_watermark(follower),
+                    FetcherKind::Consumer | FetcherKind::Tool => true,
+                };
+            is_idle.then_some(SentOffsets { high_watermark, log_start_offset })
+        })
     }
 
     /// Waits until the fetch is complete, or must continue with more partitions.
     async fn wait(
         &self,
-        targets: &Arc<[FetchTarget]>,
+        targets: &[FetchTarget],
         idle: Option<&IdlePartitions>,
         deadline: Instant,
         times: &mut Option<FetchTimes>,
-    ) -> ControlFlow<Vec<PartitionReadResult>, Arc<[FetchTarget]>> {
+    ) -> WaitEnd {
         let waiting =
             WaiterRegistration::on(targets.iter().flat_map(|target| self.waiters(target)));
         loop {
@@ -53,7 +97,7 @@ impl FetchOperation {
                 times.iter_mut().for_each(FetchTimes::resumes);
                 let results = self.read(targets, ReadAttempt::Later).await;
                 if self.is_enough(&results, deadline) {
-                    return ControlFlow::Break(results);
+                    return WaitEnd::Enough(results);
                 }
                 // Other followers may have used up the quota since.
                 let withheld = results.iter().filter_map(|found| found.withheld_until).min();
@@ -68,12 +112,11 @@ impl FetchOperation {
             };
             let has_moved = tokio::select! {
                 biased;
-                changed = idle_changed => return ControlFlow::Continue(self.targets(changed)),
+                changed = idle_changed => return WaitEnd::Changed(changed),
                 moved = task_timer::timeout_at(until, waiting.moved()) => moved.is_some(),
             };
             if !has_moved && until == deadline {
-                times.iter_mut().for_each(FetchTimes::resumes);
-                return ControlFlow::Break(self.read(targets, ReadAttempt::Later).await);
+                return WaitEnd::Timeout;
             }
         }
     }
@@ -86,7 +129,7 @@ impl FetchOperation {
     /// when one has moved.
     pub(super) fn has_news(&self, target: &FetchTarget) -> bool {
         let Ok(partition) = &target.partition else { return true };
-        let (offsets, wanted) = (partition.reader().offsets(), target.wanted);
+        let (offsets, wanted) = (partition.reader().offsets(), target.wanted.params);
         wanted.fetch_offset < self.read_end(partition, offsets)
             || wanted.fetch_offset > offsets.log_end_offset
             || wanted.fetch_offset < offsets.log_start_offset
@@ -140,9 +183,9 @@ impl FetchOperation {
         for target in targets {
             match &target.partition {
                 Ok(partition) if self.is_withheld(partition) => {
-                    has_news |= self.check(partition, target.wanted).is_err();
+                    has_news |= self.check(partition, target.wanted.params).is_err();
                     resumes_at =
-                        resumes_at.or(self.has_records(partition, target.wanted).then_some(at));
+                        resumes_at.or(self.has_records(partition, target.wanted.params).then_some(at));
                 }
                 _ => has_news |= self.has_news(target),
             }

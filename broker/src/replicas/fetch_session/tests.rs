@@ -1,3 +1,7 @@
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+
+use super::super::partition_waiters::PartitionWaiters;
+use super::super::sweep::{max_follower_sweep_interval, sweep_interval};
 use super::*;
 
 fn key(partition: i32) -> FetchPartitionKey {
@@ -8,15 +12,17 @@ fn key(partition: i32) -> FetchPartitionKey {
     }
 }
 
-fn wanted(offset: i64) -> PartitionFetchParams {
-    PartitionFetchParams {
+/// A partition of a session that was opened with partitions from 0 on.
+fn wanted(partition: i32, offset: i64) -> WantedPartition {
+    let params = PartitionFetchParams {
         fetch_offset: Offset(offset),
         current_leader_epoch: LeaderEpoch::NONE,
         last_fetched_epoch: LeaderEpoch::NONE,
         max_bytes: 100,
         log_start_offset: Offset::NONE,
         high_watermark: Offset(i64::MAX),
-    }
+    };
+    WantedPartition { key: key(partition), params, slot: partition as usize }
 }
 
 /// A client must not be able to exhaust memory with partitions, which need not even exist.
@@ -37,7 +43,7 @@ fn all_sessions_together_have_a_bound_of_partitions() {
 }
 
 fn requested(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionRequest {
-    let wanted = partitions.iter().map(|p| (key(*p), wanted(0))).collect();
+    let wanted = partitions.iter().map(|p| wanted(*p, 0)).collect();
     FetchSessionRequest {
         id,
         epoch,
@@ -55,6 +61,10 @@ fn open(sessions: &FetchSessionCache, partitions: &[i32]) -> Arc<Mutex<FetchSess
         Ok(FetchContext::Full(session, _)) => session,
         other => panic!("{other:?}"),
     }
+}
+
+fn indexes(partitions: &[WantedPartition]) -> Vec<i32> {
+    partitions.iter().map(|wanted| wanted.key.partition.0).collect()
 }
 
 fn without_records(high_watermark: i64) -> PartitionUpdate {
@@ -84,14 +94,14 @@ fn an_update_returns_whether_a_partition_has_changed() {
     let sessions = FetchSessionCache::new(10);
     let session = open(&sessions, &[0]);
     let mut session = session.lock();
-    assert!(session.update(&key(0), without_records(5)));
-    assert!(!session.update(&key(0), without_records(5)));
-    assert!(session.update(&key(0), without_records(6)));
-    assert!(session.update(&key(0), PartitionUpdate { has_records: true, ..without_records(6) }));
-    assert!(session.update(&key(0), PartitionUpdate { must_include: true, ..without_records(6) }));
+    assert!(session.update(&wanted(0, 0), without_records(5)));
+    assert!(!session.update(&wanted(0, 0), without_records(5)));
+    assert!(session.update(&wanted(0, 0), without_records(6)));
+    assert!(session.update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(6) }));
+    assert!(session.update(&wanted(0, 0), PartitionUpdate { must_include: true, ..without_records(6) }));
     // The client must learn that the error is over, although the offsets are the same.
-    assert!(session.update(&key(0), without_records(6)));
-    assert!(!session.update(&key(0), without_records(6)));
+    assert!(session.update(&wanted(0, 0), without_records(6)));
+    assert!(!session.update(&wanted(0, 0), without_records(6)));
 }
 
 /// This keeps a busy partition from starving the others.
@@ -99,9 +109,8 @@ fn an_update_returns_whether_a_partition_has_changed() {
 fn partitions_with_sent_records_move_to_the_end() {
     let sessions = FetchSessionCache::new(10);
     let session = open(&sessions, &[0, 1, 2]);
-    session.lock().update(&key(0), PartitionUpdate { has_records: true, ..without_records(1) });
-    let order: Vec<i32> = session.lock().wanted().iter().map(|(key, _)| key.partition.0).collect();
-    assert_eq!(order, [1, 2, 0]);
+    session.lock().update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(1) });
+    assert_eq!(indexes(&session.lock().active_partitions()), [1, 2, 0]);
 }
 
 #[test]
@@ -124,51 +133,71 @@ fn the_cache_is_bounded_and_evicts_the_idle() {
     assert!(matches!(sessions.resolve(requested(0, 0, &[1]), later), Ok(FetchContext::Full(..))));
 }
 
-/// A session whose 600 partitions are all idle.
+#[test]
+fn a_cancelled_fetch_closes_its_session() {
+    let sessions = FetchSessionCache::new(10);
+    let id = open(&sessions, &[0]).lock().id();
+    sessions.begin_fetch(id).complete();
+    assert_eq!(sessions.count(), 1);
+    drop(sessions.begin_fetch(id));
+    assert_eq!(sessions.count(), 0);
+}
+
+/// A session whose 600 partitions are all idle, at high watermark 0.
 struct IdleSession {
     sessions: FetchSessionCache,
     session: Arc<Mutex<FetchSession>>,
-    lists: Vec<PartitionWaiters>,
+    opened_at: Instant,
+    /// The urgent and the deferred list of each partition.
+    lists: Vec<[PartitionWaiters; 2]>,
 }
 
 impl IdleSession {
     fn new() -> Self {
         let sessions = FetchSessionCache::new(1);
         let session = open(&sessions, &(0..600).collect::<Vec<_>>());
-        let lists: Vec<_> = (0..600).map(|_| PartitionWaiters::default()).collect();
-        for (list, partition) in lists.iter().zip(0..) {
-            session.lock().mark_idle(&key(partition), wanted(0), &[list], || true);
+        let opened_at = session.lock().used_at;
+        let lists = (0..600).map(|_| Default::default()).collect();
+        let idle = Self { sessions, session, opened_at, lists };
+        for partition in 0..600 {
+            idle.session.lock().update(&wanted(partition, 0), without_records(0));
+            assert!(idle.mark_idle(&wanted(partition, 0), Some(0)));
         }
-        Self { sessions, session, lists }
+        idle
     }
 
-    fn request(&self, partitions: &[i32]) -> FetchSessionRequest {
+    fn mark_idle(&self, wanted: &WantedPartition, high_watermark: Option<i64>) -> bool {
+        let [urgent, deferred] = &self.lists[wanted.slot];
+        let lists = WatchedLists { urgent: &[urgent], deferred: Some(deferred) };
+        let offsets = high_watermark.map(|offset| without_records(offset).offsets);
+        self.session.lock().mark_idle(wanted, lists, || offsets)
+    }
+
+    fn request(&self, wanted: &[WantedPartition]) -> FetchSessionRequest {
         let session = self.session.lock();
-        requested(session.id, session.next_epoch, partitions)
+        let request = requested(session.id(), session.next_epoch, &[]);
+        FetchSessionRequest { wanted: wanted.to_vec(), ..request }
     }
 
-    /// Returns the partitions that a request visits, `after` the last sweep.
+    /// Returns the partitions that a request visits, `after` the session was opened.
     fn visit(
         &self,
         request: FetchSessionRequest,
         after: Duration,
     ) -> (Vec<i32>, Option<IdlePartitions>) {
-        let now = self.session.lock().swept_at + after;
-        match self.sessions.resolve(request, now) {
-            Ok(FetchContext::Incremental(_, wanted, idle)) => {
-                (wanted.iter().map(|(key, _)| key.partition.0).collect(), idle)
-            }
+        match self.sessions.resolve(request, self.opened_at + after) {
+            Ok(FetchContext::Incremental(_, wanted, idle)) => (indexes(&wanted), idle),
             other => panic!("{other:?}"),
         }
     }
 }
 
 #[test]
-fn a_fetch_visits_only_partitions_that_were_named_or_made_progress() {
+fn a_fetch_visits_only_partitions_with_new_parameters_or_progress() {
     let idle = IdleSession::new();
     assert!(idle.visit(idle.request(&[]), Duration::ZERO).0.is_empty());
-    idle.lists[7].wake();
-    assert_eq!(idle.visit(idle.request(&[3]), Duration::ZERO).0, [3, 7]);
+    idle.lists[7][0].wake();
+    assert_eq!(idle.visit(idle.request(&[wanted(3, 1), wanted(4, 0)]), Duration::ZERO).0, [3, 7]);
 }
 
 #[tokio::test]
@@ -176,33 +205,56 @@ async fn a_waiting_fetch_learns_of_progress_in_a_skipped_partition_once() {
     let idle = IdleSession::new();
     let skipped = idle.visit(idle.request(&[]), Duration::ZERO).1.unwrap();
     for partition in [7, 7, 9] {
-        idle.lists[partition].wake();
+        idle.lists[partition][0].wake();
     }
-    assert_eq!(skipped.changed().await, [(key(7), wanted(0)), (key(9), wanted(0))]);
+    assert_eq!(skipped.changed().await, [wanted(7, 0), wanted(9, 0)]);
+    assert!(idle.mark_idle(&wanted(9, 0), Some(0)));
+    idle.lists[9][0].wake();
+    assert_eq!(skipped.changed().await, [wanted(9, 0)], "its watcher was not armed again");
     assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [7, 9]);
 }
 
 #[test]
 fn a_partition_that_changed_since_its_read_stays_active() {
     let idle = IdleSession::new();
-    idle.visit(idle.request(&[1, 2]), Duration::ZERO);
-    idle.session.lock().mark_idle(&key(1), wanted(0), &[&idle.lists[1]], || false);
-    idle.session.lock().mark_idle(&key(2), wanted(5), &[&idle.lists[2]], || true);
+    idle.visit(idle.request(&[wanted(1, 1), wanted(2, 1)]), Duration::ZERO);
+    assert!(!idle.mark_idle(&wanted(1, 1), None));
+    assert!(!idle.mark_idle(&wanted(2, 0), Some(0)));
     assert_eq!(idle.visit(idle.request(&[]), Duration::ZERO).0, [1, 2]);
 }
 
 #[test]
-fn all_partitions_are_visited_periodically_after_acl_changes_and_without_a_wait() {
+fn changed_offsets_are_deferred_once_and_reported_at_the_timeout() {
     let idle = IdleSession::new();
-    let count = |request, after| idle.visit(request, after).0.len();
-    assert_eq!(count(idle.request(&[]), sweep_interval(600)), 600);
-    let changed_acls = || FetchSessionRequest { security_version: 1, ..idle.request(&[]) };
-    assert_eq!(count(changed_acls(), Duration::ZERO), 600);
-    assert_eq!(count(changed_acls(), Duration::ZERO), 0);
-    assert_eq!(
-        count(FetchSessionRequest { may_wait: false, ..changed_acls() }, Duration::ZERO),
-        600
-    );
+    idle.lists[5][1].wake();
+    assert!(idle.mark_idle(&wanted(6, 0), Some(1)));
+    let (visited, skipped) = idle.visit(idle.request(&[]), Duration::ZERO);
+    assert!(visited.is_empty(), "{visited:?}");
+    assert_eq!(indexes(&skipped.unwrap().take_all_changed()), [5, 6]);
+    assert!(!idle.mark_idle(&wanted(6, 0), Some(1)));
+    assert!(idle.session.lock().update(&wanted(6, 0), without_records(1)));
+    assert!(idle.mark_idle(&wanted(6, 0), Some(1)));
+}
+
+#[test]
+fn deferred_offsets_are_reported_to_a_session_that_never_waits() {
+    let idle = IdleSession::new();
+    idle.lists[599][1].wake();
+    assert!(idle.visit(idle.request(&[]), 2 * OFFSETS_DELAY).0.contains(&599));
+}
+
+#[test]
+fn all_partitions_are_visited_periodically_after_acl_changes_and_without_a_wait() {
+    let count = |change: fn(&mut FetchSessionRequest), after| {
+        let idle = IdleSession::new();
+        let mut request = idle.request(&[]);
+        change(&mut request);
+        idle.visit(request, after).0.len()
+    };
+    assert_eq!(count(|_| {}, sweep_interval(600) / 2), 300);
+    assert_eq!(count(|_| {}, sweep_interval(600)), 600);
+    assert_eq!(count(|request| request.security_version = 1, Duration::ZERO), 600);
+    assert_eq!(count(|request| request.may_wait = false, Duration::ZERO), 600);
 }
 
 /// A fetch that skips the sweep may wait in full before the next one records the follower.

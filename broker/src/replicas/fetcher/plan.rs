@@ -1,89 +1,164 @@
 //! What a lane fetches next. The plan is kept from fetch to fetch, so that a partition without
-//! traffic costs nothing until the next sweep over all of them.
+//! traffic costs nothing until a sweep visits it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::Instant;
 
-use super::super::fetch_session::sweep_interval;
 use super::super::partition::Partition;
 use super::super::role::{NextFetch, ReplicaFetch};
+use super::super::sweep::{Sweep, sweep_interval};
 use super::lanes::FetcherLane;
+
+struct PlannedPartition {
+    key: TopicIdPartition,
+    partition: Arc<Partition>,
+    /// `None` while the partition is omitted.
+    next: Option<ReplicaFetch>,
+    /// What the leader's session has.
+    sent: Option<ReplicaFetch>,
+}
 
 /// The partitions to fetch now, and when to plan again.
 #[derive(Default)]
 pub(super) struct FetchPlan {
-    pub(super) fetches: BTreeMap<TopicIdPartition, ReplicaFetch>,
-    /// The partitions whose entry in `fetches` has changed since the last response.
-    pub(super) unsent: BTreeSet<TopicIdPartition>,
-    /// All partitions of the lane, as of the last sweep.
-    pub(super) partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
+    /// All partitions of the lane, in the order of their keys.
+    partitions: Vec<PlannedPartition>,
+    indexes: HashMap<TopicIdPartition, usize>,
+    /// The number of partitions that are not omitted.
+    fetch_count: usize,
+    /// The partitions whose `next` has changed since the last request.
+    unsent: Vec<usize>,
     /// The partitions to plan again before the next fetch: those in the last response, and those
     /// that are omitted or throttled.
-    pub(super) stale: BTreeSet<TopicIdPartition>,
+    stale: Vec<usize>,
+    sweep: Option<Sweep>,
     /// When an omitted partition may next be fetched.
     pub(super) next_at: Option<MonotonicTime>,
     /// When an omitted partition must be fetched without waiting for the response in flight.
     pub(super) urgent_at: Option<MonotonicTime>,
     /// Whether a partition is omitted because it is throttled.
     pub(super) has_withheld: bool,
-    sweep_at: Option<Instant>,
 }
 
 impl FetchPlan {
-    /// Updates the plan. All partitions are visited for a new session, after a time without
-    /// fetches, and periodically, since retention and repair change a log without the fetcher.
-    pub(super) fn refresh(&mut self, lane: &FetcherLane, is_new_session: bool) {
-        let now = Instant::now();
-        if is_new_session || self.fetches.is_empty() || self.sweep_at.is_none_or(|at| at <= now) {
-            let members = lane.members().into_iter();
-            self.partitions = members.map(|it| (it.key(), it)).collect();
-            self.stale = self.partitions.keys().chain(self.fetches.keys()).copied().collect();
-            self.sweep_at = Some(now + sweep_interval(self.partitions.len()));
+    /// Updates the plan. All partitions are visited for a new session and after a time without
+    /// fetches, and each one periodically, since retention and repair change a log without the
+    /// fetcher. Returns true if the lane has other partitions now, which need a new session.
+    pub(super) fn refresh(&mut self, lane: &FetcherLane, is_new_session: bool) -> bool {
+        let now = Instant::now().into_std();
+        let mut has_other_members = false;
+        if is_new_session || self.fetch_count == 0 {
+            has_other_members = self.set_members(lane.members());
+            self.stale = (0..self.partitions.len()).collect();
+            self.sweep = Some(Sweep::new(now));
+        } else if let Some(sweep) = &mut self.sweep {
+            let count = self.partitions.len();
+            self.stale.extend(sweep.step(count, sweep_interval(count), now));
         }
         (self.next_at, self.urgent_at, self.has_withheld) = (None, None, false);
-        for key in std::mem::take(&mut self.stale) {
-            let Some(partition) = self.partitions.get(&key) else {
-                self.set_fetch(key, None);
-                continue;
-            };
-            let is_throttled = partition.throttle().is_follower_throttled();
-            let fetch = match partition.plan_next_fetch() {
-                NextFetch::Now(fetch) if fetch.leadership.leader == lane.key().leader => {
-                    Some(fetch)
+        let mut stale = std::mem::take(&mut self.stale);
+        stale.sort_unstable();
+        stale.dedup();
+        stale.retain(|index| self.plan_partition(lane, *index));
+        self.stale = stale;
+        has_other_members
+    }
+
+    fn set_members(&mut self, members: Vec<Arc<Partition>>) -> bool {
+        let known = self.partitions.iter().map(|planned| Arc::as_ptr(&planned.partition));
+        if known.eq(members.iter().map(Arc::as_ptr)) {
+            return false;
+        }
+        let indexes = members.iter().map(|partition| partition.key()).zip(0..).collect();
+        let planned = |partition: Arc<Partition>| PlannedPartition {
+            key: partition.key(),
+            partition,
+            next: None,
+            sent: None,
+        };
+        let partitions = members.into_iter().map(planned).collect();
+        *self = Self { partitions, indexes, ..Self::default() };
+        true
+    }
+
+    /// Returns whether the partition must be planned again before every fetch.
+    fn plan_partition(&mut self, lane: &FetcherLane, index: usize) -> bool {
+        let Some(planned) = self.partitions.get_mut(index) else { return false };
+        let is_throttled = planned.partition.throttle().is_follower_throttled();
+        let fetch = match planned.partition.plan_next_fetch() {
+            NextFetch::Now(fetch) if fetch.leadership.leader == lane.key().leader => Some(fetch),
+            NextFetch::Later { at, is_urgent } => {
+                keep_earlier(&mut self.next_at, at);
+                if is_urgent {
+                    keep_earlier(&mut self.urgent_at, at);
                 }
-                NextFetch::Later { at, is_urgent } => {
-                    keep_earlier(&mut self.next_at, at);
-                    if is_urgent {
-                        keep_earlier(&mut self.urgent_at, at);
-                    }
-                    None
-                }
-                NextFetch::Withheld { at } => {
-                    keep_earlier(&mut self.next_at, at);
-                    self.has_withheld = true;
-                    None
-                }
-                NextFetch::Now(_) | NextFetch::Never => None,
-            };
-            if fetch.is_none() || is_throttled {
-                self.stale.insert(key);
+                None
             }
-            self.set_fetch(key, fetch);
+            NextFetch::Withheld { at } => {
+                keep_earlier(&mut self.next_at, at);
+                self.has_withheld = true;
+                None
+            }
+            NextFetch::Now(_) | NextFetch::Never => None,
+        };
+        let before = std::mem::replace(&mut planned.next, fetch);
+        if before != fetch {
+            self.fetch_count += usize::from(fetch.is_some());
+            self.fetch_count -= usize::from(before.is_some());
+            self.unsent.push(index);
+        }
+        fetch.is_none() || is_throttled
+    }
+
+    /// Whether the lane has no partitions.
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// The partitions that are not omitted.
+    pub(super) fn fetched(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.partitions.iter().filter(|it| it.next.is_some()).map(|it| &it.partition)
+    }
+
+    /// Whether any partition is not omitted.
+    pub(super) fn has_fetches(&self) -> bool {
+        self.fetch_count > 0
+    }
+
+    /// Passes what the next request must name to `name`, in the order of the keys. `None` removes a
+    /// partition from the session.
+    pub(super) fn send(
+        &mut self,
+        is_new_session: bool,
+        mut name: impl FnMut(TopicIdPartition, Option<&ReplicaFetch>),
+    ) {
+        if is_new_session {
+            self.partitions.iter_mut().for_each(|planned| planned.sent = None);
+            self.unsent = (0..self.partitions.len()).collect();
+        }
+        self.unsent.sort_unstable();
+        for index in self.unsent.drain(..) {
+            if let Some(planned) = self.partitions.get_mut(index)
+                && std::mem::replace(&mut planned.sent, planned.next) != planned.next
+            {
+                name(planned.key, planned.next.as_ref());
+            }
         }
     }
 
-    fn set_fetch(&mut self, key: TopicIdPartition, fetch: Option<ReplicaFetch>) {
-        let before = match fetch {
-            Some(fetch) => self.fetches.insert(key, fetch),
-            None => self.fetches.remove(&key),
-        };
-        if before != fetch {
-            self.unsent.insert(key);
-        }
+    /// Notes that a response has a partition, and returns it with what was requested for it.
+    pub(super) fn receive(
+        &mut self,
+        key: &TopicIdPartition,
+    ) -> Option<(&Arc<Partition>, &ReplicaFetch)> {
+        let index = *self.indexes.get(key)?;
+        self.stale.push(index);
+        let planned = self.partitions.get(index)?;
+        Some((&planned.partition, planned.sent.as_ref()?))
     }
 }
 
@@ -101,30 +176,39 @@ mod tests {
     use super::super::lanes::FetcherManager;
     use super::*;
 
+    /// Returns for each partition that the next request names whether it is fetched or removed.
+    fn next_request(plan: &mut FetchPlan, lane: &FetcherLane, is_new_session: bool) -> Vec<bool> {
+        plan.refresh(lane, is_new_session);
+        let mut named = Vec::new();
+        plan.send(is_new_session, |_, fetch| named.push(fetch.is_some()));
+        named
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_partition_is_planned_again_only_when_it_is_stale_or_swept() {
-        let cluster = ReplicationCluster::new(&[]);
+        let mut cluster = ReplicationCluster::new(&[]);
         let (lanes, partition) = (FetcherManager::new(1), cluster.partition(2));
+        // Its own fetcher would end the backoffs.
+        cluster.kill(2).await;
         lanes.assign(&partition, NodeId(1));
         let lane = lanes.opened().await.remove(0);
         let mut plan = FetchPlan::default();
-        plan.refresh(&lane, true);
-        assert_eq!((plan.fetches.len(), plan.stale.len()), (1, 0));
+        assert_eq!(next_request(&mut plan, &lane, true), [true]);
+        assert_eq!(next_request(&mut plan, &lane, true), [true], "a new session names everything");
 
         // The plan learns of a backoff only by visiting the partition.
         partition.rest(Duration::from_secs(1));
-        plan.refresh(&lane, false);
-        assert_eq!(plan.fetches.len(), 1, "an idle partition was visited");
-        plan.stale.insert(TopicIdPartition::new(TOPIC_ID, PARTITION));
-        plan.refresh(&lane, false);
-        assert!(plan.fetches.is_empty() && plan.next_at.is_some());
+        assert!(next_request(&mut plan, &lane, false).is_empty(), "an idle partition was visited");
+        assert!(plan.receive(&TopicIdPartition::new(TOPIC_ID, PARTITION)).is_some());
+        assert_eq!(next_request(&mut plan, &lane, false), [false]);
+        assert!(!plan.has_fetches() && plan.next_at.is_some());
 
         partition.resume();
-        plan.refresh(&lane, false);
-        assert_eq!(plan.fetches.len(), 1);
-        lanes.remove(TOPIC_ID, PARTITION);
+        assert_eq!(next_request(&mut plan, &lane, false), [true]);
         tokio::time::advance(sweep_interval(1)).await;
-        plan.refresh(&lane, false);
-        assert!(plan.fetches.is_empty() && plan.partitions.is_empty());
+        partition.rest(Duration::from_secs(1));
+        assert_eq!(next_request(&mut plan, &lane, false), [false]);
+        lanes.remove(TOPIC_ID, PARTITION);
+        assert!(plan.refresh(&lane, false) && plan.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use milena_cluster::configs::broker_keys;
 use milena_protocol::api::fetch::{
     FetchPartitionResponse, FetchReplicaState, FetchRequest, FetchResponse,
 };
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::task::JoinSet;
 
@@ -30,6 +30,11 @@ use crate::telemetry::stages;
 /// Appending this many bytes of one partition takes a millisecond or more, which is worth handing
 /// the thread's other tasks to another one.
 const COSTLY_FROM_BYTES: usize = 2 << 20;
+/// This many truncations share one write of the checkpoint files. More would gain little, because
+/// the periodic checkpoint undoes the announcements.
+const TRUNCATED_TOGETHER: usize = 128;
+/// How long a response with many partitions may delay the thread's other tasks.
+const LONGEST_TURN: Duration = Duration::from_millis(1);
 
 /// The fetch settings of followers.
 #[derive(Clone, Copy, Debug)]
@@ -118,9 +123,11 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
         let mut due = FetchPlan::default();
         loop {
             let (changed, loosened) = (lane.changed.notified(), lane.throttle_changed.notified());
-            due.refresh(&lane, self.session.is_new());
-            if due.fetches.is_empty() {
-                if due.partitions.is_empty() && self.lanes.close_if_empty(&lane) {
+            if due.refresh(&lane, self.session.is_new()) {
+                self.session.replace();
+            }
+            if !due.has_fetches() {
+                if due.is_empty() && self.lanes.close_if_empty(&lane) {
                     self.shared.absent().mark_found(self.leader());
                     self.shared.absent().settle(self.leader());
                     return;
@@ -140,7 +147,7 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                 // That response would come first on this connection, so drop the connection.
                 () = changed => self.disconnect(),
                 () = reached(urgent_at) => self.disconnect(),
-                responded = stages::drive(span.clone(), self.fetch(&due)) => match responded {
+                responded = stages::drive(span.clone(), self.fetch(&mut due)) => match responded {
                     Ok(response) => stages::drive(span, self.take(&mut due, response)).await,
                     Err(lost) => self.lost(&due, lost),
                 },
@@ -160,10 +167,10 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
 
     fn disconnect(&mut self) {
         self.channel = None;
-        self.session.end();
+        self.session.replace();
     }
 
-    async fn fetch(&mut self, due: &FetchPlan) -> Result<FetchResponse, LeaderUnreachable> {
+    async fn fetch(&mut self, due: &mut FetchPlan) -> Result<FetchResponse, LeaderUnreachable> {
         let shared = Arc::clone(&self.shared);
         let replica_epoch = shared.broker_epoch().await;
         if self.channel.as_ref().is_none_or(LeaderChannel::is_retired) {
@@ -183,24 +190,22 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             max_bytes: rules.max_bytes,
             ..Default::default()
         };
-        self.session.ask(&due.fetches, &due.unsent, rules.partition_max_bytes, &mut request);
+        self.session.fill(due, rules.partition_max_bytes, &mut request);
         let _stage = stages::begin("wait for the leader");
         channel.fetch(&request).await
     }
 
     fn lost(&mut self, due: &FetchPlan, lost: LeaderUnreachable) {
         self.disconnect();
+        // The leader may restart, and give the session's id to another client.
+        self.session.end();
         let (leader, absent) = (self.leader(), self.shared.absent());
         absent.mark_lost(leader);
         if absent.is_news(leader) {
             tracing::warn!(leader = leader.0, error = lost.0, "cannot fetch from a leader");
         }
         self.is_in_trouble = true;
-        for key in due.fetches.keys() {
-            if let Some(partition) = due.partitions.get(key) {
-                partition.rest(self.rules.backoff);
-            }
-        }
+        due.fetched().for_each(|partition| partition.rest(self.rules.backoff));
     }
 
     async fn take(&mut self, due: &mut FetchPlan, response: FetchResponse) {
@@ -209,21 +214,28 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             tracing::debug!(leader = self.leader().0, %code, "a leader rejected a fetch");
             return;
         }
-        due.unsent.clear();
         if std::mem::take(&mut self.is_in_trouble) && self.shared.absent().settle(self.leader()) {
             tracing::info!(leader = self.leader().0, "fetching from the leader again");
         }
         let appending = stages::begin("append");
-        let mut settling = Vec::new();
+        let truncations = truncations(&response);
+        let mut groups = truncations.chunks(TRUNCATED_TOGETHER).peekable();
+        let (mut settling, mut resumed_at) = (Vec::new(), tokio::time::Instant::now());
         for topic in &response.responses {
             for responded in &topic.partitions {
                 let key = TopicIdPartition::new(topic.topic_id, responded.partition_index);
-                due.stale.insert(key);
-                let (Some(partition), Some(requested)) =
-                    (due.partitions.get(&key), self.session.requested(&key))
-                else {
-                    continue;
-                };
+                if resumed_at.elapsed() >= LONGEST_TURN {
+                    tokio::task::yield_now().await;
+                    resumed_at = tokio::time::Instant::now();
+                }
+                let starts_here =
+                    |group: &&[(TopicIdPartition, Offset)]| group.first().is_some_and(|it| it.0 == key);
+                for (diverged, end) in groups.next_if(starts_here).unwrap_or_default() {
+                    if let Some((partition, _)) = due.receive(diverged) {
+                        partition.expect_truncation(*end);
+                    }
+                }
+                let Some((partition, requested)) = due.receive(&key) else { continue };
                 let after = self.take_one(partition, requested, responded);
                 if after != FetchFollowUp::default() {
                     // All syncs run at the same time.
@@ -253,6 +265,20 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
             take()
         }
     }
+}
+
+/// The partitions of a response whose logs diverge, each with the offset at which it must end.
+fn truncations(response: &FetchResponse) -> Vec<(TopicIdPartition, Offset)> {
+    let mut found = Vec::new();
+    for topic in &response.responses {
+        for responded in &topic.partitions {
+            let end = responded.diverging_epoch.end_offset;
+            if responded.error_code.is_none() && end != Offset::NONE {
+                found.push((TopicIdPartition::new(topic.topic_id, responded.partition_index), end));
+            }
+        }
+    }
+    found
 }
 
 async fn reached(at: Option<tokio::time::Instant>) {

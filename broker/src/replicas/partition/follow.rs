@@ -63,6 +63,14 @@ impl Partition {
         }
     }
 
+    /// Announces that a response will truncate the log to `end` or below, which makes that cheaper.
+    pub fn expect_truncation(&self, end: Offset) {
+        let state = self.state.lock(Work::Follow);
+        if state.following().is_some() {
+            state.log.expect_truncation(end);
+        }
+    }
+
     /// Applies the leader's fetch response to the log. After an error the next fetch backs off for
     /// at most `longest_rest`. May block if `is_costly`
     /// returns true.
