@@ -17,6 +17,8 @@ use crate::disk::{Disk, OpenMode};
 
 /// The minimum budget. A smaller cache would thrash.
 const MIN_OPEN_FILES: usize = 8;
+/// Files are found under this many different locks, since every large append and read needs one.
+const SHARDS: usize = 32;
 
 /// Identifies a file in the cache, even across renames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,11 +27,18 @@ pub(crate) struct FileId(u64);
 /// The descriptors of one data directory.
 #[derive(Debug)]
 pub(crate) struct DescriptorCache {
-    open: Mutex<HashMap<FileId, CachedFile>>,
+    shards: Box<[Shard; SHARDS]>,
+    /// The number of open files. Locked before a shard, whenever a file is added or removed.
+    count: Mutex<usize>,
     budget: AtomicUsize,
     next_id: AtomicU64,
+    /// Advances only when a file is added, so that lookups share no cache line that is written.
     clock: AtomicU64,
 }
+
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Shard(Mutex<HashMap<FileId, CachedFile>>);
 
 #[derive(Debug)]
 struct CachedFile {
@@ -40,7 +49,8 @@ struct CachedFile {
 impl DescriptorCache {
     pub(crate) fn new(budget: usize) -> Self {
         Self {
-            open: Mutex::default(),
+            shards: Box::default(),
+            count: Mutex::default(),
             budget: AtomicUsize::new(budget.max(MIN_OPEN_FILES)),
             next_id: AtomicU64::new(0),
             clock: AtomicU64::new(0),
@@ -52,10 +62,14 @@ impl DescriptorCache {
         FileId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
+    fn shard(&self, id: FileId) -> &Mutex<HashMap<FileId, CachedFile>> {
+        &self.shards[id.0 as usize % SHARDS].0
+    }
+
     /// Returns a file if it is open.
     pub(crate) fn get(&self, id: FileId) -> Option<Arc<File>> {
-        let now = self.clock.fetch_add(1, Ordering::Relaxed);
-        let mut open = self.open.lock();
+        let now = self.clock.load(Ordering::Relaxed);
+        let mut open = self.shard(id).lock();
         let slot = open.get_mut(&id)?;
         slot.used_at = now;
         Some(Arc::clone(&slot.file))
@@ -78,40 +92,49 @@ impl DescriptorCache {
 
     /// Adds a newly created file.
     pub(crate) fn insert(&self, id: FileId, file: Arc<File>) {
-        let now = self.clock.fetch_add(1, Ordering::Relaxed);
-        let mut open = self.open.lock();
-        open.insert(id, CachedFile { file, used_at: now });
-        self.evict_excess(&mut open);
+        let mut count = self.count.lock();
+        // Later than all earlier uses, and earlier than the next ones.
+        let used_at = self.clock.fetch_add(2, Ordering::Relaxed) + 1;
+        let replaced = self.shard(id).lock().insert(id, CachedFile { file, used_at });
+        *count += usize::from(replaced.is_none());
+        self.evict_excess(&mut count);
     }
 
     /// Sets the maximum number of open files.
     pub(crate) fn set_budget(&self, budget: usize) {
         self.budget.store(budget.max(MIN_OPEN_FILES), Ordering::Relaxed);
-        self.evict_excess(&mut self.open.lock());
+        self.evict_excess(&mut self.count.lock());
     }
 
     /// Closes the least recently used files if the cache is over budget.
-    fn evict_excess(&self, open: &mut HashMap<FileId, CachedFile>) {
+    fn evict_excess(&self, count: &mut usize) {
         let budget = self.budget.load(Ordering::Relaxed);
-        if open.len() <= budget {
+        if *count <= budget {
             return;
         }
         // Closing an extra eighth amortises the cost of the search.
-        let excess = open.len() - (budget - budget / 8);
-        let mut ages: Vec<u64> = open.values().map(|slot| slot.used_at).collect();
-        let (_, last_closed, _) = ages.select_nth_unstable(excess - 1);
-        let last_closed = *last_closed;
-        open.retain(|_, slot| slot.used_at > last_closed);
+        let excess = *count - (budget - budget / 8);
+        let mut ages = Vec::with_capacity(*count);
+        for Shard(shard) in self.shards.iter() {
+            ages.extend(shard.lock().iter().map(|(id, slot)| (slot.used_at, *id)));
+        }
+        ages.select_nth_unstable_by_key(excess - 1, |(used_at, id)| (*used_at, id.0));
+        for (_, id) in ages.into_iter().take(excess) {
+            let closed = self.shard(id).lock().remove(&id);
+            *count -= usize::from(closed.is_some());
+        }
     }
 
     /// Closes a file, once its borrowers are done.
     pub(crate) fn close(&self, id: FileId) {
-        self.open.lock().remove(&id);
+        let mut count = self.count.lock();
+        let closed = self.shard(id).lock().remove(&id);
+        *count -= usize::from(closed.is_some());
     }
 
     /// Returns the number of open files.
     pub(crate) fn count(&self) -> usize {
-        self.open.lock().len()
+        *self.count.lock()
     }
 }
 

@@ -29,7 +29,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::partition::TopicPartition;
@@ -98,6 +98,16 @@ pub(crate) struct LogCheckpoints {
 }
 
 impl LogCheckpoints {
+    fn offset_in(&self, file: CheckpointFile) -> Option<Offset> {
+        match file {
+            CheckpointFile::RecoveryPoint => self.recovery_point,
+            CheckpointFile::LogStart => self.log_start,
+            CheckpointFile::HighWatermark => self.high_watermark,
+            CheckpointFile::FirstDirty => self.first_dirty,
+            CheckpointFile::Tail => self.tail.map(|mark| mark.offset),
+        }
+    }
+
     /// Lowers the checkpoints to the end of a truncated log.
     pub(crate) fn lower_to(&mut self, end: Offset) {
         self.tail = self.tail.filter(|mark| mark.offset <= end);
@@ -105,6 +115,15 @@ impl LogCheckpoints {
             *mark = mark.map(|offset| offset.min(end));
         }
     }
+}
+
+/// Tracks whether a file may have a higher offset than the memory for some log.
+#[derive(Debug, Default)]
+struct Lowerings {
+    /// Counted while the checkpoints are locked.
+    count: AtomicU64,
+    /// The count that the file durably includes, plus one. Zero until this process has written it.
+    durable: AtomicU64,
 }
 
 /// The checkpoints of all logs. Lines of logs that are not open are preserved unchanged.
@@ -115,6 +134,7 @@ pub(crate) struct CheckpointStore {
     marks: Mutex<BTreeMap<TopicPartition, LogCheckpoints>>,
     /// Removed logs whose lines may still be in the files.
     stale: Mutex<BTreeSet<TopicPartition>>,
+    lowerings: [Lowerings; CheckpointFile::ALL.len()],
     settling: Mutex<()>,
     writing: Mutex<()>,
     /// Whether log start offsets were written but not yet made durable.
@@ -154,6 +174,7 @@ impl CheckpointStore {
             kernel,
             marks: Mutex::new(marks),
             stale: Mutex::default(),
+            lowerings: Default::default(),
             settling: Mutex::new(()),
             writing: Mutex::new(()),
             log_start_changed: AtomicBool::new(false),
@@ -172,7 +193,25 @@ impl CheckpointStore {
         partition: PartitionIndex,
         change: impl FnOnce(&mut LogCheckpoints),
     ) {
-        change(self.marks.lock().entry(TopicPartition::new(topic, partition)).or_default());
+        let mut all = self.marks.lock();
+        let marks = all.entry(TopicPartition::new(topic, partition)).or_default();
+        let before = *marks;
+        change(marks);
+        self.count_lowerings(&before, marks);
+    }
+
+    fn count_lowerings(&self, before: &LogCheckpoints, after: &LogCheckpoints) {
+        for file in CheckpointFile::ALL {
+            if after.offset_in(file) < before.offset_in(file) {
+                self.lowerings[file as usize].count.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+    }
+
+    /// Whether a file may have an offset that has since been lowered, even after a power loss.
+    pub(crate) fn has_lowered_offsets(&self, file: CheckpointFile) -> bool {
+        let Lowerings { count, durable } = &self.lowerings[file as usize];
+        durable.load(Ordering::SeqCst) <= count.load(Ordering::SeqCst)
     }
 
     pub(crate) fn mark_log_start_changed(&self) {
@@ -202,7 +241,10 @@ impl CheckpointStore {
     /// written.
     pub(crate) fn remove(&self, topic: &str, partition: PartitionIndex) {
         let key = TopicPartition::new(topic, partition);
-        if self.marks.lock().remove(&key).is_some() {
+        let mut all = self.marks.lock();
+        if let Some(before) = all.remove(&key) {
+            self.count_lowerings(&before, &LogCheckpoints::default());
+            drop(all);
             self.stale.lock().insert(key);
             self.mark_outdated();
         }
@@ -241,6 +283,8 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         let _alone = self.writing.lock();
         let mut lines = Vec::new();
+        let lowerings = &self.lowerings[page as usize];
+        let included = lowerings.count.load(Ordering::SeqCst);
         for (TopicPartition { topic, partition }, marks) in self.marks.lock().iter() {
             lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
             if page == CheckpointFile::Tail
@@ -264,7 +308,11 @@ impl CheckpointStore {
             &self.root.join(page.name()),
             text.as_bytes(),
             survives,
-        )
+        )?;
+        if survives == DurabilityLevel::PowerLoss {
+            lowerings.durable.store(included + 1, Ordering::SeqCst);
+        }
+        Ok(())
     }
 }
 
@@ -353,6 +401,26 @@ fn write_line(page: CheckpointFile, marks: &LogCheckpoints) -> Option<String> {
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
+
+    /// A truncation must write a file that has a higher offset, and should not write any other.
+    #[test]
+    fn a_lowered_offset_is_pending_until_its_file_is_synced() {
+        let directory = tempfile::tempdir().unwrap();
+        let kernel = KernelIdentity { boot: "b-1".to_owned(), mount: 7 };
+        let store = CheckpointStore::load(directory.path().to_owned(), kernel);
+        let file = CheckpointFile::RecoveryPoint;
+        let set = |offset| {
+            store.update("t", PartitionIndex(0), |it| it.recovery_point = Some(Offset(offset)));
+            store.has_lowered_offsets(file)
+        };
+        let write = |survives| {
+            store.write_file(&RealDisk, file, survives).unwrap();
+            store.has_lowered_offsets(file)
+        };
+        assert!(!write(DurabilityLevel::PowerLoss) && !set(9));
+        assert!(set(5) && write(DurabilityLevel::ProcessCrash));
+        assert!(!write(DurabilityLevel::PowerLoss) && !set(5));
+    }
 
     /// A restart uses tail marks to skip recovery work, but never those of another kernel.
     #[test]

@@ -104,6 +104,12 @@ impl OffsetIndex {
         disk: &dyn Disk,
         relative_offset: u32,
     ) -> OffsetEntry {
+        // Most reads are of the newest batches.
+        let newest = self.recent.len().checked_sub(1).map(|last| self.recent.at(last));
+        let newest = newest.map(OffsetEntry::from_bits);
+        if let Some(newest) = newest.filter(|entry| entry.relative_offset <= relative_offset) {
+            return newest;
+        }
         let count = self.recent.partition_point(|bits| {
             OffsetEntry::from_bits(bits).relative_offset <= relative_offset
         });

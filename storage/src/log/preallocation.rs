@@ -19,7 +19,7 @@ use crate::disk::map::MapWriter;
 use crate::environment::{PageRequest, PopulateRequest};
 use crate::error::StorageError;
 use crate::log::append::WRITE_FROM_BYTES;
-use crate::log::growth_rate::{NextSegment, PreparedSegment};
+use crate::log::growth_rate::{AHEAD, NextSegment, PreparedSegment};
 use crate::log::state::{LogState, LogTail};
 use crate::segment::{Segment, SegmentFileKind, with_suffix};
 
@@ -140,10 +140,13 @@ impl LogState {
             }
             tail.pace.took(writer.allocated() - allocated, now);
         }
+        // Populated pages are dirty, so those that are not filled before the next sync would be
+        // written twice, and fault again.
+        let soon_filled = (tail.pace.ahead_bytes / AHEAD.as_secs() as usize).min(LARGEST_CHUNK);
         if bytes < WRITE_FROM_BYTES
             && !writer.avoids_mapped_writes
             && !tail.buffering.has_chunk()
-            && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, LARGEST_CHUNK)
+            && let Some(range) = writer.take_unpopulated(end, SMALLEST_CHUNK, soon_filled)
         {
             let map = Arc::downgrade(writer.map());
             environment

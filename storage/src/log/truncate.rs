@@ -117,7 +117,7 @@ impl LogState {
                 CheckpointFile::FirstDirty => is_less_cleaned,
                 CheckpointFile::RecoveryPoint
                 | CheckpointFile::HighWatermark
-                | CheckpointFile::Tail => true,
+                | CheckpointFile::Tail => environment.checkpoints.has_lowered_offsets(page),
             };
             if is_changed {
                 let written = environment.checkpoints.write_file(

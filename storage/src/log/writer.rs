@@ -389,6 +389,17 @@ impl Log {
         self.start_handle().apply_retention(now)
     }
 
+    /// Announces a [truncation](Self::truncate_to). The first of several announced ones then writes
+    /// the directory's checkpoint files for all of them. Harmless if no truncation follows.
+    pub fn expect_truncation(&self, end: Offset) {
+        if end < self.log_end_offset() {
+            self.state.update_checkpoints(|marks| {
+                marks.tail = None;
+                marks.recovery_point = marks.recovery_point.map(|offset| offset.min(end));
+            });
+        }
+    }
+
     /// Truncates the log to `end`, or to the start of the batch that contains `end`. A gap before
     /// that offset is removed too, unless this replica has compacted it. Readers keep the bytes
     /// they hold.

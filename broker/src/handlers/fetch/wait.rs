@@ -184,8 +184,8 @@ impl FetchOperation {
             match &target.partition {
                 Ok(partition) if self.is_withheld(partition) => {
                     has_news |= self.check(partition, target.wanted.params).is_err();
-                    resumes_at =
-                        resumes_at.or(self.has_records(partition, target.wanted.params).then_some(at));
+                    resumes_at = resumes_at
+                        .or(self.has_records(partition, target.wanted.params).then_some(at));
                 }
                 _ => has_news |= self.has_news(target),
             }

@@ -97,8 +97,12 @@ fn an_update_returns_whether_a_partition_has_changed() {
     assert!(session.update(&wanted(0, 0), without_records(5)));
     assert!(!session.update(&wanted(0, 0), without_records(5)));
     assert!(session.update(&wanted(0, 0), without_records(6)));
-    assert!(session.update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(6) }));
-    assert!(session.update(&wanted(0, 0), PartitionUpdate { must_include: true, ..without_records(6) }));
+    assert!(
+        session.update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(6) })
+    );
+    assert!(
+        session.update(&wanted(0, 0), PartitionUpdate { must_include: true, ..without_records(6) })
+    );
     // The client must learn that the error is over, although the offsets are the same.
     assert!(session.update(&wanted(0, 0), without_records(6)));
     assert!(!session.update(&wanted(0, 0), without_records(6)));
@@ -109,7 +113,9 @@ fn an_update_returns_whether_a_partition_has_changed() {
 fn partitions_with_sent_records_move_to_the_end() {
     let sessions = FetchSessionCache::new(10);
     let session = open(&sessions, &[0, 1, 2]);
-    session.lock().update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(1) });
+    session
+        .lock()
+        .update(&wanted(0, 0), PartitionUpdate { has_records: true, ..without_records(1) });
     assert_eq!(indexes(&session.lock().active_partitions()), [1, 2, 0]);
 }
 

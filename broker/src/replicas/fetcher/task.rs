@@ -228,8 +228,9 @@ impl<N: LeaderConnector> ReplicaFetcher<N> {
                     tokio::task::yield_now().await;
                     resumed_at = tokio::time::Instant::now();
                 }
-                let starts_here =
-                    |group: &&[(TopicIdPartition, Offset)]| group.first().is_some_and(|it| it.0 == key);
+                let starts_here = |group: &&[(TopicIdPartition, Offset)]| {
+                    group.first().is_some_and(|it| it.0 == key)
+                };
                 for (diverged, end) in groups.next_if(starts_here).unwrap_or_default() {
                     if let Some((partition, _)) = due.receive(diverged) {
                         partition.expect_truncation(*end);

@@ -100,3 +100,13 @@ fn a_full_log_takes_the_space_of_its_next_segment() {
     assert!(matches!(room(position), Err(StorageError::Full)));
     assert_eq!(prepared_files(root.path()), 0);
 }
+
+/// With thousands of slow logs, the zeros would be most of what the disk writes.
+#[test]
+fn no_pages_are_populated_for_a_slow_log() {
+    let root = tempfile::tempdir().unwrap();
+    let (_directory, log) = open(root.path(), &FaultDisk::new());
+    let state = &log.state;
+    state.make_room(&mut state.tail.lock(), &state.active(), 0, 1000, false).unwrap();
+    assert!(state.environment.maintenance.take_page_requests().is_empty());
+}
