@@ -4,12 +4,14 @@
 //! give their ephemeral znodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::response::Response;
 use maud::{Markup, html};
 use milena_admin::zookeeper_status::{self, EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
+use tokio::time::timeout;
 
 use super::ui::format::{NONE, count, millis, number};
 use super::ui::{
@@ -21,6 +23,8 @@ use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 
 const SESSIONS_PATH: &str = "/console/locks/sessions";
+/// How long a page waits for the leader of the service.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// What precedes the sequence number of a contender in Curator, kazoo and go-zookeeper.
 const EXCLUSIVE_MARKERS: [&str; 4] = ["lock-", "latch-", "__lock__", "__WRIT__"];
 const SHARED_MARKERS: [&str; 2] = ["__rlock__", "__READ__"];
@@ -72,7 +76,11 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
 
 async fn describe(context: &HttpRequestContext) -> Result<Option<ZooKeeperStatus>, PageFailure> {
     context.check(ApiKey::DescribeCluster, DESCRIBE_CLUSTER)?;
-    let status = zookeeper_status::describe(&context.admin()).await.map_err(Failure::from)?;
+    let admin = context.admin();
+    let status = timeout(TIME_LIMIT, zookeeper_status::describe(&admin)).await.map_err(|_| {
+        Failure::not_ready("the leader of the ZooKeeper service is not responding")
+    })?;
+    let status = status.map_err(Failure::from)?;
     if status.is_none() && context.broker.metadata.image().topic(ZOOKEEPER_TOPIC).is_some() {
         let message = "the ZooKeeper service has no leader, so its locks and sessions are unknown";
         return Err(Failure::not_ready(message).into());
@@ -94,7 +102,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         .default_sort("lock")
         .wide("Lock")
         .sort("lock", |row| row.path.into())
-        .text("Holder")
+        .wide("Holder")
         .text("Session")
         .optional()
         .number("Fencing token")
@@ -127,7 +135,7 @@ pub async fn show_sessions(context: HttpRequestContext, query: TableQuery) -> Pa
             paths.chain(&session.identities).map(String::as_str).collect()
         })
         .text("Session")
-        .text("Client")
+        .wide("Client")
         .number("Timeout")
         .optional()
         .wide("Ephemeral znodes")

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use milena_cluster::configs::TopicTiering;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::fetch::{
@@ -160,7 +161,16 @@ impl HttpRequestContext {
                 _ => return self.fetch_here(wanted).await,
             };
             let quota = self.within_quota(QuotaKind::Fetch).await;
-            let answer = node.fetch(&wanted.leaders, leader, &wanted.request()).await;
+            let request = wanted.request();
+            // A frozen leader neither responds nor redirects.
+            let is_replaced = |image: &MetadataImage| {
+                let partition = image.partition(wanted.topic_id, PartitionIndex(wanted.index));
+                partition.is_some_and(|partition| partition.leader != leader)
+            };
+            let answer = tokio::select! {
+                answer = node.fetch(&wanted.leaders, leader, &request) => answer,
+                () = self.broker.metadata.until(is_replaced) => continue,
+            };
             if let Some(wait) = answer.as_ref().and_then(throttled) {
                 tokio::time::sleep(wait).await;
                 continue;

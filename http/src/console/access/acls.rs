@@ -53,7 +53,7 @@ fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -
             vec![acl.principal.as_str(), acl.resource_name.as_str()]
         })
         .default_sort("principal")
-        .text("Principal")
+        .wide("Principal")
         .sort("principal", |acl| acl.principal.as_str().into())
         .text("Permission")
         .sort("permission", |acl| acl.permission.name().into())
@@ -61,7 +61,7 @@ fn table(context: &HttpRequestContext, query: &TableQuery, mut acls: Vec<Acl>) -
         .sort("operation", |acl| acl.operation.name().into())
         .text("Resource type")
         .sort("type", |acl| acl.resource_type.name().into())
-        .text("Resource name")
+        .wide("Resource name")
         .sort("resource", |acl| acl.resource_name.as_str().into())
         .text("Host")
         .actions()

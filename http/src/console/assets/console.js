@@ -119,6 +119,9 @@
 
   const NOT_RESPONDING = "The node that serves this console is not responding.";
 
+  const responds = () =>
+    fetch("/healthz", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) }).then(() => true, () => false);
+
   const load = async (url) => {
     const request = ++latestRequest;
     try {
@@ -127,7 +130,8 @@
       if (request !== latestRequest) return;
       if (!response.ok) {
         const failure = page.getElementById("failure")?.textContent;
-        markStale(failure ?? `The node responded with status ${response.status}.`);
+        const denial = response.status === 401 ? "The node no longer accepts your credentials." : null;
+        markStale(failure ?? denial ?? `The node responded with status ${response.status}.`);
         return;
       }
       loadedAt = new Date();
@@ -136,7 +140,11 @@
       morphChildren(main, page.querySelector("main"));
       notifyUpdated();
     } catch {
-      if (request === latestRequest) markStale(NOT_RESPONDING);
+      if (request !== latestRequest) return;
+      if (!isStale) markStale(NOT_RESPONDING);
+      // The node may be waiting for another one.
+      const isUp = await responds();
+      if (request === latestRequest) markStale(isUp ? "This page is slow to load." : NOT_RESPONDING);
     }
   };
 
@@ -144,12 +152,8 @@
   const isBusy = () => main.querySelector("dialog[open]") !== null;
 
   const probe = async () => {
-    try {
-      await fetch("/healthz", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
-      if (isStale) markFresh();
-    } catch {
-      markStale(NOT_RESPONDING);
-    }
+    if (!(await responds())) markStale(NOT_RESPONDING);
+    else if (isStale) markFresh();
   };
 
   const check = () => (main.hasAttribute("data-live") ? load(location.href) : probe());

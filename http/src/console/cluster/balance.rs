@@ -6,20 +6,23 @@ use milena_admin::format::duration::format_seconds;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
-use super::header::{BALANCE, REASSIGNMENTS, cluster_page, node_link};
-use crate::console::topics::header::partition_link;
+use super::header::{BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
+use crate::console::topics::header::{partition_link, topic_path};
 use crate::console::ui::format::{NONE, byte_rate, number, size};
 use crate::console::ui::{
     ButtonStyle, Form, FormInput, PageResult, Stat, Table, TableQuery, Tone, alert, badge,
-    empty_state, redirect, section, stats, user_text,
+    empty_state, redirect, section, stats, user_link, user_text,
 };
 use crate::context::error::Failure;
 use crate::context::permissions::ALTER_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::response_cache::TIMEOUT;
 
 /// Shows the plan.
 pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
-    let report = context.balance_report(BALANCE).await?;
+    let (report, survey) =
+        tokio::join!(context.balance_report(BALANCE), context.query_brokers(TIMEOUT));
+    let (report, unavailable) = (report?, unavailable_nodes(&survey?));
     let mut page = cluster_page(BALANCE).command("milena cluster balance --dry-run").live();
     if report.is_running {
         let text = "Moves in progress are cancelled. Completed moves stay.";
@@ -29,6 +32,7 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
         page = page.action(action(&context, ("start", ""), "Balance now", text, "balance"));
     }
     let content = html! {
+        (unresponsive_alert(&unavailable, "Its load is missing from this plan."))
         (alerts(&report))
         (summary(&report))
         (section("Brokers", &html! {}, &brokers(&context, &query.prefixed("brokers."), &report)))
@@ -56,7 +60,7 @@ fn action(
         .hidden("command", name)
         .hidden("subject", subject)
         .command(&[&format!("milena cluster {command}")])
-        .done("The balancer has the command.")
+        .done("The balancer has accepted the request.")
         .requires(context, ALTER_CLUSTER)
         .dialog(label, style)
 }
@@ -99,13 +103,19 @@ fn summary(report: &BalanceReport) -> Markup {
     };
     let has_bytes = report.remaining_bytes > 0;
     let time = if has_bytes { format_seconds(report.remaining_seconds) } else { NONE.to_owned() };
+    let mode = if report.mode == "on" { "Balances by itself" } else { "Balances on request" };
     stats(&[
-        Stat::new("State", state).note(format!("Mode: {}", report.mode)),
+        Stat::new("State", state).note(mode),
         Stat::new("Planned moves", number(report.planned_moves)),
         Stat::new("In progress", number(report.moves_in_progress)).link(REASSIGNMENTS),
         Stat::new("To copy", size(report.remaining_bytes)),
         Stat::new("Time left", time),
     ])
+}
+
+fn capitalized(word: &str) -> String {
+    let mut letters = word.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
 fn change(broker: &BrokerBalance, cell: fn(&BrokerShare) -> String) -> Markup {
@@ -121,7 +131,7 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
         .number("Replicas")
         .number("Leaders")
         .number("Size")
-        .number("Written")
+        .number("Write rate")
         .actions()
         .render(|broker| {
             let (id, state) = (broker.broker_id.to_string(), broker.state.as_str());
@@ -136,7 +146,7 @@ fn brokers(context: &HttpRequestContext, query: &TableQuery, report: &BalanceRep
             vec![
                 node_link(NodeId(broker.broker_id)),
                 html! { (user_text(broker.rack.as_deref().unwrap_or(NONE))) },
-                badge(tone, state),
+                badge(tone, &capitalized(state)),
                 change(broker, |share| number(share.replicas)),
                 change(broker, |share| number(share.leaders)),
                 change(broker, |share| size(share.bytes)),
@@ -156,7 +166,7 @@ fn moves(query: &TableQuery, report: &BalanceReport) -> Markup {
         .wide("Partition")
         .text("Replicas now")
         .text("Replicas afterwards")
-        .number("Copies")
+        .number("To copy")
         .text("Reason")
         .empty(empty_state("Nothing to move", "", &html! {}))
         .render(|step| {
@@ -178,6 +188,6 @@ fn pins(context: &HttpRequestContext, query: &TableQuery, report: &BalanceReport
         .render(|topic| {
             let command = format!("balance unpin {topic}");
             let unpin = action(context, ("unpin", topic.as_str()), "Unpin", text, &command);
-            vec![html! { (user_text(topic)) }, unpin]
+            vec![user_link(&topic_path(topic), topic), unpin]
         })
 }

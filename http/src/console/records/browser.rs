@@ -117,8 +117,11 @@ pub async fn show(
             div.toolbar {
                 (tail::button(&topic, &filters, is_at_end.then_some(ranges.logs.as_slice())))
                 span #summary .quiet role="status" {
-                    (count(found.records.len(), "record")) " of " (number(found.read))
-                    " that the broker read in " (began.elapsed().as_millis()) " ms."
+                    (count(found.records.len(), "record"))
+                    @if !selection.filter.is_empty() {
+                        " of " (number(found.read)) " that the broker read"
+                    }
+                    " in " (began.elapsed().as_millis()) " ms."
                     @if found.is_timed_out { " The search continues on the next page." }
                 }
                 div.record-pages { (pager) }

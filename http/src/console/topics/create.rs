@@ -2,7 +2,7 @@
 
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::NewTopic;
-use milena_cluster::configs;
+use milena_cluster::configs::{self, broker_keys};
 use milena_protocol::error_code::ErrorCode;
 
 use super::header::topic_path;
@@ -32,6 +32,12 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
     };
     let setting =
         |name: &str, label: &str| setting_field(name, label, name).placeholder(&default(name));
+    let count = |name: &str, label: &str, value: i32| {
+        let known = may_read_defaults.then(|| format!("Default ({value})"));
+        Field::text(name, label).placeholder(known.as_deref().unwrap_or("Default"))
+    };
+    let partitions = resolver.broker(broker_keys::NUM_PARTITIONS);
+    let replicas = resolver.broker(broker_keys::DEFAULT_REPLICATION_FACTOR);
     let default_policy = default("cleanup.policy");
     let policies = [
         ("", default_policy.as_str()),
@@ -42,8 +48,8 @@ pub fn form<'a>(context: &HttpRequestContext, input: &'a FormInput) -> Form<'a> 
     Form::new("create-topic", "Create topic", Section::Topics.path(), input)
         .field(Field::text("name", "Name").required())
         .row(&[
-            Field::text("partitions", "Partitions").placeholder("Default"),
-            Field::text("replicas", "Replication factor").placeholder("Default"),
+            count("partitions", "Partitions", partitions),
+            count("replicas", "Replication factor", replicas),
         ])
         .row(&[
             Field::select("cleanup.policy", "Cleanup policy", &policies),

@@ -10,7 +10,7 @@ use super::header::{TopicTab, topic_path};
 use super::lookup::find_topic;
 use super::replication::replication_factor;
 use super::setting_field::display_value;
-use super::tier::tier_card;
+use super::tier::tier_status;
 use crate::console::fields::NameInPath;
 use crate::console::series::{
     SERIES_TIMEOUT, chart, latest, missing_note, throughput_chart, throughput_stat,
@@ -32,13 +32,19 @@ const MAIN_SETTINGS: [(&str, &str); 6] = [
     ("compression.type", "Compression"),
 ];
 
+/// The settings that follow them for a tiered topic.
+const TIER_SETTINGS: [(&str, &str); 2] =
+    [("local.retention.ms", "Time on disk"), ("local.retention.bytes", "Size on disk")];
+
 /// Shows a topic.
 pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> PageResult {
     let topic = find_topic(&context, &name)?;
     let target = ConfigTarget::Topic(name.clone());
-    let (settings, history) =
-        tokio::join!(context.describe(&target, None), context.topic_series(&name, SERIES_TIMEOUT));
-    let tier = tier_card(&context, &name).await;
+    let (settings, history, tier) = tokio::join!(
+        context.describe(&target, None),
+        context.topic_series(&name, SERIES_TIMEOUT),
+        tier_status(&context, &name),
+    );
     let path = topic_path(&name);
     let bytes = latest(&history, Metric::Size);
     let records = [("Produced", Metric::RecordsIn), ("Consumed", Metric::RecordsOut)];
@@ -54,13 +60,13 @@ pub async fn show(context: HttpRequestContext, NameInPath(name): NameInPath) -> 
                 .link(format!("{path}/groups")),
         ]))
         (missing_note(&history))
+        (tier)
         (grid(&html! {
             (throughput_chart(&history))
             (chart("Records", Unit::PerSecond, &history, &records))
             @if context.may_see(AclResource::Cluster) {
                 (chart("Size", Unit::Bytes, &history, &[("Now", Metric::Size)]))
             }
-            (tier)
             // Users may see a topic without its settings.
             @if let Ok(settings) = &settings { (main_settings(settings, &path)) }
         }))
@@ -74,7 +80,11 @@ fn main_settings(settings: &[ConfigDetails], path: &str) -> Markup {
         let setting = settings.iter().find(|setting| setting.entry.name == name)?;
         Some((label, user_text(&display_value(name, setting.entry.value.as_deref()?))))
     };
-    let found: Vec<_> = MAIN_SETTINGS.into_iter().filter_map(property).collect();
+    let is_tiered = settings.iter().any(|ConfigDetails { entry, .. }| {
+        entry.name == "remote.storage.enable" && entry.value.as_deref() == Some("true")
+    });
+    let names = MAIN_SETTINGS.into_iter().chain(TIER_SETTINGS.into_iter().filter(|_| is_tiered));
+    let found: Vec<_> = names.filter_map(property).collect();
     let content = html! {
         (properties(&found))
         div { a href={ (path) "/settings" } { "All settings" } }

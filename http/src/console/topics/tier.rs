@@ -1,4 +1,4 @@
-//! The card on a tiered topic's overview: what is in the bucket, and what is not yet.
+//! The numbers on a tiered topic's overview: what is in the bucket, and what is not yet.
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
@@ -9,12 +9,12 @@ use milena_broker::monitoring::query_status;
 use milena_cluster::configs::TopicTiering;
 
 use crate::console::ui::format::{number, size};
-use crate::console::ui::{card, properties, user_text};
+use crate::console::ui::{Stat, stats, user_text};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
 
-/// Renders the card; nothing for a topic that is not tiered, or without access to the cluster.
-pub async fn tier_card(context: &HttpRequestContext, name: &str) -> Markup {
+/// Renders them; nothing for a topic that is not tiered, or without access to the cluster.
+pub async fn tier_status(context: &HttpRequestContext, name: &str) -> Markup {
     let (broker, image) = (&context.broker, context.broker.metadata.image_owned());
     let is_tiered = TopicTiering::of(&broker.resolver(&image), name).is_some();
     if !is_tiered || !context.may_see(AclResource::Cluster) {
@@ -33,11 +33,11 @@ pub async fn tier_card(context: &HttpRequestContext, name: &str) -> Markup {
         partition.rsplit_once('-').is_some_and(|(topic, _)| topic == name)
     };
     let problem = report.problems.damage.iter().chain(&report.problems.uploads).find(is_ours);
-    let content = html! {
-        (properties(&[
-            ("In the bucket", html! { (size(topic.remote_bytes)) }),
-            ("Not uploaded yet", html! { (size(topic.pending_bytes)) }),
-            ("Upload lag", html! { (format_seconds(topic.lag_seconds)) }),
+    html! {
+        (stats(&[
+            Stat::new("In the bucket", size(topic.remote_bytes)).note("Tiered storage"),
+            Stat::new("Not uploaded yet", size(topic.pending_bytes)),
+            Stat::new("Upload lag", format_seconds(topic.lag_seconds)),
         ]))
         @if topic.partitions < partitions {
             p.error.warning {
@@ -47,6 +47,5 @@ pub async fn tier_card(context: &HttpRequestContext, name: &str) -> Markup {
         @if let Some((partition, reason)) = problem {
             p.error { (user_text(&format!("{partition}: {reason}"))) }
         }
-    };
-    card("Tiered storage", &content)
+    }
 }

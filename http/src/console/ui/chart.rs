@@ -92,7 +92,7 @@ impl Chart {
                 @if has_line {
                     div.plot role="img" aria-label=(self.description()) data-chart=(self.data()) {}
                 } @else {
-                    p.placeholder { "No samples yet" }
+                    p.placeholder { "Collecting samples…" }
                 }
             }
         }
