@@ -77,9 +77,9 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
 async fn describe(context: &HttpRequestContext) -> Result<Option<ZooKeeperStatus>, PageFailure> {
     context.check(ApiKey::DescribeCluster, DESCRIBE_CLUSTER)?;
     let admin = context.admin();
-    let status = timeout(TIME_LIMIT, zookeeper_status::describe(&admin)).await.map_err(|_| {
-        Failure::not_ready("the leader of the ZooKeeper service is not responding")
-    })?;
+    let status = timeout(TIME_LIMIT, zookeeper_status::describe(&admin))
+        .await
+        .map_err(|_| Failure::not_ready("the leader of the ZooKeeper service is not responding"))?;
     let status = status.map_err(Failure::from)?;
     if status.is_none() && context.broker.metadata.image().topic(ZOOKEEPER_TOPIC).is_some() {
         let message = "the ZooKeeper service has no leader, so its locks and sessions are unknown";

@@ -12,7 +12,8 @@ const { PAGES } = require("./shop");
 const SCREENSHOTS = path.join(__dirname, "screenshots");
 
 /** Returns axe's serious and critical findings, and the elements that scroll sideways. */
-function findFaults(user) {
+async function findFaults(user) {
+  if (!(await user.page.evaluate(() => "axe" in window))) await user.page.evaluate(axe.source);
   return user.page.evaluate(async () => {
     const { violations } = await window.axe.run({ resultTypes: ["violations"] });
     const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
@@ -31,7 +32,6 @@ async function inspect(user, target, variant, seenDialogs) {
   const name = `${target.replace(/\W+/g, "-").slice(1) || "overview"}-${variant}`;
   const shoot = (suffix, fullPage) =>
     user.page.screenshot({ path: path.join(SCREENSHOTS, `${name}${suffix}.png`), fullPage });
-  await user.page.evaluate(axe.source);
   await shoot("", true);
   const faults = await findFaults(user);
   // The pages of a topic share their dialogs.
@@ -64,3 +64,5 @@ module.exports = async (_, cluster, browser) => {
     }
   }
 };
+
+module.exports.findFaults = findFaults;

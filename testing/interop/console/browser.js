@@ -135,6 +135,13 @@ class User {
     return this.reloadUntil(async () => assertContains(await this.text(), ...expected));
   }
 
+  /** Opens the records of a topic, and starts the live tail. */
+  async startTail(topic, query = "") {
+    await this.visit(`/topics/${topic}/records${query}`);
+    await this.press("Live tail");
+    await this.sees("Live: 0 new records");
+  }
+
   /** Closes the browser context, and fails if any of its pages had a script error. */
   async close() {
     await this.page.context().close();

@@ -8,7 +8,18 @@ const { Cluster } = require("./cluster");
 const { createShop } = require("./shop");
 
 /** The areas that need history come late, and the one that stops nodes comes last. */
-const AREAS = ["records", "access", "permissions", "clicks", "topics", "groups", "appearance", "operations"];
+const AREAS = [
+  "records",
+  "schemas",
+  "access",
+  "permissions",
+  "clicks",
+  "topics",
+  "groups",
+  "appearance",
+  "changes",
+  "operations",
+];
 
 async function main([binary, directory, ...chosen]) {
   const cluster = await Cluster.start(binary, directory);

@@ -5,18 +5,18 @@
 
 const path = require("node:path");
 const { setTimeout: pause } = require("node:timers/promises");
-const { User, launch } = require("./browser");
+const { DESKTOP, PHONE, User, launch } = require("./browser");
 const { check } = require("./check");
 const { Cluster } = require("./cluster");
 const { createShop, order } = require("./shop");
 
 /** The load lasts this long before the first screenshot, to fill the charts. */
-const LOAD_SECONDS = 180;
+const LOAD_SECONDS = 150;
 
 function startLoad(cluster) {
   const seconds = `--seconds ${2 * LOAD_SECONDS}`;
-  cluster.background(`bench produce --topic clicks --rate 20000 --size 300 ${seconds}`);
-  cluster.background(`bench produce --topic payments --rate 2000 --size 500 ${seconds}`);
+  cluster.background(`bench produce --topic clicks --rate 5000 --size 300 ${seconds}`);
+  cluster.background(`bench produce --topic payments --rate 500 --size 500 ${seconds}`);
   const readers = { analytics: "clicks", fraud: "payments", ledger: "payments", billing: "orders" };
   for (const [group, topic] of Object.entries(readers)) {
     cluster.background(`topic consume ${topic} --group ${group}`);
@@ -36,9 +36,9 @@ async function main([binary, directory, output]) {
   const load = startLoad(cluster);
   await pause(LOAD_SECONDS * 1000);
   const browser = await launch();
-  const shoot = (name, colorScheme, prepare) =>
+  const shoot = (name, colorScheme, prepare, viewport = DESKTOP) =>
     check(name, async () => {
-      const user = await User.open(browser, cluster, "admin", { colorScheme });
+      const user = await User.open(browser, cluster, "admin", { colorScheme, viewport });
       await prepare(user);
       await user.page.screenshot({ path: path.join(output, name) });
       await user.close();
@@ -53,6 +53,7 @@ async function main([binary, directory, output]) {
     await user.click(user.page.locator(".record > summary").nth(1));
     await user.sees("Edit and resend");
   });
+  await shoot("console-phone.png", "dark", (user) => user.visit("/groups/billing"), PHONE);
   clearInterval(load);
   await browser.close();
   cluster.stop();

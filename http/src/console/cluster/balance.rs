@@ -6,7 +6,9 @@ use milena_admin::format::duration::format_seconds;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::NodeId;
 
-use super::header::{BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert};
+use super::header::{
+    BALANCE, REASSIGNMENTS, cluster_page, node_link, unavailable_nodes, unresponsive_alert,
+};
 use crate::console::topics::header::{partition_link, topic_path};
 use crate::console::ui::format::{NONE, byte_rate, number, size};
 use crate::console::ui::{

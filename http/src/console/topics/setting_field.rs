@@ -41,7 +41,9 @@ pub fn display_value(setting: &str, value: &str) -> String {
     let amount = value.parse::<i64>().ok();
     match (setting, amount) {
         ("retention.ms", Some(-1)) => "Forever".to_owned(),
-        ("local.retention.ms" | "local.retention.bytes", Some(-2)) => "Same as retention".to_owned(),
+        ("local.retention.ms" | "local.retention.bytes", Some(-2)) => {
+            "Same as retention".to_owned()
+        }
         ("retention.bytes", Some(-1)) | (_, Some(i64::MAX)) => "Unlimited".to_owned(),
         (_, Some(millis @ 0..)) if setting.ends_with(".ms") => format::millis(millis as f64),
         (_, Some(bytes @ 0..)) if setting.ends_with(".bytes") => format::size(bytes as u64),
