@@ -63,7 +63,7 @@ impl DescriptorCache {
     }
 
     fn shard(&self, id: FileId) -> &Mutex<HashMap<FileId, CachedFile>> {
-        &self.shards[id.0 as usize % SHARDS].0
+        &self.shards.get(id.0 as usize % SHARDS).unwrap_or(&self.shards[0]).0
     }
 
     /// Returns a file if it is open.

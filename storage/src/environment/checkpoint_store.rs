@@ -200,17 +200,21 @@ impl CheckpointStore {
         self.count_lowerings(&before, marks);
     }
 
+    fn lowerings(&self, file: CheckpointFile) -> &Lowerings {
+        self.lowerings.get(file as usize).expect("there is an entry for each file")
+    }
+
     fn count_lowerings(&self, before: &LogCheckpoints, after: &LogCheckpoints) {
         for file in CheckpointFile::ALL {
             if after.offset_in(file) < before.offset_in(file) {
-                self.lowerings[file as usize].count.fetch_add(1, Ordering::SeqCst);
+                self.lowerings(file).count.fetch_add(1, Ordering::SeqCst);
             }
         }
     }
 
     /// Whether a file may have an offset that has since been lowered, even after a power loss.
     pub(crate) fn has_lowered_offsets(&self, file: CheckpointFile) -> bool {
-        let Lowerings { count, durable } = &self.lowerings[file as usize];
+        let Lowerings { count, durable } = self.lowerings(file);
         durable.load(Ordering::SeqCst) <= count.load(Ordering::SeqCst)
     }
 
@@ -283,7 +287,7 @@ impl CheckpointStore {
     ) -> io::Result<()> {
         let _alone = self.writing.lock();
         let mut lines = Vec::new();
-        let lowerings = &self.lowerings[page as usize];
+        let lowerings = self.lowerings(page);
         let included = lowerings.count.load(Ordering::SeqCst);
         for (TopicPartition { topic, partition }, marks) in self.marks.lock().iter() {
             lines.extend(write_line(page, marks).map(|line| format!("{topic} {partition} {line}")));
