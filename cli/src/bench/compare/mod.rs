@@ -59,6 +59,12 @@ pub struct Compare {
     #[arg(long, value_name = "RUNS", default_value_t = 15,
         value_parser = clap::value_parser!(u32).range(..=1000))]
     warm_up: u32,
+    /// The minimum warm-up for the first workload, in runs: one number for each broker, separated
+    /// by commas. It replaces the general warm-up. Use it if a cold JVM saturates the machine,
+    /// which looks like a steady cost.
+    #[arg(long, value_name = "RUNS", value_delimiter = ',',
+        value_parser = clap::value_parser!(u32).range(..=1000))]
+    min_warm_up: Vec<u32>,
     /// Shortens warm-ups and drops rounds to finish in about this time, in seconds or as a
     /// duration such as 10m. Each workload runs at least once.
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
@@ -136,6 +142,9 @@ impl Compare {
 /// is reported with the results of the others, as [`CliError::PartialFailure`].
 pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
     let (loads, names) = (arguments.loads()?, arguments.names()?);
+    if ![0, names.len()].contains(&arguments.min_warm_up.len()) {
+        return Err(CliError::Usage("--min-warm-up needs one number for each broker".to_owned()));
+    }
     let began_at = Instant::now();
     let mut runner = connect(arguments, names)?;
     let (addresses, columns) = (&arguments.brokers, &arguments.columns);
@@ -149,17 +158,23 @@ pub fn run(arguments: &Compare, out: &mut impl Write) -> Result<(), CliError> {
         Schedule {
             span: Duration::from_secs_f64(arguments.seconds),
             warm_up_runs: arguments.warm_up as usize,
+            min_warm_up_runs: &[],
             rounds: arguments.rounds,
             deadline: end,
             planned_end: end
                 .map(|end| now + end.saturating_duration_since(now) / loads_left as u32),
         }
     };
-    // Longer runs, because a JIT compiler makes little visible progress in its first seconds.
-    let first = schedule(loads.len() + 1);
-    runner.run(&FIRST_WARM_UP, Schedule { span: 2 * first.span, rounds: 0, ..first });
+    let mut min_warm_up_runs = arguments.min_warm_up.as_slice();
+    if min_warm_up_runs.is_empty() {
+        // Longer runs, because a JIT compiler makes little visible progress in its first seconds.
+        let first = schedule(loads.len() + 1);
+        runner.run(&FIRST_WARM_UP, Schedule { span: 2 * first.span, rounds: 0, ..first });
+    }
     for (index, load) in loads.iter().copied().enumerate() {
-        comparison.loads.push(runner.run(load, schedule(loads.len() - index)));
+        let schedule = Schedule { min_warm_up_runs, ..schedule(loads.len() - index) };
+        comparison.loads.push(runner.run(load, schedule));
+        min_warm_up_runs = &[];
         // The results are printed below in any case.
         arguments.write_files(&comparison).unwrap_or_else(print_failure);
     }

@@ -21,11 +21,13 @@ const IDLE_WAIT_FACTOR: u32 = 2;
 
 /// The limits for the runs of one workload.
 #[derive(Clone, Copy, Debug)]
-pub struct Schedule {
+pub struct Schedule<'a> {
     /// The duration of one run.
     pub span: Duration,
     /// The maximum number of warm-up runs on each broker.
     pub warm_up_runs: usize,
+    /// The number of warm-up runs on each broker that no limit cuts short; empty for none.
+    pub min_warm_up_runs: &'a [u32],
     pub rounds: u32,
     /// When the workload should end. The warm-up leaves time for the rounds.
     pub planned_end: Option<Instant>,
@@ -45,7 +47,7 @@ pub struct Runner<'a> {
 
 impl Runner<'_> {
     /// Runs a workload and deletes its topics. A failure ends only that broker's runs.
-    pub fn run(&mut self, load: &'static Load, schedule: Schedule) -> LoadResults {
+    pub fn run(&mut self, load: &'static Load, schedule: Schedule<'_>) -> LoadResults {
         let brokers = self.stages.iter().map(|_| BrokerRuns::default()).collect();
         let mut results = LoadResults { load, brokers };
         let all: Vec<usize> = (0..self.stages.len()).collect();
@@ -62,7 +64,12 @@ impl Runner<'_> {
         results
     }
 
-    fn run_in_turns(&mut self, results: &mut LoadResults, brokers: &[usize], schedule: Schedule) {
+    fn run_in_turns(
+        &mut self,
+        results: &mut LoadResults,
+        brokers: &[usize],
+        schedule: Schedule<'_>,
+    ) {
         self.warm_up(results, brokers, schedule);
         let mut order = brokers.to_vec();
         for round in 1..=schedule.rounds {
@@ -85,22 +92,29 @@ impl Runner<'_> {
         }
     }
 
-    fn warm_up(&mut self, results: &mut LoadResults, brokers: &[usize], schedule: Schedule) {
+    fn warm_up(&mut self, results: &mut LoadResults, brokers: &[usize], schedule: Schedule<'_>) {
         // A round takes longer than its span, because of its preparation. That of a pipeline also
         // writes a backlog, and runs again while it is read.
         let spans = if matches!(results.load.source, LoadSource::Pipeline) { 2.8 } else { 1.4 };
         let reserved = schedule.span.mul_f64(spans) * schedule.rounds * brokers.len() as u32;
-        let is_late = || schedule.planned_end.is_some_and(|end| Instant::now() + reserved >= end);
-        let needs_run = |runs: &BrokerRuns| {
-            runs.warm_up.len() < schedule.warm_up_runs && runs.error.is_none() && !runs.is_warm()
-        };
-        while !is_late() && brokers.iter().any(|broker| needs_run(&results.brokers[*broker])) {
-            for &broker in brokers {
-                if needs_run(&results.brokers[broker]) {
-                    let run = RunPlan { span: schedule.span, is_measured: false };
-                    let outcome = self.run_once(results, broker, run, "warm-up");
-                    results.brokers[broker].warm_up.extend(outcome);
-                }
+        loop {
+            let is_late = schedule.planned_end.is_some_and(|end| Instant::now() + reserved >= end);
+            let needs_run = |broker: &usize| {
+                let (runs, minimum) =
+                    (&results.brokers[*broker], schedule.min_warm_up_runs.get(*broker));
+                let count = runs.warm_up.len();
+                let is_required = minimum.is_some_and(|minimum| count < *minimum as usize);
+                let is_useful = !is_late && count < schedule.warm_up_runs && !runs.is_warm();
+                runs.error.is_none() && (is_required || is_useful)
+            };
+            let cold: Vec<usize> = brokers.iter().copied().filter(needs_run).collect();
+            if cold.is_empty() {
+                return;
+            }
+            for broker in cold {
+                let run = RunPlan { span: schedule.span, is_measured: false };
+                let outcome = self.run_once(results, broker, run, "warm-up");
+                results.brokers[broker].warm_up.extend(outcome);
             }
         }
     }
@@ -120,7 +134,10 @@ impl Runner<'_> {
         let is_busy = |index: usize| index == broker && !results.load.takes_turns();
         let stages = self.stages.iter().enumerate().filter(|(index, _)| !is_busy(*index));
         let processes = stages.flat_map(|(_, stage)| stage.processes.iter().copied());
-        wait_until_idle(&processes.collect::<Vec<_>>(), IDLE_WAIT_FACTOR * run.span);
+        // A pipeline has a fixed rate, so its warm-up leaves time for background work.
+        if run.is_measured || !matches!(results.load.source, LoadSource::Pipeline) {
+            wait_until_idle(&processes.collect::<Vec<_>>(), IDLE_WAIT_FACTOR * run.span);
+        }
         let outcome = self.stages[broker].run(&self.runtime, results.load, self.programs, run);
         if let Some(since) = self.progress_since {
             let detail = match &outcome {
