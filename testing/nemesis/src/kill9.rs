@@ -60,6 +60,7 @@ pub fn plan(
         is_secure: false,
         must_confirm_all: true,
         is_durable: false,
+        awaited_metric: None,
         disk_mib: 0,
         settings: vec![SEGMENT.to_owned()],
         directory,

@@ -153,6 +153,10 @@ struct Run {
     /// Make brokers sync each record before they acknowledge it.
     #[arg(long)]
     durable: bool,
+    /// Before each fault, wait until this metric is above 0 on every node. Needs
+    /// `--network proxy`.
+    #[arg(long)]
+    await_metric: Option<String>,
     /// The size of a node's disk in MiB, for `disk-full`.
     #[arg(long, default_value_t = 1_024)]
     disk_mib: u64,
@@ -339,6 +343,7 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
         is_secure: run.secure,
         must_confirm_all: run.confirm_all,
         is_durable: run.durable,
+        awaited_metric: run.await_metric.clone(),
         disk_mib: run.disk_mib,
         settings: run.set.clone(),
         directory,

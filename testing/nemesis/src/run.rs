@@ -12,6 +12,7 @@ use crate::cluster::broker::BrokerProgram;
 use crate::cluster::clock;
 use crate::cluster::gateway::TlsGateways;
 use crate::cluster::members::{LaunchOptions, NodeProcesses};
+use crate::cluster::metrics;
 use crate::cluster::plan::{self, ClusterNode};
 use crate::cluster::properties::{QuorumKind, min_in_sync};
 use crate::cluster::secure::ClientIdentity;
@@ -117,6 +118,8 @@ pub struct RunPlan {
     pub must_confirm_all: bool,
     /// Whether brokers sync each record before they acknowledge it.
     pub is_durable: bool,
+    /// A metric that must be above 0 on every node before each fault.
+    pub awaited_metric: Option<String>,
     /// The size of a node's disk in MiB, if the disk is to fill up.
     pub disk_mib: u64,
     /// Additional node settings, as `KEY=VALUE`.
@@ -363,6 +366,9 @@ fn run_schedule(
         std::thread::sleep(faults.first().map_or(Duration::ZERO, |first| first.rest));
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             break;
+        }
+        if let Some(name) = &plan.awaited_metric {
+            metrics::await_positive(runner.injector.members.nodes(), name)?;
         }
         for round in runner.run_round(&faults)? {
             eprintln!("{}: {}", rounds.len() + 1, describe_round(&round));

@@ -5,6 +5,7 @@ pub mod clock;
 pub mod gateway;
 pub mod kafka;
 pub mod members;
+pub mod metrics;
 pub mod milena;
 pub mod plan;
 pub mod process;
