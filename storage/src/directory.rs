@@ -9,6 +9,7 @@
 //! | `loss-witness` | kernel boot id, mount id, directory id, broker epoch: see [`LossWitness`] |
 //! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
 //! | `sync-journal` | the newest records of logs that are synced often |
+//! | `loss-witness-writes`, `loss-witness-syncs` | the ids of that buffer and that journal |
 //! | `<topic>-<partition>` | a log |
 //! | `<topic>-<partition>.<hex>-delete` | a deleted log, to be unlinked |
 //! | `<topic>-<partition>.<hex>-stray` | a log put aside because its topic is unknown |
@@ -60,6 +61,8 @@ mod tests;
 const WITNESS: &str = "loss-witness";
 /// Kafka writes this file on a clean shutdown, and skips recovery if it finds it at startup.
 const KAFKA_CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+/// How long the previous process's write buffer stays open. Freeing its pages would slow the start.
+const OLD_BUFFER_DELAY: Duration = Duration::from_secs(1);
 
 /// Options for opening a data directory.
 #[derive(Clone, Debug)]
@@ -114,6 +117,7 @@ pub struct LogDirectory {
     witness: Mutex<LossWitness>,
     is_kernel_known: bool,
     has_lost_buffer: bool,
+    has_damaged_journal: bool,
     known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
     futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
@@ -143,18 +147,16 @@ impl LogDirectory {
         let lock = lock(path)?;
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
-        let mut has_lost_buffer = false;
-        let old_buffer = replay::replay(&*disk, path, || {
-            has_lost_buffer = assume_power_loss(&*disk, path)?;
-            Ok(has_lost_buffer)
-        })
-        .map_err(at(path))?;
         let found_kernel = kernel_of(path);
         let is_kernel_known = found_kernel.is_some();
         // A new one each time, so that the next process does not rely on unsynced pages.
         let unknown = || KernelIdentity { boot: format!("unknown-{}", new_uuid()), mount: 0 };
         let kernel = found_kernel.unwrap_or_else(unknown);
-        let previous = LossWitness::read(&path.join(WITNESS));
+        let mut previous = LossWitness::read(&path.join(WITNESS));
+        let replayed = replay::replay(&*disk, path, (previous.clone().as_ref(), &kernel), || {
+            assume_power_loss(&*disk, path, previous.as_mut())
+        })
+        .map_err(at(path))?;
         let now = LossWitness {
             boot_id: kernel.boot.clone(),
             mount_id: kernel.mount,
@@ -196,7 +198,8 @@ impl LogDirectory {
             previous,
             witness: Mutex::new(witness.clone()),
             is_kernel_known,
-            has_lost_buffer,
+            has_lost_buffer: replayed.has_lost_buffer,
+            has_damaged_journal: replayed.has_damaged_journal,
             known: Mutex::default(),
             futures: Mutex::default(),
             links: BTreeSet::new(),
@@ -210,9 +213,13 @@ impl LogDirectory {
         }
         if options.runs_threads {
             directory.start().map_err(at(path))?;
-            if let Some(file) = old_buffer {
+            if let Some(file) = replayed.old_buffer {
+                let close = || {
+                    std::thread::park_timeout(OLD_BUFFER_DELAY);
+                    drop(file);
+                };
                 // Without a thread, the file is closed here.
-                directory.threads.extend(std::thread::Builder::new().spawn(|| drop(file)));
+                directory.threads.extend(std::thread::Builder::new().spawn(close));
             }
         }
         Ok(directory)
@@ -416,8 +423,21 @@ impl LogDirectory {
         self.registry.environment.write_buffer.used_bytes()
     }
 
-    /// Returns whether records in the previous process's write buffer were damaged. The restart
-    /// then counts as one after a power loss.
+    /// Returns the number of bytes of the sync journal that logs use.
+    #[must_use]
+    pub fn journaled_bytes(&self) -> u64 {
+        self.registry.environment.sync_journal.used_bytes()
+    }
+
+    /// Returns whether the previous process's sync journal was missing or damaged. No record
+    /// is lost by that if [`Self::is_same_kernel`] holds.
+    #[must_use]
+    pub fn has_damaged_journal(&self) -> bool {
+        self.has_damaged_journal
+    }
+
+    /// Returns whether the previous process's write buffer was missing or damaged. The restart then
+    /// counts as one after a power loss.
     #[must_use]
     pub fn has_lost_buffer(&self) -> bool {
         self.has_lost_buffer
@@ -435,18 +455,17 @@ impl LogDirectory {
     }
 }
 
-/// Withdraws the files' promise that the previous process's unsynced records are all there. Returns
-/// false if they make none, as after a real power loss.
-fn assume_power_loss(disk: &dyn Disk, root: &Path) -> io::Result<bool> {
-    let (path, kernel) = (root.join(WITNESS), kernel_of(root));
-    let is_same_kernel = |witness: &LossWitness| {
-        kernel.as_ref().is_some_and(|it| it.boot == witness.boot_id && it.mount == witness.mount_id)
-    };
-    let Some(witness) = LossWitness::read(&path).filter(is_same_kernel) else { return Ok(false) };
+/// Withdraws the files' promise that the previous process's unsynced records are all there.
+fn assume_power_loss(
+    disk: &dyn Disk,
+    root: &Path,
+    witness: Option<&mut LossWitness>,
+) -> io::Result<()> {
     disk.remove_if_present(&root.join(CheckpointFile::Tail.name()))?;
-    let witness = LossWitness { boot_id: "lost-write-buffer".to_owned(), ..witness }.render();
-    checkpoint::replace_atomically(disk, &path, witness.as_bytes(), DurabilityLevel::PowerLoss)?;
-    Ok(true)
+    let Some(witness) = witness else { return Ok(()) };
+    "lost-write-buffer".clone_into(&mut witness.boot_id);
+    let (path, text) = (root.join(WITNESS), witness.render());
+    checkpoint::replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)
 }
 
 impl Drop for LogDirectory {
@@ -454,6 +473,7 @@ impl Drop for LogDirectory {
         self.registry.environment.maintenance.stop();
         self.registry.environment.write_buffer.stop();
         for thread in self.threads.drain(..) {
+            thread.thread().unpark();
             // A thread that panicked has aborted the process already.
             let _ = thread.join();
         }

@@ -27,6 +27,7 @@ use crate::error::StorageError;
 pub(crate) mod checkpoint_store;
 pub(crate) mod emergency_reserve;
 pub(crate) mod failure;
+pub(crate) mod file_witness;
 pub(crate) mod health;
 pub(crate) mod segment_address;
 pub(crate) mod suspected_logs;

@@ -194,8 +194,15 @@ fn open_directory(
     if directory.has_lost_buffer() {
         tracing::error!(
             path = %path.display(),
-            "the write buffer of the previous process is damaged, so the newest records may be \
-             missing, as after a power failure; other replicas restore them"
+            "the write buffer of the previous process is missing or damaged, so the newest records \
+             may be lost; other replicas restore them, or `milena cluster health` reports the loss"
+        );
+    }
+    if directory.has_damaged_journal() {
+        tracing::error!(
+            path = %path.display(),
+            "the sync journal of the previous process is missing or damaged; if that has lost \
+             records, other replicas restore them, or `milena cluster health` reports the loss"
         );
     }
     if !directory.is_kernel_known() {

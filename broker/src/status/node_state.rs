@@ -155,7 +155,7 @@ fn count(image: &MetadataImage, holds: impl Fn(&PartitionImage) -> bool) -> usiz
 /// Returns the data directories, including those that could not be opened.
 fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
     let failures = broker.replicas.storage_failures();
-    let state = |path: &Path, space: Option<DiskSpace>, buffered_bytes: usize| {
+    let state = |path: &Path, space: Option<DiskSpace>, buffered_bytes: usize, journaled_bytes| {
         let of = |scope| failures.iter().filter(move |failure| failure.scope == scope);
         LogDirectoryState {
             path: path.to_owned(),
@@ -164,12 +164,13 @@ fn log_directories(broker: &Broker) -> Vec<LogDirectoryState> {
             total_bytes: space.map_or(0, |space| space.total_bytes),
             free_bytes: space.map_or(0, |space| space.usable_bytes),
             buffered_bytes: buffered_bytes as u64,
+            journaled_bytes,
         }
     };
     let open = broker.replicas.directories().iter();
     let unusable = broker.replicas.unusable_directories().iter();
-    open.map(|it| state(it.path(), it.usage().space, it.buffered_bytes()))
-        .chain(unusable.map(|failure| state(&failure.path, None, 0)))
+    open.map(|it| state(it.path(), it.usage().space, it.buffered_bytes(), it.journaled_bytes()))
+        .chain(unusable.map(|failure| state(&failure.path, None, 0, 0)))
         .collect()
 }
 

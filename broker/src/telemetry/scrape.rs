@@ -346,6 +346,7 @@ impl MetricsCollector {
             ("milena_log_directory_free_bytes", "Free space on the file system"),
             ("milena_log_directory_offline", "1 if the data directory is offline"),
             ("milena_log_directory_buffered_bytes", "Bytes of the write buffer in use"),
+            ("milena_log_directory_journaled_bytes", "Bytes of the sync journal in use"),
             ("milena_log_directory_offline_logs", "Logs that are offline in an online directory"),
         ];
         for (index, (name, help)) in families.into_iter().enumerate() {
@@ -356,6 +357,7 @@ impl MetricsCollector {
                     1 => directory.free_bytes,
                     2 => u64::from(directory.is_offline),
                     3 => directory.buffered_bytes,
+                    4 => directory.journaled_bytes,
                     _ => directory.offline_logs as u64,
                 };
                 let labels = [("path", &**path)];

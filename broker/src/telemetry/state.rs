@@ -189,6 +189,8 @@ pub struct LogDirectoryState {
     pub free_bytes: u64,
     /// The part of the write buffer that logs use.
     pub buffered_bytes: u64,
+    /// The part of the sync journal that logs use.
+    pub journaled_bytes: u64,
 }
 
 /// Moves of replicas between the data directories.

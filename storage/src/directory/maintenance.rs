@@ -250,9 +250,11 @@ impl LogRegistry {
             // together have as much to recover as a single one may have.
             let worth_saving =
                 || awake.iter().filter(|it| it.unsaved_bytes() >= WORTH_SAVING_BYTES);
-            if worth_saving().map(|state| state.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES {
-                worth_saving().try_for_each(|state| save(state, SaveScope::Recovery))?;
-            }
+            let is_due = worth_saving().map(|it| it.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES;
+            // Recovery reads what went through the write buffer from the disk, which is slower.
+            worth_saving()
+                .filter(|state| is_due || state.active().is_buffered())
+                .try_for_each(|state| save(state, SaveScope::Recovery))?;
             for state in &awake {
                 if matches!(state.release_if_idle(idle_seconds), Ok(true)) {
                     saved.push(Arc::clone(state));

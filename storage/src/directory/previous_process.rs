@@ -35,6 +35,11 @@ impl LossWitness {
             && self.directory_id == other.directory_id
     }
 
+    /// Returns whether it was written under this kernel and mount.
+    pub(crate) fn is_of(&self, kernel: &KernelIdentity) -> bool {
+        self.boot_id == kernel.boot && self.mount_id == kernel.mount
+    }
+
     pub(crate) fn render(&self) -> String {
         let mut body = format!(
             "boot.id={}\nmount.id={}\ndirectory.id={}\nbroker.epoch={}\n",

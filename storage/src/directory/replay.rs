@@ -6,62 +6,117 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::logs::read_topic_id;
 use super::names::parse_log_name;
-use crate::disk::{Disk, OpenMode};
+use super::previous_process::LossWitness;
+use crate::disk::{Disk, OpenMode, is_unsupported};
+use crate::environment::checkpoint_store::KernelIdentity;
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file as journal;
-use crate::environment::write_buffer::files as buffer;
-use crate::log::evidence::{INCOMPLETE, write_offset};
+use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
+use crate::log::evidence::{INCOMPLETE, LOST_TAIL, read_offset, write_offset};
 use crate::segment::SegmentFileKind;
 
-/// Copies and removes both. If records of the buffer are lost, `report_loss` is called first, and
-/// returns whether the logs must be marked as incomplete. The journal is needed only after a power
-/// loss, when losses are assumed anyway. Returns the unlinked buffer, which is slow to close.
+/// The outcome of [`replay`].
+#[derive(Debug, Default)]
+pub(super) struct Replayed {
+    pub(super) has_lost_buffer: bool,
+    pub(super) has_damaged_journal: bool,
+    /// The unlinked buffer, which is slow to close.
+    pub(super) old_buffer: Option<File>,
+}
+
+/// Copies and removes both, and marks the logs that may have lost records. If the buffer has,
+/// `distrust_page_cache` is called before its files are removed.
 pub(super) fn replay(
     disk: &dyn Disk,
     root: &Path,
-    report_loss: impl FnOnce() -> io::Result<bool>,
-) -> io::Result<Option<File>> {
+    (previous, kernel): (Option<&LossWitness>, &KernelIdentity),
+    distrust_page_cache: impl FnOnce() -> io::Result<()>,
+) -> io::Result<Replayed> {
+    let mut replayed = Replayed::default();
     if journal::exists(root) {
-        replay_journal(disk, root)?;
+        let content = journal::read(root)?;
+        replay_journal(disk, root, &content.entries)?;
+        if content.is_damaged && previous.is_some_and(|it| it.is_of(kernel)) {
+            // The page cache still has the records, but the journal no longer says where.
+            disk.sync_all(root).or_else(|it| if is_unsupported(&it) { Ok(()) } else { Err(it) })?;
+        } else if content.is_damaged {
+            mark_lost_tails(disk, &topic_logs(disk, root)?)?;
+        }
+        replayed.has_damaged_journal = content.is_damaged;
         journal::remove(disk, root)?;
     }
-    if !buffer::exists(root) {
-        return Ok(None);
-    }
-    let mut affected = Vec::new();
-    let unknown = buffer::read_unwritten(root, |address, bytes| {
-        let is_lost = match (bytes, open_segment(disk, root, &address)?) {
-            (None, _) => true,
-            (Some(bytes), Some(file)) => !fill(disk, &file, address.position, bytes)?,
-            (Some(_), None) => false,
-        };
-        affected.extend(is_lost.then(|| root.join(address.directory)));
-        Ok(())
-    })?;
-    if (unknown > 0 || !affected.is_empty()) && report_loss()? {
-        if unknown > 0 || affected.iter().any(|log| !log.is_dir()) {
-            let logs = disk.list(root)?.into_iter().filter(|it| {
-                // The metadata log never uses the buffer.
-                let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
-                it.is_directory && parse_log_name(&it.name).is_some_and(is_topic)
-            });
-            affected = logs.map(|entry| root.join(entry.name)).collect();
+    if buffer::exists(root) {
+        let was_rebooted = previous.is_some_and(|it| it.boot_id != kernel.boot);
+        replayed.has_lost_buffer = replay_buffer(disk, root, was_rebooted)?;
+        if replayed.has_lost_buffer {
+            distrust_page_cache()?;
         }
-        let marks = affected.iter().map(|log| log.join(INCOMPLETE));
-        for mark in marks.filter(|mark| !mark.exists()) {
-            write_offset(disk, &mark, None::<i64>)?;
-        }
+        replayed.old_buffer = buffer::unlink(disk, root)?;
     }
-    buffer::unlink(disk, root)
+    Ok(replayed)
 }
 
-fn replay_journal(disk: &dyn Disk, root: &Path) -> io::Result<()> {
-    let encoded = journal::read_entries(root)?;
-    let mut entries: Vec<_> = journal::decode_entries(&encoded).collect();
+/// Returns whether records may be lost, other than those that a power loss takes.
+fn replay_buffer(disk: &dyn Disk, root: &Path, was_rebooted: bool) -> io::Result<bool> {
+    let mut affected = Vec::new();
+    let damage = buffer::read_unwritten(root, |address, bytes| {
+        if let Some(file) = open_segment(disk, root, &address)?
+            && !fill(disk, &file, address.position, bytes)?
+            && !was_rebooted
+        {
+            affected.push(root.join(address.directory));
+        }
+        Ok(())
+    })?;
+    let is_damaged = damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted);
+    if is_damaged {
+        // The address of a damaged entry may be damaged too.
+        affected.extend(topic_logs(disk, root)?.into_iter().filter(|log| was_active(disk, log)));
+    }
+    mark_lost_tails(disk, &affected)?;
+    Ok(is_damaged || !affected.is_empty())
+}
+
+/// Lists all logs but the metadata log, which uses neither the buffer nor the journal.
+fn topic_logs(disk: &dyn Disk, root: &Path) -> io::Result<Vec<PathBuf>> {
+    let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
+    let entries = disk.list(root)?.into_iter();
+    let logs =
+        entries.filter(|it| it.is_directory && parse_log_name(&it.name).is_some_and(is_topic));
+    Ok(logs.map(|entry| root.join(entry.name)).collect())
+}
+
+/// Whether one of a log's last two segments ends in allocated space. An idle log is trimmed, and
+/// has nothing in the buffer.
+fn was_active(disk: &dyn Disk, log: &Path) -> bool {
+    let ends_in_zeros = |name: &String| -> io::Result<bool> {
+        let (file, mut last) = (File::open(log.join(name))?, [0; 8]);
+        let Some(start) = file.metadata()?.len().checked_sub(8) else { return Ok(false) };
+        file.read_exact_at(&mut last, start).map(|()| last == [0; 8])
+    };
+    // Opening the log reports what cannot be read.
+    let names = disk.list(log).unwrap_or_default().into_iter().map(|entry| entry.name);
+    let mut segments: Vec<_> = names
+        .filter(|name| matches!(SegmentFileKind::parse(name), Some((_, SegmentFileKind::Log))))
+        .collect();
+    segments.sort_unstable();
+    segments.iter().rev().take(2).any(|name| ends_in_zeros(name).unwrap_or(true))
+}
+
+fn mark_lost_tails(disk: &dyn Disk, logs: &[PathBuf]) -> io::Result<()> {
+    let marks = logs.iter().map(|log| log.join(INCOMPLETE));
+    for mark in marks.filter(|mark| read_offset(mark).is_none()) {
+        write_offset(disk, &mark, Some(LOST_TAIL))?;
+    }
+    Ok(())
+}
+
+fn replay_journal(disk: &dyn Disk, root: &Path, encoded: &[u8]) -> io::Result<()> {
+    let mut entries: Vec<_> = journal::decode_entries(encoded).collect();
     entries.sort_by_key(|(address, _)| *address);
     let start_of = |address| SegmentAddress { position: 0, ..address };
     for of_segment in entries.chunk_by(|a, b| start_of(a.0) == start_of(b.0)) {

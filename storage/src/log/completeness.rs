@@ -13,7 +13,7 @@ use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::health;
 use crate::error::StorageError;
 use crate::log::evidence::{
-    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, REACHED_OFFSET, ReachedOffset,
+    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, LOST_TAIL, REACHED_OFFSET, ReachedOffset,
     read_offset, write_offset,
 };
 use crate::log::reader::ReadLimit;
@@ -48,10 +48,14 @@ impl Log {
         };
         let is_doubtful = is_cut || damage.is_some() || evidence.gap.is_some();
         if is_doubtful || evidence.is_marked_incomplete {
-            let marked = read_offset(&state.directory.join(INCOMPLETE));
+            let mark = state.directory.join(INCOMPLETE);
+            let marked = read_offset(&mark);
+            let is_tail_lost =
+                std::fs::read_to_string(&mark).is_ok_and(|it| it.trim() == LOST_TAIL);
             let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
             let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
-            self.incomplete = Some(IncompleteLog { expected_end, gap, is_start_lost });
+            self.incomplete =
+                Some(IncompleteLog { expected_end, gap, is_start_lost, is_tail_lost });
         }
         if is_doubtful {
             // Write the mark first, because it replaces the checkpoints that are lowered next.
@@ -89,11 +93,15 @@ impl Log {
 
     /// Writes the mark, if the log has one, into the directory where the log is now.
     pub(crate) fn persist_incomplete_mark(&self) -> Result<(), StorageError> {
-        let Some(IncompleteLog { expected_end, .. }) = self.incomplete else { return Ok(()) };
+        let Some(IncompleteLog { expected_end, is_tail_lost, .. }) = self.incomplete else {
+            return Ok(());
+        };
         let (environment, directory) = (&self.state.environment, &self.state.directory);
         let disk = &*environment.disk;
         let write = || -> io::Result<()> {
-            let file = write_offset(disk, &directory.join(INCOMPLETE), expected_end)?;
+            let tail = is_tail_lost.then(|| LOST_TAIL.to_owned());
+            let content = expected_end.map(|end| end.to_string()).or(tail);
+            let file = write_offset(disk, &directory.join(INCOMPLETE), content)?;
             // An empty disk has a mark for every log, and no checkpoint that the mark replaces.
             if expected_end.is_some() {
                 disk.sync_data(&file).map_err(health::as_data_loss)?;

@@ -3,7 +3,7 @@
 //! | file in the log's directory | content |
 //! |---|---|
 //! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
-//! | `incomplete` | the log may lack records; the end offset that it had, if that is known |
+//! | `incomplete` | the log may lack records; the end offset that it had, if that is known, or `tail` |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
 //! An active log ends in allocated space, and an idle one ends at the offset in a checkpoint or in
@@ -23,6 +23,8 @@ use crate::disk::{DirectoryEntry, Disk, OpenMode};
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";
 pub(crate) const LOST_RECORDS: &str = "lost-records";
+/// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
+pub(crate) const LOST_TAIL: &str = "tail";
 
 /// Zero bytes that count as space that was never written. Only the batch at offset 0 begins with
 /// as many.
@@ -37,6 +39,8 @@ pub struct IncompleteLog {
     pub gap: Option<Offset>,
     /// Whether the index of a missing first segment is left, which retention would have removed.
     pub is_start_lost: bool,
+    /// Whether a write buffer or sync journal that may have had its newest records is damaged.
+    pub is_tail_lost: bool,
 }
 
 impl fmt::Display for IncompleteLog {
@@ -44,6 +48,9 @@ impl fmt::Display for IncompleteLog {
         match (self.expected_end, self.gap) {
             (Some(end), _) => write!(f, "it had reached offset {end}"),
             (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
+            (None, None) if self.is_tail_lost => {
+                f.write_str("the write buffer or the sync journal was damaged")
+            }
             (None, None) => f.write_str("its files or checkpoints are missing or truncated"),
         }
     }

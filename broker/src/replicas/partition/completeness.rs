@@ -109,7 +109,7 @@ impl Partition {
     pub(crate) fn report_loss(&self, best_end: Offset, is_own_log: bool) {
         let state = self.state.lock(Work::ChangeRole);
         let log = &state.log;
-        let IncompleteLog { expected_end, is_start_lost, .. } =
+        let IncompleteLog { expected_end, is_start_lost, is_tail_lost, .. } =
             log.incomplete().unwrap_or_default();
         let start = log
             .missing_start()
@@ -118,7 +118,10 @@ impl Partition {
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
             format!("offsets {best_end} to {} are lost, and any later ones", end.plus(-1))
         });
-        for loss in start.into_iter().chain(end) {
+        let tail = (is_tail_lost && end.is_none()).then(|| {
+            format!("offsets from {best_end} on may be lost with the write buffer or sync journal")
+        });
+        for loss in start.into_iter().chain(end).chain(tail) {
             let (partition, report) = (self.to_string(), log.loss_report_path());
             tracing::error!(
                 partition,

@@ -46,6 +46,7 @@ fn node() -> NodeState {
             total_bytes: 100,
             free_bytes: 60,
             buffered_bytes: 4,
+            journaled_bytes: 5,
             is_offline: false,
             offline_logs: 0,
         }],
@@ -221,6 +222,7 @@ fn metrics_have_the_names_that_dashboards_use() {
         "milena_request_duration_seconds_count{request=\"Produce\"} 1",
         "milena_log_directory_free_bytes{path=\"/data \\\"x\\\"\"} 60",
         "milena_log_directory_buffered_bytes{path=\"/data \\\"x\\\"\"} 4",
+        "milena_log_directory_journaled_bytes{path=\"/data \\\"x\\\"\"} 5",
         "milena_certificate_expiry_seconds{path=\"/node.pem\"} 1800000000",
     ] {
         assert!(page.lines().any(|other| other == line), "{line}\n{page}");

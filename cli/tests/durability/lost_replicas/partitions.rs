@@ -35,6 +35,33 @@ fn each_broker_may_lose_another_partition_in_a_kill_of_all() {
     until_healthy(&cluster);
 }
 
+/// Kills a broker, and leaves its directory as if its write buffer had been deleted.
+fn lose_write_buffer(cluster: &mut Cluster, node: i32) {
+    cluster.node(node).kill();
+    let witness = cluster.node(node).directory().join("loss-witness-writes");
+    fs::write(witness, "0123456789abcdef\n").unwrap();
+    cluster.node(node).start();
+}
+
+#[test]
+fn a_lost_write_buffer_of_the_only_replica_fails_the_health_check() {
+    let mut cluster = split(1, &[]);
+    fill(&cluster, "orders", &[]);
+    lose_write_buffer(&mut cluster, 2);
+    until_reported(&cluster, "offsets from 20 on may be lost");
+    fs::remove_file(log_of(&mut cluster, 2, "orders").join("lost-records")).unwrap();
+    until_healthy(&cluster);
+}
+
+#[test]
+fn a_lost_write_buffer_of_one_of_two_replicas_is_no_loss() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    lose_write_buffer(&mut cluster, 2);
+    until_all_have(&cluster, "orders", RECORDS);
+    until_healthy(&cluster);
+}
+
 #[test]
 fn the_last_replica_in_sync_waits_for_the_best_log_also_across_restarts() {
     let mut cluster = split(3, &["min.insync.replicas=1"]);

@@ -4,13 +4,13 @@
 //! entries begins at a new block, so a torn write never damages an earlier one.
 
 use std::fs::File;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
 use crate::disk::{Disk, OpenMode};
+use crate::environment::file_witness::FileWitness;
 use crate::environment::segment_address::SegmentAddress;
 
 const NAME: &str = "sync-journal";
@@ -19,6 +19,8 @@ const MAGIC: &[u8; 4] = b"MSJ1";
 const GROUP_HEAD_BYTES: usize = 8;
 /// The size of the writes that create the file: small enough for other syncs to pass between them.
 const FILL_BYTES: usize = 256 << 10;
+/// How far after an invalid group a valid one is searched for, in bytes.
+const SEARCH_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Copy, Debug)]
 struct Header {
@@ -76,7 +78,7 @@ impl JournalFile {
         let path = root.join(NAME);
         disk.open(&path, OpenMode::Replace)?;
         let file = disk.open_direct(&path)?;
-        let id = RandomState::new().hash_one(0_u8);
+        let id = FileWitness::new_id();
         let header = Header { id, half_bytes: bytes as u64 / 2, first_generation: 0 };
         disk.allocate(&file, 0, (BLOCK_BYTES + bytes) as u64)?;
         let mut scratch = Vec::new();
@@ -87,13 +89,18 @@ impl JournalFile {
         }
         let mut journal = Self { file, header, generation: 0, position: 0, scratch };
         journal.retire_previous(disk)?;
-        disk.sync_directory(root)?;
+        FileWitness::JOURNAL.write(disk, root, id)?;
         Ok(journal)
     }
 
     /// Whether another program has removed the file.
     pub(super) fn is_unlinked(&self) -> bool {
         self.file.metadata().is_ok_and(|it| it.nlink() == 0)
+    }
+
+    /// The number of bytes that the current generation has used.
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.position
     }
 
     /// Whether the current generation has used a quarter of its space.
@@ -144,7 +151,7 @@ pub(super) fn encode_entry(entries: &mut Vec<u8>, address: &SegmentAddress<'_>, 
     entries.extend_from_slice(bytes);
 }
 
-/// Splits the entries of [`read_entries`].
+/// Splits [`JournalContent::entries`].
 pub(crate) fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (SegmentAddress<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let (address, after) = SegmentAddress::decode(rest)?;
@@ -155,49 +162,100 @@ pub(crate) fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (SegmentAd
     })
 }
 
-/// Whether a directory has a journal.
+/// Whether a directory has a journal, or should have one.
 pub(crate) fn exists(root: &Path) -> bool {
-    root.join(NAME).exists()
+    FileWitness::JOURNAL.exists(root) || root.join(NAME).exists()
 }
 
 /// Removes the journal durably.
 pub(crate) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+    FileWitness::JOURNAL.remove(disk, root)?;
     disk.remove_if_present(&root.join(NAME))?;
     disk.sync_directory(root)
 }
 
-/// Reads the entries that a previous process left. A journal without a header has none.
-pub(crate) fn read_entries(root: &Path) -> io::Result<Vec<u8>> {
-    let file = File::open(root.join(NAME))?;
-    let (len, mut block, mut entries) = (file.metadata()?.len(), [0; BLOCK_BYTES], Vec::new());
+/// The journal that a previous process left.
+#[derive(Debug, Default)]
+pub(crate) struct JournalContent {
+    pub(crate) entries: Vec<u8>,
+    /// Whether entries may be missing for another reason than a torn last write.
+    pub(crate) is_damaged: bool,
+}
+
+pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
+    let unusable =
+        || JournalContent { entries: Vec::new(), is_damaged: FileWitness::JOURNAL.exists(root) };
+    let file = match File::open(root.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(unusable()),
+        opened => opened?,
+    };
+    let (len, mut block) = (file.metadata()?.len(), [0; BLOCK_BYTES]);
     if len >= BLOCK_BYTES as u64 {
         file.read_exact_at(&mut block, 0)?;
     }
     let Some(header) = Header::decode(&block).filter(|it| it.half_bytes <= len) else {
-        return Ok(entries);
+        return Ok(unusable());
     };
-    for generation in [header.first_generation, header.first_generation.wrapping_add(1)] {
-        let start = header.start_of(generation);
-        let available = header.half_bytes.min(len.saturating_sub(start));
-        let mut position = 0;
-        while position + GROUP_HEAD_BYTES as u64 <= available {
-            let mut head = [[0; 4]; 2];
-            file.read_exact_at(head.as_flattened_mut(), start + position)?;
-            let [checksum, group_len] = head.map(u32::from_be_bytes);
-            let body = position + GROUP_HEAD_BYTES as u64;
-            let (end, before) = (body + u64::from(group_len), entries.len());
-            if group_len == 0 || end > available {
-                break;
-            }
-            entries.resize(before + group_len as usize, 0);
-            let group = entries.split_at_mut(before).1;
-            file.read_exact_at(group, start + body)?;
-            if header.checksum(generation, position, group) != checksum {
-                entries.truncate(before);
-                break;
-            }
-            position = end.next_multiple_of(BLOCK_BYTES as u64);
-        }
+    let mut entries = Vec::new();
+    let mut is_damaged = FileWitness::JOURNAL.contradicts(root, Some(header.id))?;
+    for number in [header.first_generation, header.first_generation.wrapping_add(1)] {
+        let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
+        let generation = Generation { file: &file, header, number, available };
+        is_damaged |= generation.read(&mut entries)? | (available < header.half_bytes);
     }
-    Ok(entries)
+    Ok(JournalContent { entries, is_damaged })
+}
+
+/// A half of a journal that is being read.
+struct Generation<'a> {
+    file: &'a File,
+    header: Header,
+    number: u64,
+    /// The number of bytes of the half that the file has.
+    available: u64,
+}
+
+impl Generation<'_> {
+    /// Appends the entries up to the first invalid group, and returns whether a valid one follows
+    /// that. Each group is synced before the next is written, so only the last can be torn.
+    fn read(&self, entries: &mut Vec<u8>) -> io::Result<bool> {
+        let mut position = 0;
+        let claimed_end = loop {
+            match self.read_group(position, entries)? {
+                (true, next) => position = next,
+                (false, next) => break next,
+            }
+        };
+        let nearby = (position..position + SEARCH_BYTES).step_by(BLOCK_BYTES).skip(1);
+        for later in nearby.chain([claimed_end]) {
+            if self.read_group(later, &mut Vec::new())?.0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Appends the entries of the group at `position` if it is valid. Returns whether it is, and
+    /// where the next group begins according to its length.
+    fn read_group(&self, position: u64, entries: &mut Vec<u8>) -> io::Result<(bool, u64)> {
+        let (start, body) = (self.header.start_of(self.number), position + GROUP_HEAD_BYTES as u64);
+        let mut head = [[0; 4]; 2];
+        if body <= self.available {
+            self.file.read_exact_at(head.as_flattened_mut(), start + position)?;
+        }
+        let [checksum, len] = head.map(u32::from_be_bytes);
+        let (end, before) = (body + u64::from(len), entries.len());
+        let next = end.next_multiple_of(BLOCK_BYTES as u64);
+        if len == 0 || end > self.available {
+            return Ok((false, next));
+        }
+        entries.resize(before + len as usize, 0);
+        let group = entries.split_at_mut(before).1;
+        self.file.read_exact_at(group, start + body)?;
+        let is_valid = self.header.checksum(self.number, position, group) == checksum;
+        if !is_valid {
+            entries.truncate(before);
+        }
+        Ok((is_valid, next))
+    }
 }

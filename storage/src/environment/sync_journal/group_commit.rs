@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use milena_protocol::partition::TopicPartition;
@@ -54,6 +54,7 @@ pub(crate) struct SyncJournal {
     /// The number of calls since the last tick.
     demand: AtomicU32,
     idle_ticks: AtomicU32,
+    used_bytes: AtomicU64,
     queue: Mutex<Queue>,
     written: Condvar,
     journal: Mutex<Option<OpenJournal>>,
@@ -111,6 +112,7 @@ impl SyncJournal {
             is_open: AtomicBool::new(false),
             demand: AtomicU32::new(0),
             idle_ticks: AtomicU32::new(0),
+            used_bytes: AtomicU64::new(0),
             queue: Mutex::default(),
             written: Condvar::new(),
             journal: Mutex::default(),
@@ -125,6 +127,11 @@ impl SyncJournal {
     /// Whether the file exists and takes entries.
     pub(crate) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::SeqCst)
+    }
+
+    /// The size of the generation that was last written to, or 0 without a file.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.used_bytes.load(Ordering::Relaxed)
     }
 
     /// Adds `bytes` to the next group, as the content of a segment at `address`. Returns `None` if
@@ -194,6 +201,7 @@ impl SyncJournal {
             journal.current.entry(segment.file_id).or_insert_with(|| Arc::clone(segment));
         }
         let appended = journal.file.append(&*self.disk, &group.entries);
+        self.used_bytes.store(journal.file.used_bytes(), Ordering::Relaxed);
         appended.map_err(|error| self.health.take_offline(OPERATION, &error)).is_ok()
     }
 
@@ -301,6 +309,7 @@ impl SyncJournal {
         self.finish_group();
         self.retire_all()?;
         *self.journal.lock() = None;
+        self.used_bytes.store(0, Ordering::Relaxed);
         let removed = file::remove(&*self.disk, &self.root);
         removed.map_err(|error| self.health.classify_failure("remove a file", &error))
     }

@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FreeSlot, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
+use crate::environment::file_witness::FileWitness;
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::write_options::WriteOptions;
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";
-/// The table's name while the files are removed, which tells that from a lost table.
-const REMOVED_TABLE: &str = "write-buffer-table.deleted";
 /// The version of an entry's layout.
 const VERSION: u8 = 1;
 /// The largest table that is read, in bytes.
@@ -38,8 +37,13 @@ impl BufferFiles {
         let chunks = Arc::new(disk.open(&root.join(CHUNKS), OpenMode::Replace)?);
         disk.open_direct(&root.join(CHUNKS))?;
         let table = disk.open(&root.join(TABLE), OpenMode::Replace)?;
-        disk.write_at(&table, &vec![0; count * ENTRY_BYTES], 0)?;
+        let id = FileWitness::new_id();
+        let mut entries = vec![0; count * ENTRY_BYTES + WORD_BYTES];
+        entries.extend_from_slice(&id.to_be_bytes());
+        disk.write_at(&table, &entries, 0)?;
         let slots = buffer::map_slots(&chunks, &table, options.chunk_bytes, count)?;
+        disk.sync_data(&table)?;
+        FileWitness::BUFFER.write(disk, root, id)?;
         Ok((Self { chunks, table }, slots))
     }
 
@@ -49,18 +53,16 @@ impl BufferFiles {
     }
 }
 
-/// Whether a directory has the files of a buffer.
+/// Whether a directory has the files of a buffer, or should have them.
 pub(crate) fn exists(root: &Path) -> bool {
-    [TABLE, CHUNKS, REMOVED_TABLE].iter().any(|name| root.join(name).exists())
+    FileWitness::BUFFER.exists(root) || [TABLE, CHUNKS].iter().any(|name| root.join(name).exists())
 }
 
 /// Removes the files durably.
 pub(super) fn remove(disk: &dyn Disk, root: &Path) -> io::Result<()> {
-    if root.join(TABLE).exists() {
-        disk.rename(&root.join(TABLE), &root.join(REMOVED_TABLE))?;
-    }
+    FileWitness::BUFFER.remove(disk, root)?;
+    disk.remove_if_present(&root.join(TABLE))?;
     disk.remove_if_present(&root.join(CHUNKS))?;
-    disk.remove_if_present(&root.join(REMOVED_TABLE))?;
     disk.sync_directory(root)
 }
 
@@ -79,43 +81,52 @@ pub(super) fn describe(start: usize, address: &SegmentAddress<'_>) -> Vec<u8> {
     description
 }
 
-/// Calls `visit` with every chunk that a previous process had not finished writing, in the order of
-/// their addresses; without its bytes if they are damaged. Returns the number of entries that are
-/// missing or have no address.
+/// What is wrong with the buffer of a previous process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BufferDamage {
+    /// A chunk does not match its entry, which is normal after a power loss.
+    Chunk,
+    /// A file is missing, truncated or not that of the previous process.
+    File,
+}
+
+/// Calls `visit` with every intact chunk that a previous process had not finished writing, in the
+/// order of their addresses.
 pub(crate) fn read_unwritten(
     root: &Path,
-    mut visit: impl FnMut(SegmentAddress<'_>, Option<&[u8]>) -> io::Result<()>,
-) -> io::Result<usize> {
+    mut visit: impl FnMut(SegmentAddress<'_>, &[u8]) -> io::Result<()>,
+) -> io::Result<Option<BufferDamage>> {
     let chunks = open_if_present(&root.join(CHUNKS))?;
-    let chunks_len = chunks.as_ref().map(File::metadata).transpose()?.map_or(0, |it| it.len());
-    let Some(table) = open_if_present(&root.join(TABLE))? else {
-        return Ok(usize::from(chunks_len > 0 && !root.join(REMOVED_TABLE).exists()));
+    let Some((chunks, table)) = chunks.zip(open_if_present(&root.join(TABLE))?) else {
+        return Ok(FileWitness::BUFFER.exists(root).then_some(BufferDamage::File));
     };
+    let chunks_len = chunks.metadata()?.len();
     let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
     table.read_exact_at(&mut entries, 0)?;
     let is_used = |entry: &&[u8]| entry.iter().take(WORD_BYTES).any(|byte| *byte != 0);
     let used = || entries.chunks(ENTRY_BYTES).filter(is_used);
-    let mut decoded: Vec<_> = used().filter_map(Entry::decode).collect();
+    let is_inside = |entry: &Entry<'_>| {
+        entry.start.checked_add(entry.len as u64).is_some_and(|end| end <= chunks_len)
+    };
+    let mut decoded: Vec<_> = used().filter_map(Entry::decode).filter(is_inside).collect();
     decoded.sort_by_key(|entry| entry.address);
-    let (addressed, mut bytes) = (decoded.len(), Vec::new());
+    let (mut intact, mut bytes) = (0, Vec::new());
     for entry in decoded {
-        let is_inside =
-            entry.start.checked_add(entry.len as u64).is_some_and(|it| it <= chunks_len);
-        let Some(chunks) = chunks.as_ref().filter(|_| is_inside) else {
-            visit(entry.address, None)?;
-            continue;
-        };
         bytes.resize(entry.len, 0);
         chunks.read_exact_at(&mut bytes, entry.start)?;
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(entry.description);
         hasher.update(&bytes);
-        visit(entry.address, (hasher.finalize() == entry.checksum).then_some(&bytes))?;
+        if hasher.finalize() == entry.checksum {
+            intact += 1;
+            visit(entry.address, &bytes)?;
+        }
     }
-    // The table is complete before the first slot gets blocks.
-    let slots = chunks_len.div_ceil(WriteOptions::default().chunk_bytes as u64);
-    let is_truncated = ((entries.len() / ENTRY_BYTES) as u64) < slots;
-    Ok(used().count() - addressed + usize::from(is_truncated))
+    let id = entries.last_chunk().copied().map(u64::from_be_bytes);
+    if FileWitness::BUFFER.contradicts(root, id)? {
+        return Ok(Some(BufferDamage::File));
+    }
+    Ok((intact < used().count()).then_some(BufferDamage::Chunk))
 }
 
 fn open_if_present(path: &Path) -> io::Result<Option<File>> {

@@ -239,7 +239,11 @@ impl WriteBuffer {
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<(), StorageError> {
         self.release_each(|chunk| chunk.segment.partition == *partition)?;
         self.sync_table(partition)?;
-        self.pool.lock().partitions.remove(partition);
+        // A log that is being deleted may still take appends.
+        let mut pool = self.pool.lock();
+        if !pool.chunks.iter().any(|chunk| chunk.segment.partition == *partition) {
+            pool.partitions.remove(partition);
+        }
         Ok(())
     }
 

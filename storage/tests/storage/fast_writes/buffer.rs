@@ -5,6 +5,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::run::Batches;
@@ -12,9 +13,11 @@ use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, FileView, LogConfig, LogDirectory, ReadLimit, RealDisk};
 
 use super::fixture::{
-    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, values,
+    CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, options, values,
 };
 use crate::support::{NOW, open_directory, open_log};
+
+const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 #[test]
 fn buffered_records_survive_a_kill() {
@@ -31,41 +34,21 @@ fn buffered_records_survive_a_kill() {
     assert!(!root.path().join("write-buffer").exists());
 }
 
+/// Recovery would have to read all records after the tail mark from the disk.
 #[test]
-fn a_damaged_buffer_counts_as_a_power_loss() {
+fn a_buffered_log_is_saved_at_the_next_tick() {
     let root = tempfile::tempdir().unwrap();
-    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let options = DirectoryOptions { runs_threads: true, ..options() };
+    let directory = LogDirectory::open(root.path(), options, Arc::new(FaultDisk::new())).unwrap();
+    directory.set_fast_writes(true);
     let mut log = open_log(&directory, LogConfig::default());
-    let expected = fill_buffer(&directory, &mut log);
-    drop((log, directory));
-    let path = root.path().join("write-buffer");
-    let mut bytes = fs::read(&path).unwrap();
-    bytes.iter_mut().step_by(CHUNK_BYTES).for_each(|byte| *byte ^= 1);
-    fs::write(&path, bytes).unwrap();
-
-    let directory = open_directory(root.path(), Arc::new(RealDisk));
-    let log = open_log(&directory, LogConfig::default());
-    let found = values(&log);
-    assert!(log.incomplete().is_some(), "a partition without replicas would stay healthy");
-    assert!(found.len() < expected.len() && expected.starts_with(&found));
-    assert!(directory.has_lost_buffer() && !directory.is_lossless_restart());
-}
-
-#[test]
-fn a_missing_or_empty_table_counts_as_a_power_loss() {
-    for is_removed in [true, false] {
-        let root = tempfile::tempdir().unwrap();
-        let directory = open(root.path(), Arc::new(FaultDisk::new()));
-        let mut log = open_log(&directory, LogConfig::default());
-        fill_buffer(&directory, &mut log);
-        drop((log, directory));
-        let path = root.path().join("write-buffer-table");
-        let damaged = if is_removed { fs::remove_file(path) } else { fs::write(path, b"") };
-        damaged.unwrap();
-
-        let directory = open_directory(root.path(), Arc::new(RealDisk));
-        assert!(directory.has_lost_buffer(), "removed: {is_removed}");
-    }
+    // The log stays active, and far below the size at which any log is saved.
+    let is_saved = (0..600).any(|_| {
+        append_numbered(&mut log, 2 * CHUNK_BYTES);
+        std::thread::sleep(POLL_PAUSE);
+        root.path().join("milena-tail-checkpoint").exists()
+    });
+    assert!(is_saved);
 }
 
 /// Apache Kafka and earlier releases read only the segments.

@@ -11,7 +11,7 @@ use crate::support::{append, read_all};
 
 pub const CHUNK_BYTES: usize = 8 << 10;
 
-pub fn open(root: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
+pub fn options() -> DirectoryOptions {
     let writes = WriteOptions {
         buffer_bytes: 16 * CHUNK_BYTES,
         chunk_bytes: CHUNK_BYTES,
@@ -19,9 +19,11 @@ pub fn open(root: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
         journal_bytes: 128 << 10,
         journal_from_syncs: 0,
     };
-    let options =
-        DirectoryOptions { runs_threads: false, writes, ..DirectoryOptions::new(NodeId(1)) };
-    let directory = LogDirectory::open(root, options, disk).unwrap();
+    DirectoryOptions { runs_threads: false, writes, ..DirectoryOptions::new(NodeId(1)) }
+}
+
+pub fn open(root: &Path, disk: Arc<dyn Disk>) -> LogDirectory {
+    let directory = LogDirectory::open(root, options(), disk).unwrap();
     directory.set_fast_writes(true);
     directory
 }
@@ -62,4 +64,18 @@ pub fn fill_buffer(directory: &LogDirectory, log: &mut Log) -> Vec<Vec<u8>> {
     values.extend((0..20).map(|_| append_numbered(log, 1000)));
     assert!(!file_has(directory.path(), values.last().unwrap()), "the buffer is not used");
     values
+}
+
+pub fn commit(log: &mut Log) -> Vec<u8> {
+    let value = append_numbered(log, 100);
+    log.flush_handle().flush(log.log_end_offset()).unwrap();
+    assert_eq!(log.flushed_offset(), log.log_end_offset());
+    value
+}
+
+/// Commits one record to the segment, and five to the journal.
+pub fn fill_journal(directory: &LogDirectory, log: &mut Log) -> Vec<Vec<u8>> {
+    let first = commit(log);
+    directory.maintain().unwrap();
+    std::iter::once(first).chain((0..5).map(|_| commit(log))).collect()
 }

@@ -6,22 +6,8 @@ use milena_protocol::ids::Offset;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
 
-use super::fixture::{append_numbered, durable, file_has, fill_buffer, open, values};
+use super::fixture::{commit, durable, file_has, fill_buffer, fill_journal, open, values};
 use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
-
-fn commit(log: &mut Log) -> Vec<u8> {
-    let value = append_numbered(log, 100);
-    log.flush_handle().flush(log.log_end_offset()).unwrap();
-    assert_eq!(log.flushed_offset(), log.log_end_offset());
-    value
-}
-
-/// Commits one record to the segment, and five to the journal.
-fn fill_journal(directory: &LogDirectory, log: &mut Log) -> Vec<Vec<u8>> {
-    let first = commit(log);
-    directory.maintain().unwrap();
-    std::iter::once(first).chain((0..5).map(|_| commit(log))).collect()
-}
 
 /// Cuts the power after `work`, and returns what it expects and what is left.
 fn after_power_cut(
@@ -117,7 +103,9 @@ fn a_recreated_log_gets_no_records_of_the_deleted_one() {
 #[test]
 fn ending_fast_writes_keeps_the_records_durable() {
     let (expected, found) = after_power_cut(|directory, _, _| {
+        assert!(directory.journaled_bytes() > 0);
         directory.end_fast_writes().unwrap();
+        assert_eq!(directory.journaled_bytes(), 0);
         assert!(!directory.path().join("sync-journal").exists());
     });
     assert_eq!(found, expected);

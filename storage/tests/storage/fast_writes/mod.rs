@@ -1,6 +1,7 @@
 //! The write buffer and the sync journal, under crashes, power cuts and damage.
 
 mod buffer;
+mod damage;
 mod fixture;
 mod journal;
 mod model;

@@ -73,6 +73,7 @@ fn a_crash_or_power_cut_keeps_what_was_promised() {
         for round in 0..4 {
             let directory = open(root.path(), Arc::new(disk.clone()));
             assert!(was_power_cut || !directory.has_lost_buffer(), "SEED={seed}");
+            assert!(!directory.has_damaged_journal(), "SEED={seed}");
             let mut logs = open_logs(&directory);
             for (log, expected) in logs.iter().zip(&mut expected) {
                 let found = values(log);
