@@ -11,6 +11,7 @@ use rustix::fs::FlockOperation;
 
 use crate::disk::Disk;
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::environment::file_witness::without_guard;
 use crate::error::OpenDirectoryError;
 
 const META: &str = "meta.properties";
@@ -35,7 +36,7 @@ impl MetaProperties {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(io(error)),
         };
-        let properties: BTreeMap<&str, &str> = text
+        let properties: BTreeMap<&str, &str> = without_guard(&text)
             .lines()
             .filter(|line| !line.starts_with('#'))
             .filter_map(|line| line.split_once('='))

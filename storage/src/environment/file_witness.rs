@@ -3,16 +3,29 @@
 //! Both come and go with the load, so without a witness a deleted one would go unnoticed, and so
 //! would one from an earlier run. A witness is written once its file is durable and before that
 //! holds records, and is removed first. ext4 and XFS persist a directory's changes in order.
+//!
+//! Earlier releases and Apache Kafka would serve the segments without the newest records. So while
+//! there is a witness, `meta.properties` ends with a version that they reject.
 
+use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::Path;
 
-use crate::disk::Disk;
+use rustix::fs::FlockOperation;
+
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::{Disk, OpenMode};
+
+const META: &str = "meta.properties";
+/// The start of [`GUARD`], by which a torn one is recognized too.
+const GUARD_START: &str = "\n# Fast writes";
+const GUARD: &str = "\n# Fast writes are in use. Before another program or an earlier release can \
+                     use this\n# directory, start Milena and stop it with SIGTERM, which removes \
+                     these lines.\nversion=milena-fast-writes\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileWitness(&'static str);
 
 impl FileWitness {
@@ -26,7 +39,9 @@ impl FileWitness {
 
     pub(crate) fn write(self, disk: &dyn Disk, root: &Path, id: u64) -> io::Result<()> {
         let (path, text) = (root.join(self.0), format_id(id));
-        checkpoint::replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)
+        let _lock = lock(root)?;
+        checkpoint::replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)?;
+        set_guard(disk, root, true)
     }
 
     pub(crate) fn exists(self, root: &Path) -> bool {
@@ -42,8 +57,47 @@ impl FileWitness {
     }
 
     pub(crate) fn remove(self, disk: &dyn Disk, root: &Path) -> io::Result<()> {
+        let other = if self == Self::BUFFER { Self::JOURNAL } else { Self::BUFFER };
+        let _lock = lock(root)?;
+        if !other.exists(root) {
+            set_guard(disk, root, false)?;
+        }
         disk.remove_if_present(&root.join(self.0))
     }
+}
+
+/// Returns the text of `meta.properties` as this release reads it.
+pub(crate) fn without_guard(meta: &str) -> &str {
+    meta.split_once(GUARD_START).map_or(meta, |(before, _)| before)
+}
+
+/// Changes the file in place, so that removing the guard needs no free space.
+fn set_guard(disk: &dyn Disk, root: &Path, is_guarded: bool) -> io::Result<()> {
+    let path = root.join(META);
+    let text = std::fs::read_to_string(&path)?;
+    let end = without_guard(&text).len();
+    if is_guarded == (end < text.len()) {
+        return Ok(());
+    }
+    let file = match disk.open(&path, OpenMode::Write) {
+        // Another user has formatted the directory.
+        Err(error) if is_guarded && error.kind() == io::ErrorKind::PermissionDenied => {
+            return Ok(());
+        }
+        opened => opened?,
+    };
+    if is_guarded {
+        disk.write_at(&file, GUARD.as_bytes(), end as u64).and_then(|()| disk.sync_data(&file))
+    } else {
+        disk.set_len(&file, end as u64)
+    }
+}
+
+/// Keeps the threads of the buffer and the journal from changing the guard at the same time.
+fn lock(root: &Path) -> io::Result<File> {
+    let directory = File::open(root)?;
+    rustix::io::retry_on_intr(|| rustix::fs::flock(&directory, FlockOperation::LockExclusive))?;
+    Ok(directory)
 }
 
 fn format_id(id: u64) -> String {

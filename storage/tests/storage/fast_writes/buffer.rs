@@ -66,6 +66,25 @@ fn ending_fast_writes_leaves_everything_in_the_segments() {
     assert_eq!(values(&log), expected);
 }
 
+/// Both reject every version but 1, and the last line with a key counts.
+#[test]
+fn kafka_and_earlier_releases_cannot_open_a_directory_until_it_is_replayed() {
+    let root = tempfile::tempdir().unwrap();
+    let meta = || fs::read_to_string(root.path().join("meta.properties")).unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let original = meta();
+    fill_buffer(&directory, &mut open_log(&directory, LogConfig::default()));
+    drop(directory);
+    assert!(meta().ends_with("\nversion=milena-fast-writes\n"), "{}", meta());
+
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    assert_eq!(meta(), original, "after the replay");
+    directory.maintain().unwrap();
+    assert_ne!(meta(), original, "with only a journal");
+    directory.end_fast_writes().unwrap();
+    assert_eq!(meta(), original, "after a shutdown");
+}
+
 #[test]
 fn a_view_keeps_its_bytes_when_its_chunk_is_reused() {
     let root = tempfile::tempdir().unwrap();
