@@ -51,6 +51,7 @@ impl MetadataProposal {
     /// Returns the free disk space that the proposal needs beyond the reserve, in bytes. Returns
     /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
     /// or revokes permissions, which must remain possible to stop a user who fills the disk.
+    /// The same holds if it registers, fences or unfences a broker, which must be able to start.
     #[must_use]
     pub fn required_free_space(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
@@ -65,7 +66,15 @@ impl MetadataProposal {
             }
             _ => false,
         };
-        if self.records.iter().all(makes_room) {
+        let is_of_broker = |record: &MetadataRecord| {
+            matches!(
+                record,
+                MetadataRecord::RegisterBroker(_)
+                    | MetadataRecord::BrokerRegistrationChange(_)
+                    | MetadataRecord::RegisterController(_)
+            )
+        };
+        if self.records.iter().all(makes_room) || self.records.iter().any(is_of_broker) {
             return None;
         }
         // Each record and the batch add a few bytes.
@@ -104,6 +113,14 @@ mod tests {
                 .required_free_space()
                 .is_some_and(|bytes| bytes > 4096)
         );
+    }
+
+    /// Otherwise nobody could delete a topic on a disk that another program has filled.
+    #[test]
+    fn a_broker_registers_without_free_space() {
+        let record = milena_protocol::metadata_record::RegisterBrokerRecord::default();
+        let proposal = MetadataProposal::encode(vec![record.into()], LEVEL).unwrap();
+        assert_eq!(proposal.required_free_space(), None);
     }
 
     /// A failed append would terminate the process.
