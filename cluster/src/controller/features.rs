@@ -211,7 +211,7 @@ impl Controller {
         reject(update, format!("Broker {} {supported}. Upgrade it first.", broker.id))
     }
 
-    /// Checks that controller-only voters support a new level of `milena.version`.
+    /// Checks that controller-only voters support a new level of one of Milena's features.
     /// [`Controller::update_features`] checks the brokers.
     ///
     /// # Errors
@@ -221,13 +221,14 @@ impl Controller {
         update: &FeatureUpdate,
         voters: &[NodeId],
     ) -> Result<(), ControllerError> {
-        if update.name != MILENA_VERSION || update.level <= self.image.milena_version() {
+        let is_own = [MILENA_VERSION, STORAGE_VERSION].contains(&update.name.as_str());
+        if !is_own || update.level <= self.image.feature(&update.name) {
             return Ok(());
         }
         let has_support = |id: NodeId| {
             let registered = self.image.controllers().filter(|it| it.controller_id == id);
             let mut features = registered.flat_map(|it| &it.features);
-            features.any(|it| it.name == MILENA_VERSION && it.max_supported_version >= update.level)
+            features.any(|it| it.name == update.name.as_str() && it.max_supported_version >= update.level)
         };
         let mut others = voters.iter().filter(|id| **id != self.node);
         match others.find(|id| self.image.broker(**id).is_none() && !has_support(**id)) {

@@ -135,7 +135,10 @@ fn leaders_are_fenced_when_the_last_broker_of_the_first_release_is_removed() {
 #[test]
 fn a_voter_that_is_no_broker_must_support_the_level() {
     let cluster = Cluster::of_first_release();
-    let update = FeatureUpdate { name: MILENA_VERSION.to_owned(), level: 1, upgrade_type: 1 };
-    let error = cluster.0.check_voters(&update, &[NodeId(1), NodeId(2), NodeId(3)]).unwrap_err();
-    assert!(error.message.contains("Controller 3 does not support"), "{}", error.message);
+    for name in [MILENA_VERSION, crate::metadata::image::STORAGE_VERSION] {
+        let update = FeatureUpdate { name: name.to_owned(), level: 1, upgrade_type: 1 };
+        let voters = [NodeId(1), NodeId(2), NodeId(3)];
+        let error = cluster.0.check_voters(&update, &voters).unwrap_err();
+        assert!(error.message.contains("Controller 3 does not support"), "{}", error.message);
+    }
 }
