@@ -88,6 +88,17 @@ class Cluster:
             self.start(node, program)
             self.wait_until_in_sync()
 
+    def crash(self, node: int, program: str) -> None:
+        """Kills a node and restarts it."""
+        self.processes[node].kill()
+        self.processes[node].wait()
+        self.start(node, program)
+        self.wait_until_in_sync()
+
+    def nodes_with(self, file: str) -> list[int]:
+        """The nodes whose data directory has a file."""
+        return [node for node in NODE_IDS if (self.directory / str(node) / file).exists()]
+
     def kill_all(self) -> None:
         for process in self.processes.values():
             process.kill()

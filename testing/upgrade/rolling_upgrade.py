@@ -24,6 +24,7 @@ from workloads import (
     GroupMember,
     IdempotentProducer,
     ShareMember,
+    SinglePartitionProducer,
     Workload,
     read_committed,
 )
@@ -33,6 +34,9 @@ PRODUCERS = 2
 COPIERS = ["billing", "orders", "my-group", "payments"]
 SHARE_GROUPS = ["jobs", "shipping"]
 IDLE_GROUPS = [f"{group}-idle" for group in GROUPS]
+FAST_WRITE_FILES = ["write-buffer", "sync-journal"]
+
+Step = tuple[str, Callable[[], object]]
 
 
 class Trial:
@@ -60,6 +64,7 @@ class Trial:
                 cluster.run(release, f"group config {group} {earliest}")
                 self.readers.append(ShareMember(at, group))
         self.copiers = [Copier(at, name, partition) for partition, name in enumerate(COPIERS)]
+        self.fast_producers: list[SinglePartitionProducer] = []
         self.workloads = [*self.producers, *self.readers, *self.copiers]
         for workload in self.workloads:
             workload.start()
@@ -93,17 +98,54 @@ class Trial:
     def wait_for(reader: Workload, numbers: set[int]) -> None:
         until(f"{reader.name} has read everything", lambda: numbers <= reader.done.copy())
 
+    def use_fast_writes(self, current: str) -> None:
+        """Turns them on, and kills a node that uses the buffer and one that uses the journal."""
+        cluster = self.cluster
+        cluster.run(current, "cluster features upgrade milena.storage.version=1")
+        cluster.run(current, "topic create bulk -p 1 -r 3")
+        cluster.run(current, "topic create durable -p 1 -r 3 --config flush.messages=1")
+        self.fast_producers = [
+            SinglePartitionProducer(cluster.bootstrap, "bulk", 100_000, 25),
+            SinglePartitionProducer(cluster.bootstrap, "durable", 10, 500),
+        ]
+        self.workloads += self.fast_producers
+        for producer in self.fast_producers:
+            producer.start()
+        for file in FAST_WRITE_FILES:
+            cluster.crash(self.wait_for_file(file), current)
+
+    def wait_for_file(self, file: str) -> int:
+        """Returns a node that has it."""
+        until(f"a node has a {file} (needs ext4 or XFS)", lambda: any(self.cluster.nodes_with(file)))
+        return self.cluster.nodes_with(file)[0]
+
+    def end_fast_writes(self, current: str) -> None:
+        """Turns them off while they are in use."""
+        for file in FAST_WRITE_FILES:
+            self.wait_for_file(file)
+        self.cluster.run(current, "cluster features downgrade milena.storage.version=0")
+        until("the files are gone", lambda: not any(map(self.cluster.nodes_with, FAST_WRITE_FILES)))
+        stop(*self.fast_producers)
+
+    def check_topic(self, topic: str, partitions: int, written: set[int]) -> None:
+        counts = read_committed(self.cluster.bootstrap, topic, partitions)
+        if lost := written - counts.keys():
+            self.faults.append(f"{topic} has lost {len(lost)} records")
+        if duplicates := counts.total() - len(counts):
+            self.faults.append(f"{topic} has {duplicates} duplicates")
+
+    def roll_back(self, release: str) -> None:
+        self.cluster.roll(release)
+        for producer in self.fast_producers:
+            self.check_topic(producer.topic, 1, producer.done)
+
     def finish(self) -> None:
         stop(*self.producers)
         self.check()
         stop(*self.workloads)
         written = self.written()
         for topic in [INPUT, OUTPUT]:
-            counts = read_committed(self.cluster.bootstrap, topic)
-            if lost := written - counts.keys():
-                self.faults.append(f"{topic} has lost {len(lost)} records")
-            if duplicates := counts.total() - len(counts):
-                self.faults.append(f"{topic} has {duplicates} duplicates")
+            self.check_topic(topic, PARTITIONS, written)
         restarts = sum(copier.restarts for copier in self.copiers)
         print(f"  {len(written)} records, {len(self.readers)} groups, {restarts} copier restarts")
 
@@ -120,14 +162,19 @@ def stop(*workloads: Workload) -> None:
             workload.faults.append("does not stop")
 
 
-def run(cluster: Cluster, release: str, current: str, rate: float) -> list[str]:
+def run(cluster: Cluster, release: str, current: str, rate: float, fast_writes: bool) -> list[str]:
     """Returns what went wrong."""
     cluster.start_all(release)
     trial = Trial(cluster, release, rate)
-    steps: list[tuple[str, Callable[[], object]]] = [
+    fast_steps: list[Step] = [
+        ("fast writes", lambda: trial.use_fast_writes(current)),
+        ("lower the storage level", lambda: trial.end_fast_writes(current)),
+    ]
+    steps: list[Step] = [
         ("load on the release", lambda: until("records are written", lambda: any(trial.written()))),
         ("upgrade", lambda: cluster.roll(current)),
-        ("rollback", lambda: cluster.roll(release)),
+        *(fast_steps if fast_writes else []),
+        ("rollback", lambda: trial.roll_back(release)),
         ("second upgrade", lambda: cluster.roll(current)),
         ("raise the levels", lambda: cluster.run(current, "cluster features upgrade --all")),
         ("restart", lambda: cluster.roll(current)),
@@ -155,11 +202,13 @@ def main() -> int:
     parser.add_argument("release", help="the binary of the earlier release")
     parser.add_argument("current", help="the binary to upgrade to")
     parser.add_argument("--rate", type=float, default=100, help="records per second")
+    parser.add_argument("--fast-writes", action="store_true", help="use them before the rollback")
     arguments = parser.parse_args()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="milena-upgrade-"))
     cluster = Cluster(directory)
     try:
-        faults = run(cluster, arguments.release, arguments.current, arguments.rate)
+        release, current = arguments.release, arguments.current
+        faults = run(cluster, release, current, arguments.rate, arguments.fast_writes)
     finally:
         cluster.kill_all()
     for fault in faults:

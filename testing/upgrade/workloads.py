@@ -101,6 +101,22 @@ class IdempotentProducer(Workload):
             self.faults.append("records are still unacknowledged")
 
 
+class SinglePartitionProducer(IdempotentProducer):
+    """Writes all numbers to the only partition of a topic, padded to `size` bytes."""
+
+    def __init__(self, bootstrap: str, topic: str, size: int, rate: float) -> None:
+        super().__init__(bootstrap, 0, 1, rate)
+        self.producer = Producer({**self.settings, "enable.idempotence": True, "linger.ms": 0})
+        self.name, self.topic, self.size = f"producer of {topic}", topic, size
+
+    def step(self) -> None:
+        value = str(self.next).encode().ljust(self.size)
+        self.producer.produce(self.topic, value, partition=0, on_delivery=self.delivered)
+        self.next += 1
+        self.producer.poll(0)
+        self.stopping.wait(self.pause)
+
+
 class GroupMember(Workload):
     """Reads the input topic as the only member of a group, and commits once a second."""
 
@@ -223,15 +239,15 @@ class Copier(Workload):
         self.consumer.close()
 
 
-def read_committed(bootstrap: str, topic: str) -> Counter[int]:
+def read_committed(bootstrap: str, topic: str, partitions: int = PARTITIONS) -> Counter[int]:
     """How often each number is in the committed records of a topic."""
     settings: Settings = {"group.id": "final-read", "enable.auto.commit": False}
     settings |= {"bootstrap.servers": bootstrap, "enable.partition.eof": True, "log_level": 0}
     consumer = Consumer(settings)
-    consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(PARTITIONS)])
+    consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)])
     numbers: Counter[int] = Counter()
     ended: set[int | None] = set()
-    while len(ended) < PARTITIONS:
+    while len(ended) < partitions:
         message = consumer.poll(REQUEST_SECONDS)
         if message is None:
             raise TimeoutError(f"cannot read {topic} to its end")

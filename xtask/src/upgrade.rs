@@ -63,11 +63,13 @@ pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     for commit in &options.releases {
         let release = options.binaries.get(commit).cloned();
         let release = release.map_or_else(|| build_release(root, commit), Ok)?;
-        println!("from {commit}");
-        let mut trial = Command::new(&python);
-        trial.arg("-B").arg(root.join("testing/upgrade/rolling_upgrade.py"));
-        trial.arg(release).arg(&place.binary);
-        run(trial.args(options.rate.iter().flat_map(|rate| ["--rate", rate])))?;
+        for flag in [None, Some("--fast-writes")] {
+            println!("from {commit} {}", flag.unwrap_or_default());
+            let mut trial = Command::new(&python);
+            trial.arg("-B").arg(root.join("testing/upgrade/rolling_upgrade.py"));
+            trial.arg(&release).arg(&place.binary).args(flag);
+            run(trial.args(options.rate.iter().flat_map(|rate| ["--rate", rate])))?;
+        }
     }
     Ok(())
 }

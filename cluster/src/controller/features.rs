@@ -228,7 +228,9 @@ impl Controller {
         let has_support = |id: NodeId| {
             let registered = self.image.controllers().filter(|it| it.controller_id == id);
             let mut features = registered.flat_map(|it| &it.features);
-            features.any(|it| it.name == update.name.as_str() && it.max_supported_version >= update.level)
+            features.any(|it| {
+                it.name == update.name.as_str() && it.max_supported_version >= update.level
+            })
         };
         let mut others = voters.iter().filter(|id| **id != self.node);
         match others.find(|id| self.image.broker(**id).is_none() && !has_support(**id)) {
