@@ -6,7 +6,9 @@ use milena_protocol::ids::Offset;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
 
-use super::fixture::{commit, durable, file_has, fill_buffer, fill_journal, open, values};
+use super::fixture::{
+    append_numbered, commit, durable, file_has, fill_buffer, fill_journal, open, values,
+};
 use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
 
 /// Cuts the power after `work`, and returns what it expects and what is left.
