@@ -32,6 +32,8 @@ pub struct PartitionThrottle {
     as_follower: AtomicBool,
     is_in_sync: AtomicBool,
     is_paced: AtomicBool,
+    /// Whether the throttled replica has reached the high watermark once.
+    has_caught_up: AtomicBool,
     /// The leader's last known high watermark while the replica is paced; −1 before the first.
     high_watermark: AtomicI64,
     /// The records by which that has advanced, less those that were copied for free.
@@ -48,6 +50,7 @@ impl PartitionThrottle {
             as_follower: AtomicBool::default(),
             is_in_sync: AtomicBool::default(),
             is_paced: AtomicBool::default(),
+            has_caught_up: AtomicBool::default(),
             high_watermark: AtomicI64::new(-1),
             free_records: AtomicI64::default(),
         }
@@ -64,6 +67,12 @@ impl PartitionThrottle {
     /// Sets whether the balancer is adding this replica, and returns whether it was before.
     pub fn set_paced(&self, is_paced: bool) -> bool {
         self.is_paced.swap(is_paced, Ordering::AcqRel)
+    }
+
+    /// Whether the balancer is adding this replica, and it is not in the ISR yet.
+    #[must_use]
+    pub fn is_copying(&self) -> bool {
+        self.is_paced.load(Ordering::Acquire) && !self.is_in_sync.load(Ordering::Acquire)
     }
 
     /// Records whether this follower is in the ISR according to the controller.
@@ -115,16 +124,21 @@ impl PartitionThrottle {
     /// acknowledged offsets, if known.
     #[must_use]
     pub fn withheld_until(&self, now: MonotonicTime, lag: Option<i64>) -> Option<MonotonicTime> {
-        if !self.is_follower_throttled()
-            || self.is_in_sync.load(Ordering::Acquire)
-            || lag.is_some_and(|lag| lag <= 0)
-        {
+        if !self.is_follower_throttled() || self.is_in_sync.load(Ordering::Acquire) {
+            return None;
+        }
+        if lag.is_some_and(|lag| lag <= 0) {
+            // From its next fetch on, the leader's acknowledgements wait for it, even if a full
+            // response then leaves it behind again.
+            self.has_caught_up.store(true, Ordering::Release);
             return None;
         }
         let quotas = self.context.throttles();
         let quota = if self.as_follower.load(Ordering::Acquire) {
             &quotas.follower
-        } else if self.free_records.load(Ordering::Acquire) > 0 {
+        } else if self.has_caught_up.load(Ordering::Acquire)
+            || self.free_records.load(Ordering::Acquire) > 0
+        {
             return None;
         } else {
             &quotas.balancer

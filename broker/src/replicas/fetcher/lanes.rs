@@ -2,7 +2,8 @@
 //! leader, a share of its partitions, and one task with one connection that fetches them together.
 //!
 //! Partitions whose records must all be on stable storage have lanes of their own, because a lane's
-//! next fetch waits for its syncs.
+//! next fetch waits for its syncs. So have the replicas that the balancer is copying, or
+//! acknowledgements would wait behind their large responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +25,8 @@ pub struct LaneKey {
     pub index: u32,
     /// Whether records are synced before they are acknowledged.
     pub is_durable: bool,
+    /// Whether its replicas are new, and not in the ISR yet.
+    pub is_copying: bool,
 }
 
 /// A set of partitions that one task fetches from one leader.
@@ -84,7 +87,7 @@ impl FetcherLane {
 
 impl FetcherManager {
     /// Creates a manager without lanes. There will be at most `count` per leader, and as many again
-    /// for partitions whose records are synced.
+    /// for partitions whose records are synced and for those that the balancer copies.
     #[must_use]
     pub fn new(count: u32) -> Self {
         Self {
@@ -108,7 +111,7 @@ impl FetcherManager {
         if leader == NodeId::NONE {
             return self.remove(id.topic_id, id.partition);
         }
-        let key = LaneKey { leader, index: self.index_of(id), is_durable: partition.is_durable() };
+        let key = self.key_for(partition, leader);
         let mut places = self.places.lock();
         if places.of.get(&id).is_some_and(|before| *before != key) {
             places.take_out(id);
@@ -119,12 +122,26 @@ impl FetcherManager {
         lane.mark();
     }
 
-    /// Moves a partition to another lane if its topic has started or stopped syncing every record.
+    fn key_for(&self, partition: &Partition, leader: NodeId) -> LaneKey {
+        LaneKey {
+            leader,
+            index: self.index_of(partition.key()),
+            is_durable: partition.is_durable(),
+            is_copying: partition.throttle().is_copying(),
+        }
+    }
+
+    /// Returns the lane that fetches a partition, if any does.
+    #[must_use]
+    pub fn lane_of(&self, id: TopicIdPartition) -> Option<LaneKey> {
+        self.places.lock().of.get(&id).copied()
+    }
+
+    /// Moves a partition to another lane if its topic has started or stopped syncing every record,
+    /// or its copy has ended.
     pub fn reassign_lane(&self, partition: &Arc<Partition>) {
-        let id = partition.key();
-        let before = self.places.lock().of.get(&id).copied();
-        if let Some(before) = before
-            && before.is_durable != partition.is_durable()
+        if let Some(before) = self.lane_of(partition.key())
+            && before != self.key_for(partition, before.leader)
         {
             self.assign(partition, before.leader);
         }

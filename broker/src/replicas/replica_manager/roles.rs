@@ -144,7 +144,8 @@ impl ReplicaManager {
         self.throttle(hosted, config);
         let is_paced = partition.adding_replicas.contains(&self.node)
             && ledger::is_own_move(image, topic.id(), *index);
-        if hosted.throttle().set_paced(is_paced) && !is_paced {
+        let was_paced = hosted.throttle().set_paced(is_paced);
+        if was_paced && !is_paced {
             self.lanes.wake_throttled(topic.id(), *index);
         }
         let incomplete = self.step_incomplete(hosted, image, partition);
@@ -172,6 +173,8 @@ impl ReplicaManager {
             hosted.throttle().set_in_sync(partition.isr.contains(&self.node));
             if hosted.follow(LeaderAndEpoch { leader, epoch })? {
                 self.lanes.assign(hosted, leader);
+            } else if was_paced || is_paced {
+                self.lanes.reassign_lane(hosted);
             }
             return Ok(());
         }

@@ -1,5 +1,6 @@
 //! Throttled replication (KIP-73), on the runtime's clock.
 
+use milena_cluster::balance::ledger::{StartedMove, move_record};
 use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
 use milena_protocol::metadata_record::{ConfigRecord, PartitionRecord, TopicRecord};
@@ -15,6 +16,7 @@ const OF_ALL: [(&str, &str); 2] = [
 ];
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const BALANCER_RATE: &str = "milena.balance.throttle.bytes.per.second";
 /// The size of a record in these tests, without its framing.
 const RECORD_BYTES: usize = 10_000;
 
@@ -142,6 +144,43 @@ async fn who_is_in_sync_is_never_held_back() {
     }
     assert!(before.elapsed() < Duration::from_secs(1), "{:?}", before.elapsed());
     assert_eq!(cluster.isr(), [1, 2, 3]);
+}
+
+/// Has the balancer add a replica on node 3 at one byte per second, and waits until the quota is
+/// exhausted.
+async fn copying_for_the_balancer() -> ReplicationCluster {
+    let cluster = filled(&[], 300).await;
+    set_for_all_brokers(&cluster, BALANCER_RATE, Some("1"));
+    let target = [1, 2, 3].map(NodeId);
+    let started = StartedMove::new(&target, Timestamp(0));
+    cluster.world.write(&[move_record(TOPIC_ID, PARTITION, &started)]);
+    cluster.change(PartitionChangeRecord {
+        replicas: Some(target.to_vec()),
+        adding_replicas: Some(vec![NodeId(3)]),
+        directories: Some(vec![Uuid::UNASSIGNED_DIRECTORY; 3]),
+        ..Default::default()
+    });
+    eventually("the first response", || copied_bytes(&cluster) > 0.0).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_balancer_copies_in_a_lane_of_its_own() {
+    let cluster = copying_for_the_balancer().await;
+    let lane = || cluster.broker(3).replicas.lanes().lane_of(cluster.partition(3).key()).unwrap();
+    assert!(lane().is_copying);
+    set_for_all_brokers(&cluster, BALANCER_RATE, None);
+    eventually("it is in sync", || cluster.isr() == [1, 2, 3]).await;
+    assert!(!lane().is_copying);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_balancer_does_not_hold_back_a_replica_that_has_caught_up() {
+    let cluster = copying_for_the_balancer().await;
+    let partition = cluster.partition(3);
+    let now = cluster.broker(3).replicas.shared().clock().now();
+    let is_withheld = |lag| partition.throttle().withheld_until(now, Some(lag)).is_some();
+    assert_eq!([5, 0, 5].map(is_withheld), [true, false, false]);
 }
 
 /// Builds a follower's fetch that waits for a minute.
