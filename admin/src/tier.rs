@@ -72,6 +72,8 @@ pub struct TierProblems {
     pub uploads: BTreeMap<String, String>,
     /// The damaged or missing object that a read has last found, by partition.
     pub damage: BTreeMap<String, String>,
+    /// Why a leader that may have lost records cannot read the bucket and serve, by partition.
+    pub unavailable: BTreeMap<String, String>,
     /// The topics that have `remote.storage.enable=true` although the cluster has no bucket.
     pub untiered_topics: BTreeSet<String>,
 }
@@ -108,6 +110,7 @@ impl TierReport {
         self.problems.backup.extend(other.problems.backup);
         self.problems.uploads.extend(other.problems.uploads);
         self.problems.damage.extend(other.problems.damage);
+        self.problems.unavailable.extend(other.problems.unavailable);
         self.problems.untiered_topics.extend(other.problems.untiered_topics);
     }
 }

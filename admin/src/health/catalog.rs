@@ -58,6 +58,15 @@ pub(super) const DAMAGED_OBJECTS: FindingKind = FindingKind {
     command: Some("milena tier verify URL"),
 };
 
+pub(super) const AWAITED_BUCKET: FindingKind = FindingKind {
+    id: "partitions waiting for the bucket",
+    one: "1 partition is unavailable until its leader has read the bucket",
+    many: "partitions are unavailable until their leaders have read the bucket",
+    advice: "The leader may lack uploaded records. Fix the store or its credentials. See \"When \
+             the store fails\" in docs/tiered-storage.md.",
+    command: Some("milena tier status"),
+};
+
 pub(super) const FAILING_UPLOADS: FindingKind = FindingKind {
     id: "partitions whose uploads fail",
     one: "1 partition is not being uploaded to the bucket",

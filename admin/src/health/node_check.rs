@@ -169,9 +169,9 @@ impl NodeCheck {
     pub fn into_findings(self, unavailable: &UnavailableBrokers) -> NodeFindings {
         let mut failures = Vec::from(self.damage.findings());
         failures.extend(self.offline_storage.findings());
-        let (damaged_objects, [failing_uploads, failing_backup, untiered_topics]) =
+        let (tier_failures, [failing_uploads, failing_backup, untiered_topics]) =
             self.tier.findings();
-        failures.push(damaged_objects);
+        failures.extend(tier_failures);
         failures.push(Finding::new(&HUNG_NODES, self.hung));
         failures.push(Finding::new(&ZOOKEEPER_OUTAGES, self.zookeeper_outages));
         let slow = self.slow_followers.iter().filter(|((id, _), _)| !unavailable.contains(*id));

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::ids::NodeId;
 
-use super::catalog::{DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS, UNTIERED_TOPICS};
+use super::catalog::{
+    AWAITED_BUCKET, DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS, UNTIERED_TOPICS,
+};
 use super::finding::{AffectedItems, Finding};
 use crate::tier::TierProblems;
 
@@ -12,6 +14,7 @@ use crate::tier::TierProblems;
 #[derive(Debug, Default)]
 pub(super) struct TierCheck {
     damage: AffectedItems,
+    unavailable: AffectedItems,
     uploads: AffectedItems,
     /// All brokers report the controller's failure.
     backup: BTreeSet<String>,
@@ -26,9 +29,11 @@ impl TierCheck {
         problems: &TierProblems,
         may_see_topic: &dyn Fn(&str) -> bool,
     ) {
-        for (items, reported) in
-            [(&mut self.damage, &problems.damage), (&mut self.uploads, &problems.uploads)]
-        {
+        for (items, reported) in [
+            (&mut self.damage, &problems.damage),
+            (&mut self.unavailable, &problems.unavailable),
+            (&mut self.uploads, &problems.uploads),
+        ] {
             for (partition, reason) in reported {
                 let topic = partition.rsplit_once('-').map_or(&**partition, |(topic, _)| topic);
                 items.add(
@@ -41,13 +46,14 @@ impl TierCheck {
         self.untiered.extend(untiered.map(|topic| (topic.clone(), may_see_topic(topic))));
     }
 
-    /// Returns the failure and the warnings. Clients do not notice a failing upload.
-    pub(super) fn findings(self) -> (Finding, [Finding; 3]) {
+    /// Returns the failures and the warnings. Clients do not notice a failing upload.
+    pub(super) fn findings(self) -> ([Finding; 2], [Finding; 3]) {
         let uploads = self.uploads.into_finding(&FAILING_UPLOADS);
         let backup = Finding::new(&FAILING_BACKUP, self.backup.into_iter().collect());
         let untiered: AffectedItems =
             self.untiered.into_iter().map(|(topic, is_seen)| is_seen.then_some(topic)).collect();
         let warnings = [uploads, backup, untiered.into_finding(&UNTIERED_TOPICS)];
-        (self.damage.into_finding(&DAMAGED_OBJECTS), warnings)
+        let unavailable = self.unavailable.into_finding(&AWAITED_BUCKET);
+        ([self.damage.into_finding(&DAMAGED_OBJECTS), unavailable], warnings)
     }
 }

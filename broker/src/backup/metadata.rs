@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedCluster, SavedMetadata};
 use milena_protocol::ids::{Offset, Uuid};
@@ -36,6 +36,10 @@ struct Saved {
 
 /// Does this work whenever this node is the active controller.
 pub async fn keep_metadata_saved(broker: Arc<Broker>) {
+    if broker.tiering.store().is_none() {
+        // A controller that lacks the cluster's URL must report that it saves nothing.
+        broker.metadata.until(TopicTiering::has_bucket).await;
+    }
     let interval = upload_interval(&broker).min(MAX_INTERVAL);
     let board = &broker.metrics.observed.tier_backup;
     let purgeable = Mutex::new(Vec::new());

@@ -52,8 +52,10 @@ async fn decide(
         broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
     // Permission to create a name must not reveal the records of its previous owner.
-    let may_restore =
-        || broker.security.authorizer.sees(requester, AclOperation::Alter, AclResource::Cluster);
+    let may_restore = || {
+        let authorizer = &broker.security.authorizer;
+        authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
+    };
     let (allowed, rejected): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|topic| {
         let restores = topic.configs.iter().any(|config| config.name == RESTORE_TOPIC_KEY);
         may_create(&topic.name) && (!restores || may_restore())

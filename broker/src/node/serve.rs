@@ -134,8 +134,8 @@ impl Node {
             stopped = stop() => return stopped.map_err(ServeError::System),
         }
         broker.readiness.declare();
+        tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
         if broker.tiering.store().is_some() {
-            tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
             tasks.spawn("offsets backup", backup::keep_offsets_saved(broker.clone()));
         }
         for bound in for_clients {

@@ -83,8 +83,10 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
         let lag = || format_seconds(partition.lag_ms / 1000);
         let reason = match &partition.error {
             Some(error) if partition.is_awaiting_bucket => {
-                format!("unavailable until its leader has read the bucket: {error}")
+                problems.unavailable.insert(name(), error.clone());
+                continue;
             }
+            Some(error) if partition.damage.as_ref() == Some(error) => continue,
             Some(error) if partition.is_leader => format!("{error} (upload lag {})", lag()),
             Some(error) => format!("a follower cannot read the bucket: {error}"),
             None if Duration::from_millis(partition.lag_ms) > late_after => {

@@ -113,7 +113,7 @@ fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems)
     let untiered = take(&mut problems.untiered_topics);
     problems.untiered_topics =
         untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
-    for partitions in [&mut problems.uploads, &mut problems.damage] {
+    for partitions in [&mut problems.uploads, &mut problems.damage, &mut problems.unavailable] {
         rename_keys(partitions, |partition| partition_name(view, partition));
         partitions.values_mut().for_each(|message| *message = view.redact(message));
     }

@@ -104,6 +104,9 @@ pub fn subscriber(
     changeable(format, filter, colours, writer).map(|(subscriber, _)| subscriber)
 }
 
+/// `object_store` logs each retry of each request. Tiering reports an outage once.
+const QUIET_LIBRARIES: &str = "object_store=error";
+
 /// A subscriber that writes log lines.
 pub type LogSubscriber = Box<dyn tracing::Subscriber + Send + Sync>;
 
@@ -114,13 +117,14 @@ fn changeable(
     colours: bool,
     writer: BoxMakeWriter,
 ) -> Result<(LogSubscriber, LoggerLevels), LoggingError> {
-    let parsed = EnvFilter::try_new(filter).map_err(|error| LoggingError::Filter {
+    let start = format!("{QUIET_LIBRARIES},{filter}");
+    let parsed = EnvFilter::try_new(&start).map_err(|error| LoggingError::Filter {
         requested: filter.to_owned(),
         reason: error.to_string(),
     })?;
     let (layer, handle) = reload::Layer::<EnvFilter, Registry>::new(parsed);
     // It fails only if the subscriber is gone, and then there is nothing to filter.
-    let levels = LoggerLevels::new(filter, move |filter| drop(handle.reload(filter)));
+    let levels = LoggerLevels::new(&start, move |filter| drop(handle.reload(filter)));
     let filtered = Registry::default().with(layer).with(ProblemCounter);
     let written = lines::layer().with_writer(writer);
     let subscriber: LogSubscriber = match format {
@@ -181,6 +185,7 @@ mod tests {
         let subscriber = subscriber(format, filter, false, writer).unwrap();
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!(listener = "PLAINTEXT", port = 9092, "listening");
+            tracing::info!(target: "object_store::client::retry", "backing off");
             tracing::debug!("too fine");
         });
         let bytes = lines.0.lock().clone();
@@ -198,6 +203,12 @@ mod tests {
         assert_eq!(json["message"], "listening");
         assert_eq!(json["port"], 9092);
         assert_eq!(json["level"], "INFO");
+    }
+
+    #[test]
+    fn retries_of_the_object_store_are_logged_only_on_request() {
+        assert!(!logged(LogFormat::Text, "info").contains("backing off"));
+        assert!(logged(LogFormat::Text, "info,object_store=info").contains("backing off"));
     }
 
     /// A misspelled level must not silence a node without an error.

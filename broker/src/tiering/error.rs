@@ -46,7 +46,9 @@ impl TieringError {
 impl fmt::Display for TieringError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoStore => f.write_str("the topic is tiered; set milena.tier.url on this node"),
+            Self::NoStore => {
+                f.write_str("the cluster has a bucket; set milena.tier.url on this node")
+            }
             Self::Bucket(error) => error.fmt(f),
             Self::Log(reason) => write!(f, "local log: {reason}"),
             Self::Missing(Range { start, end }) => write!(

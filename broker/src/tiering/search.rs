@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
@@ -20,6 +21,8 @@ use crate::system::blocking;
 
 /// The size of the batches that are searched for the first record that a consumer would see.
 const AGE_SEARCH_BYTES: usize = 1 << 20;
+/// How many partitions of one request are searched in the bucket at a time.
+const CONCURRENT_REMOTE_SEARCHES: usize = 64;
 
 /// What a search looks for.
 #[derive(Clone, Copy, Debug)]
@@ -70,12 +73,24 @@ impl Tiering {
         });
         // The task is lost only when the broker stops.
         let mut locals = locals.await.unwrap_or_default().into_iter();
+        let mut in_bucket = Vec::new();
         for TimestampSearch { partition, wanted, upper } in searches {
-            let found = match locals.next().unwrap_or(Err(StorageError::Deleted.into())) {
-                Ok(local) => self.add_remote(&partition, wanted, local).await,
-                Err(error) => Err(error),
-            };
-            results.push(found.map(|found| found.filter(|found| found.offset < upper)));
+            let below = move |found: Option<FoundOffset>| found.filter(|it| it.offset < upper);
+            let found = locals.next().unwrap_or(Err(StorageError::Deleted.into()));
+            if let Ok(local) = found
+                && partition.is_only_remote(partition.reader().offsets().log_start_offset)
+            {
+                let position = results.len();
+                in_bucket.push(async move {
+                    (position, self.add_remote(&partition, wanted, local).await.map(below))
+                });
+            }
+            results.push(found.map(below));
+        }
+        // Round trips to the store, and its timeouts, must not add up over the partitions.
+        let mut remote = stream::iter(in_bucket).buffer_unordered(CONCURRENT_REMOTE_SEARCHES);
+        while let Some((position, found)) = remote.next().await {
+            results[position] = found;
         }
         results
     }

@@ -79,6 +79,9 @@ fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliErro
     for (partition, reason) in problems.damage.iter().chain(&problems.uploads) {
         print_failure(printable(format!("{partition}: {reason}")));
     }
+    for (partition, reason) in &problems.unavailable {
+        print_failure(printable(format!("{partition} is unavailable: {reason}")));
+    }
     problems.backup.iter().for_each(|reason| print_failure(printable(reason.clone())));
     for topic in &problems.untiered_topics {
         let reason = "not tiered until the controller has milena.tier.url, and milena.version is 3";

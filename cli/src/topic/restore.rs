@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use milena_client::admin::{Admin, NewTopic};
 use milena_cluster::tier::RESTORE_TOPIC_KEY;
+use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::failure::print_topic_failure;
@@ -36,16 +37,22 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
     })?;
     for (name, result) in results {
         let restored = result.map_err(|rejected| {
+            if rejected.code == ErrorCode::TOPIC_ALREADY_EXISTS {
+                return CliError::Cannot(format!(
+                    "topic {name} exists; delete it to restore the old one"
+                ));
+            }
             print_topic_failure(&name, &rejected);
             CliError::PartialFailure
         })?;
         if arguments.json {
             let (id, partitions) = (restored.id.to_string(), restored.partitions);
             write_json(&json!({ "name": name, "id": id, "partitions": partitions }), out)?;
+        } else if let Ok(partitions) = usize::try_from(restored.partitions) {
+            writeln!(out, "{name} restored: {}", counted(partitions, "partition"))?;
         } else {
-            let partitions =
-                counted(usize::try_from(restored.partitions).unwrap_or(0), "partition");
-            writeln!(out, "{name} restored: {partitions}")?;
+            // The count needs the DescribeConfigs permission.
+            writeln!(out, "{name} restored")?;
         }
     }
     Ok(())

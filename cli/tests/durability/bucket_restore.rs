@@ -192,6 +192,8 @@ fn a_deleted_topic_is_restored_within_its_grace_period() {
     site.out(&node, "topic delete orders");
     assert!(site.out(&node, "tier status").contains("DELETED TOPIC"));
     assert_eq!(site.out(&node, "topic restore orders"), "orders restored: 1 partition\n");
+    let again = String::from_utf8(site.run(Some(&node), "topic restore orders", "").stderr);
+    assert!(again.unwrap().contains("delete it to restore the old one"));
     succeeded(site.run(Some(&node), "topic produce orders", "d\n"));
     assert_eq!(site.records(&node), "0=a,1=b,2=c,3=d,");
 }
@@ -330,4 +332,13 @@ fn remote_storage_is_ignored_with_a_warning_until_the_cluster_has_a_bucket() {
     let node = site.start("node", &[]);
     until("the records are uploaded", || site.saved()["topics"][0]["offsets"] == 3);
     assert_eq!(site.records(&node), "0=a,1=b,2=c,");
+}
+
+#[test]
+fn a_controller_without_the_url_reports_that_it_saves_nothing() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("controller", &[]));
+    let controller = Process::start(&site.path("controller"), &[]);
+    let broker = site.join("broker", &controller);
+    until("a report", || site.problems(&broker).contains("cannot save the cluster's metadata"));
 }

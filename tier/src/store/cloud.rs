@@ -233,7 +233,14 @@ impl Store for CloudStore {
         Box::pin(async move {
             let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
             let written = self.client.put_opts(&self.path(key), payload, mode.into()).await;
-            let written = written.map_err(|error| convert_error(key, &error))?;
+            let written = written.map_err(|error| match convert_error(key, &error) {
+                // A gateway without its store responds so. It does not mean that records are lost.
+                error if error.kind == StoreErrorKind::NotFound => {
+                    let reason = "the store responded to a write with status 404";
+                    StoreError::new(StoreErrorKind::Unavailable, key, reason)
+                }
+                error => error,
+            })?;
             Ok(version(written.e_tag, written.version))
         })
     }

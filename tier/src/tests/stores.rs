@@ -87,3 +87,20 @@ async fn an_error_has_the_status_and_code_but_nothing_else_of_the_response() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_write_that_gets_status_404_is_an_outage_and_not_a_missing_object() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("s3://logs?endpoint=http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let response = b"HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+        while let Ok((mut stream, _)) = listener.accept().await {
+            assert!(stream.read(&mut [0; 8192]).await.unwrap() > 0);
+            stream.write_all(response).await.unwrap();
+        }
+    });
+    let keys = Credentials { key_id: Some("id".into()), secret: Some("secret".into()) };
+    let store = store::open(&StoreUrl::parse(&url).unwrap(), &keys).unwrap();
+    let error = store.put("a", Vec::new(), Condition::Always).await.unwrap_err();
+    assert_eq!(error.kind, StoreErrorKind::Unavailable, "{error}");
+}

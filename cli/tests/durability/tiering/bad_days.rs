@@ -2,9 +2,15 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{batch, large, records_of, until};
+use milena_harness::process::broker::{batch, create, large, list, produce, records_of, until};
+use milena_protocol::api::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Timestamp;
 
 use super::fixture::{
     EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, metric, offsets, segments,
@@ -77,4 +83,36 @@ fn the_scrubber_repairs_the_only_replica_from_the_bucket() {
     flip(&files[0], 400_000);
     until("the repair", || metric(tiered.elected(), "milena_log_repairs_total") > 0.0);
     assert!(consume(&mut tiered.connect(), 0) == written);
+}
+
+#[test]
+fn searches_by_time_wait_for_a_slow_store_together() {
+    let tiered = Tiered::start(1, &["remote.list.offsets.request.timeout.ms=2000"]);
+    let mut connection = tiered.cluster.connect();
+    let names: Vec<String> = (0..8).map(|number| format!("t{number}")).collect();
+    for name in &names {
+        assert_eq!(create(&mut connection, name, 1, &OFFLOADED), ErrorCode::NONE);
+        until("a write", || produce(&mut connection, name, batch(&[1]), -1).error_code.is_none());
+    }
+    for name in &names {
+        until("an empty disk", || list(&mut connection, name, EARLIEST_LOCAL, 11).offset.0 == 1);
+    }
+    // Opening a named pipe blocks, as a request to a store that hangs does.
+    for topic in std::fs::read_dir(tiered.bucket().join("topics")).unwrap() {
+        let entries = std::fs::read_dir(topic.unwrap().path().join("0")).unwrap();
+        let object = entries.flatten().find(|it| it.file_name().len() == 25).unwrap().path();
+        std::fs::remove_file(&object).unwrap();
+        assert!(Command::new("mkfifo").arg(&object).status().unwrap().success());
+    }
+    let topic = |name: &String| ListOffsetsTopic {
+        name: name.as_str().into(),
+        partitions: vec![ListOffsetsPartition { timestamp: Timestamp(0), ..Default::default() }],
+    };
+    let request =
+        ListOffsetsRequest { topics: names.iter().map(topic).collect(), ..Default::default() };
+    let started_at = Instant::now();
+    for topic in connection.ask(&request, 11).topics {
+        assert_eq!(topic.partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    assert!(started_at.elapsed() < Duration::from_secs(12), "the timeouts have added up");
 }

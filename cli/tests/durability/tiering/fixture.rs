@@ -123,6 +123,19 @@ impl Tiered {
         objects
     }
 
+    /// The directory that is the bucket.
+    pub fn bucket(&self) -> PathBuf {
+        self.root.path().join("bucket")
+    }
+
+    /// Returns what `milena cluster health` prints if it fails.
+    pub fn health_failure(&self) -> Option<String> {
+        let address = &self.cluster.up().next().unwrap().process().address;
+        let mut command = Command::new(milena());
+        let output = command.args(["cluster", "health", "-b", address]).output().unwrap();
+        (!output.status.success()).then(|| String::from_utf8(output.stdout).unwrap())
+    }
+
     /// Makes every request to the store fail, or succeed again.
     pub fn set_store_away(&self, is_away: bool) {
         let (bucket, away) = (self.root.path().join("bucket"), self.root.path().join("away"));

@@ -100,6 +100,9 @@ fn a_leader_that_has_lost_its_log_waits_for_the_bucket_and_continues_it() {
     until("a failed claim", || metric(node, "milena_tier_failing_partitions") > 0.0);
     let rejected = produce(&mut node.connect(), "t", batch(&[3]), -1);
     assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    until("a failing health check", || {
+        tiered.health_failure().is_some_and(|it| it.contains("1 partition is unavailable until"))
+    });
     tiered.set_store_away(false);
     assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
     tiered.until_offloaded();

@@ -32,7 +32,9 @@ pub async fn tier_status(context: &HttpRequestContext, name: &str) -> Markup {
     let is_ours = |(partition, _): &(&String, &String)| {
         partition.rsplit_once('-').is_some_and(|(topic, _)| topic == name)
     };
-    let problem = report.problems.damage.iter().chain(&report.problems.uploads).find(is_ours);
+    let problems = &report.problems;
+    let problem =
+        problems.damage.iter().chain(&problems.unavailable).chain(&problems.uploads).find(is_ours);
     html! {
         (stats(&[
             Stat::new("In the bucket", size(topic.remote_bytes)).note("Tiered storage"),

@@ -1,0 +1,62 @@
+//! Restoring topics and clusters that run with `--secure`.
+
+use std::process::Command;
+
+use milena_harness::milena;
+use milena_harness::process::broker::until;
+
+use crate::nodes::secure_nodes::{SecureNode, stdout};
+
+/// A cluster with the tiered topic `orders`, to which the user `app` may produce.
+fn founder(url: &str) -> SecureNode {
+    let node = SecureNode::founder(&["--set", &format!("milena.tier.url={url}")]);
+    node.run("cluster features upgrade milena.version=3");
+    node.run("topic create orders --config remote.storage.enable=true");
+    node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
+    node.run("acl add app --producer --topic orders");
+    node
+}
+
+fn restore(url: &str) -> Command {
+    let mut command = Command::new(milena());
+    command.args(["restore", url, "--json"]);
+    command
+}
+
+fn until_saved(url: &str) {
+    until("the saved ACLs", || {
+        let saved = restore(url).arg("--dry-run").output().unwrap().stdout;
+        serde_json::from_slice::<serde_json::Value>(&saved).is_ok_and(|it| it["acls"] == 3)
+    });
+}
+
+#[test]
+fn restoring_a_topic_needs_a_permission_that_the_audit_log_names() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", bucket.path().display());
+    let node = founder(&url);
+    until_saved(&url);
+    node.run("topic delete orders");
+    assert!(!node.succeeds("app.properties", "topic restore orders"));
+    until("the denial", || node.log().contains("api=CreateTopics operation=ALTER"));
+    node.run("acl add app alter --cluster");
+    let restored = node.command("app.properties", "topic restore orders").output().unwrap();
+    assert_eq!(stdout(&restored), "orders restored\n");
+}
+
+#[test]
+fn a_secure_cluster_is_restored_with_its_users_and_acls() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", bucket.path().display());
+    let mut old = founder(&url);
+    until_saved(&url);
+    let access = |node: &SecureNode| [node.run("user list"), node.run("acl list")];
+    let before = access(&old);
+    old.kill();
+    let mut new = SecureNode::new();
+    let mut command = restore(&url);
+    stdout(&command.args(["--fence-old-cluster", "--log-dir"]).arg(new.file("")).output().unwrap());
+    new.start(&["--secure", "--set", &format!("milena.tier.url={url}")]);
+    until("the same users and ACLs", || access(&new) == before);
+    assert!(new.succeeds("admin.properties", "topic describe orders"));
+}
