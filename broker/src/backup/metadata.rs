@@ -4,6 +4,7 @@
 //! A topic is purged only after the bucket has metadata that says so. A controller that has lost
 //! the bucket to a restored cluster therefore deletes nothing that the new cluster needs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,13 @@ const LOGGER: &str = "milena_broker::background::backup";
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest pause between two checks that the bucket still has the saved metadata.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The pause before a purged topic is purged again. It doubles until it exceeds the second value.
+const FIRST_REPEAT_PAUSE: Duration = Duration::from_secs(2);
+const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(3600);
+
+/// For each purged topic, the start and length of the pause before its next purge.
+type Repeats = BTreeMap<Uuid, (Instant, Duration)>;
 
 /// What this controller has last saved.
 struct Saved {
@@ -63,8 +71,10 @@ pub async fn keep_metadata_saved(broker: Arc<Broker>) {
     };
     // A large topic takes long to purge, which must not delay the next save.
     let purging = async {
+        let mut repeats = Repeats::new();
         loop {
-            let result = purge(&broker, &purgeable).await;
+            repeat_purges(&broker, &mut repeats).await;
+            let result = purge(&broker, &purgeable, &mut repeats).await;
             board.note(BackupTask::Purge, result.err().map(|error| error.to_string()));
             sleep(interval).await;
         }
@@ -132,18 +142,41 @@ async fn forget_if_lost(broker: &Broker, owner: BucketOwner, saved: &mut Option<
 }
 
 /// Purges topics, and forgets those in which a pass has found nothing.
-async fn purge(broker: &Broker, purgeable: &Mutex<Vec<Uuid>>) -> Result<(), TierError> {
+async fn purge(
+    broker: &Broker,
+    purgeable: &Mutex<Vec<Uuid>>,
+    repeats: &mut Repeats,
+) -> Result<(), TierError> {
     let topic_ids = purgeable.lock().clone();
     for topic_id in topic_ids {
         if !broker.controllers.local.is_active() {
             break;
         }
         match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await? {
-            0 => maintain(broker, vec![topic_id]).await,
+            0 => {
+                repeats.insert(topic_id, (Instant::now(), FIRST_REPEAT_PAUSE));
+                maintain(broker, vec![topic_id]).await;
+            }
             objects => tracing::info!(target: LOGGER, %topic_id, objects, "purged a deleted topic"),
         }
     }
     Ok(())
+}
+
+/// Deletes what a paused leader, or a write that took effect late, has added to purged topics.
+/// A purged topic never returns, so this is safe on a controller that is no longer active.
+async fn repeat_purges(broker: &Broker, repeats: &mut Repeats) {
+    let Some(store) = broker.tiering.store() else { return };
+    for (topic_id, (since, pause)) in repeats.iter_mut() {
+        if since.elapsed() < *pause {
+            continue;
+        }
+        if purge_topic(&*store, *topic_id).await.is_err() {
+            break;
+        }
+        (*since, *pause) = (Instant::now(), *pause * 2);
+    }
+    repeats.retain(|_, (_, pause)| *pause <= MAX_REPEAT_PAUSE);
 }
 
 async fn maintain(broker: &Broker, purged: Vec<Uuid>) {

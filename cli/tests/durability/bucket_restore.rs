@@ -342,3 +342,21 @@ fn a_controller_without_the_url_reports_that_it_saves_nothing() {
     let broker = site.join("broker", &controller);
     until("a report", || site.problems(&broker).contains("cannot save the cluster's metadata"));
 }
+
+#[test]
+fn a_write_that_takes_effect_after_the_purge_leaves_no_orphan() {
+    let site = Site::new();
+    let node = site.start_cluster("node", &["milena.tier.deleted.topic.retention.ms=0"]);
+    site.fill(&node);
+    let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap().path();
+    site.out(&node, "topic delete orders");
+    until("the topic is purged and forgotten", || {
+        let is_purged = !site.path("bucket/topics").exists();
+        let saved = fs::read(site.path("bucket/cluster/metadata")).unwrap();
+        is_purged && !String::from_utf8_lossy(&saved).contains("orders")
+    });
+    let late = topic.join("0/00000001-0000000000000001");
+    fs::create_dir_all(topic.join("0")).unwrap();
+    fs::write(&late, "late").unwrap();
+    until("the late object is gone", || !late.exists());
+}
