@@ -50,7 +50,8 @@ impl From<SessionError> for CliError {
             SessionError::Unreachable(tried) => format!(
                 "no ZooKeeper server accepts a session: {tried}\n        set \
                  milena.zookeeper.listeners on the nodes, or specify another with --server \
-                 HOST:PORT"
+                 HOST:PORT\n        if a node closes the connection, `milena cluster health` shows \
+                 why"
             ),
             SessionError::ConnectionLoss => ErrorCode::ConnectionLoss.to_string(),
             SessionError::Expired => ErrorCode::SessionExpired.to_string(),

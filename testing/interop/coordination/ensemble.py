@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
-from relay import start_relay
+from relay import Relay, socket_inode
 from wire import Session
 
 # The user `super` with the password `test`, which the foreign suites expect.
@@ -64,14 +64,21 @@ class Server:
 
     def __init__(self, port: int, command: list[str], log: Path) -> None:
         self.port, self.command, self.log = port, command, log
+        # The relays to its ports, which listen only while it runs.
+        self.relays: list[Relay] = []
         self.start()
 
     def start(self) -> None:
+        for relay in self.relays:
+            relay.open()
         with self.log.open("a") as log:
             command = ["setpriv", "--pdeathsig", "KILL", *self.command]
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def kill(self) -> None:
+        if self.process.returncode is None:
+            for relay in self.relays:
+                relay.close()
         self.process.kill()
         self.process.wait()
 
@@ -91,13 +98,19 @@ class Server:
         Session(10).connect(self.port, 5).close()
         return True
 
-    def owns_port(self, port: int) -> bool:
-        """Returns whether the process has a TCP socket with this local port."""
-        rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
-        sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+    def cpu_seconds(self) -> float:
+        # The kernel's id of the clock that clock_getcpuclockid returns for a process.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+    def anonymous_bytes(self) -> int:
+        """Returns the resident memory without mapped files, which the kernel can reclaim."""
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(status.split("RssAnon:")[1].split()[0]) << 10
+
+    def owns_socket(self, inode: int) -> bool:
         for descriptor in Path(f"/proc/{self.process.pid}").glob("fd/*"):
             with contextlib.suppress(OSError):
-                if os.readlink(descriptor) in sockets:
+                if os.readlink(descriptor) == f"socket:[{inode}]":
                     return True
         return False
 
@@ -111,6 +124,7 @@ class Ensemble:
         self.bootstrap = ""
         # The server that cannot exchange data with the others. Its clients still reach it.
         self.isolated: Server | None = None
+        self.has_stalled = False
 
     @property
     def addresses(self) -> str:
@@ -125,33 +139,37 @@ class Ensemble:
         for server in self.servers:
             until(f"port {server.port} accepts sessions", server.accepts_sessions)
 
-    def relay_to(self, index: int, target: int) -> int:
-        """Returns a port that leads to a port of a server, unless either end is isolated."""
+    def relay_to(self, index: int, target: int) -> Relay:
+        """Relays to a port of a server, unless either end is isolated."""
 
-        def rule(port: int) -> Callable[[], bool]:
+        port = free_port()
+
+        def rule(client_port: int) -> Callable[[], bool]:
             # The lookup is slow, so it waits until the result matters.
             @functools.cache
             def source() -> Server | None:
-                return next((server for server in self.servers if server.owns_port(port)), None)
+                inode = socket_inode(client_port, port)
+                return next((server for server in self.servers if server.owns_socket(inode)), None)
 
             def is_stalled() -> bool:
                 isolated = self.isolated
                 if isolated is None or source() is None:
                     return False
-                return (source() is isolated) != (self.servers[index] is isolated)
+                is_cut = (source() is isolated) != (self.servers[index] is isolated)
+                self.has_stalled |= is_cut
+                return is_cut
 
             return is_stalled
 
-        port = free_port()
-        start_relay(port, target, rule)
-        return port
+        return Relay(port, target, rule)
 
     def start_milena(self, binary: str, nodes: int, container_ms: int, has_relays: bool) -> None:
-        listening = [(free_port(), free_port()) for _ in range(nodes)]
-        advertised = [
-            [self.relay_to(index, port) if has_relays else port for port in ports]
+        listening = [[free_port(), free_port()] for _ in range(nodes)]
+        relays = [
+            [self.relay_to(index, port) for port in ports if has_relays]
             for index, ports in enumerate(listening)
         ]
+        advertised = [[it.port for it in own] for own in relays] if has_relays else listening
         voters = ",".join(f"{index}@127.0.0.1:{ports[1]}" for index, ports in enumerate(advertised))
         listeners = "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}"
         for index in range(nodes):
@@ -168,12 +186,16 @@ class Ensemble:
                 "milena.zookeeper.super.digest": SUPER_DIGEST,
                 "milena.zookeeper.container.check.interval.ms": container_ms,
             }
+            if has_relays:
+                # Faults must also hit snapshots.
+                settings["milena.zookeeper.snapshot.threshold.bytes"] = 16 << 10
             command = [
                 binary,
                 "serve",
                 *(f"--set={key}={value}" for key, value in settings.items()),
             ]
             self.servers.append(Server(port, command, self.directory / f"{index}.log"))
+            self.servers[-1].relays = relays[index]
         self.bootstrap = ",".join(f"127.0.0.1:{ports[0]}" for ports in advertised)
         upgrade = [
             binary,
@@ -208,7 +230,8 @@ class Ensemble:
             ]
             (data / "zoo.cfg").write_text("\n".join(settings))
             command = [
-                *("java", "-cp", class_path),
+                # The heap limit of zkServer.sh.
+                *("java", "-Xmx1000m", "-cp", class_path),
                 *(f"-D{key}={value}" for key, value in properties.items()),
                 *("org.apache.zookeeper.server.quorum.QuorumPeerMain", str(data / "zoo.cfg")),
             ]

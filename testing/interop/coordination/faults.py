@@ -1,8 +1,11 @@
 """Kills, freezes and isolates servers under compare-and-set, lock and watch clients."""
 
+import argparse
 import contextlib
 import itertools
 import random
+import subprocess
+import sys
 import threading
 import time
 from collections import Counter
@@ -17,13 +20,13 @@ REGISTER, LOCK = "/register", "/lock"
 SESSION_TIMEOUT = 10
 # Some faults outlast the session timeout, so that a deposed leader could keep a session alive.
 FAULT_SECONDS = [0.2, 0.5, 1, 3, SESSION_TIMEOUT + 2]
-PAUSE = 0.05
 
 
 class Client:
     """A session that moves to the next server after a failure, and restores its data watch."""
 
-    def __init__(self, ports: list[int], history: History) -> None:
+    def __init__(self, ports: list[int], history: History, pause: float) -> None:
+        self.pause = pause
         self.ports, self.history = itertools.cycle(random.sample(ports, len(ports))), history
         self.session, self.is_connected = Session(SESSION_TIMEOUT), False
         self.watches: list[str] = []
@@ -82,7 +85,7 @@ def hold_lock(client: Client) -> None:
     while client.session is session and time.monotonic() < start + 0.3:
         with contextlib.suppress(OSError):
             client.call(Request(Op.PING))
-        time.sleep(PAUSE)
+        time.sleep(client.pause)
     end = session.renewed_at + session.timeout
     if client.session is not session or random.random() < 0.02:
         client.history.tenures.append(Tenure(stat.czxid, start, end))
@@ -103,7 +106,7 @@ def watch(client: Client) -> None:
     client.watches = []
     watched = client.call(Request(Op.GET_DATA, (REGISTER, True))).body[1].version
     client.watches, session.events = [REGISTER], []
-    while client.session is session and not session.events and not FINISHED.wait(PAUSE):
+    while client.session is session and not session.events and not FINISHED.wait(client.pause):
         with contextlib.suppress(OSError):
             version = client.call(Request(Op.EXISTS, (REGISTER, False))).body.version
             client.history.watched_reads.append(WatchedRead(watched, version, bool(session.events)))
@@ -113,7 +116,7 @@ FINISHED = threading.Event()
 
 
 def repeat(step: Callable[[Client], None], client: Client) -> None:
-    while not FINISHED.wait(random.uniform(0, PAUSE)):
+    while not FINISHED.wait(random.uniform(0, client.pause)):
         with contextlib.suppress(OSError):
             step(client)
 
@@ -140,7 +143,26 @@ def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--faults", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--clusters", type=int, default=1, help="share the faults, side by side")
+    parser.add_argument("--pause", type=float, default=0.05, help="between requests, in seconds")
     arguments = parser.parse_args()
+    if arguments.clusters > 1:
+        run_side_by_side(arguments)
+    else:
+        run_cluster(arguments)
+
+
+def run_side_by_side(arguments: argparse.Namespace) -> None:
+    """Runs this program once for each cluster, with consecutive seeds."""
+    faults = -(-arguments.faults // arguments.clusters)
+    command = [sys.executable, *sys.argv, "--clusters=1", f"--faults={faults}"]
+    seeds = range(arguments.seed, arguments.seed + arguments.clusters)
+    runs = {seed: subprocess.Popen([*command, f"--seed={seed}"]) for seed in seeds}
+    failed = [seed for seed, run in runs.items() if run.wait()]
+    check(f"no seed has failed in {faults * len(seeds)} faults", [], failed)
+
+
+def run_cluster(arguments: argparse.Namespace) -> None:
     unnoticed = [name for name, it in planted_bugs().items() if name not in "".join(anomalies(it))]
     check("the checkers find planted anomalies", [], unnoticed)
 
@@ -153,7 +175,9 @@ def main() -> None:
         session = Session(SESSION_TIMEOUT).connect(ports[0])
         session.call(create(REGISTER, INITIAL_VALUE))
         session.close()
-        clients = [pool.submit(repeat, step, Client(ports, history)) for step in steps]
+        clients = [
+            pool.submit(repeat, step, Client(ports, history, arguments.pause)) for step in steps
+        ]
         try:
             for kind in faults:
                 inject(ensemble, kind, chance)
@@ -163,13 +187,16 @@ def main() -> None:
         for client in clients:
             client.result()
         counts = Counter(access.outcome for access in history.accesses)
-        print(f"faults: {dict(Counter(faults))}; accesses: {dict(counts)}")
-        print(f"{len(history.tenures)} tenures, {len(history.watched_reads)} watched reads")
+        print(
+            f"seed {arguments.seed}: faults: {dict(Counter(faults))}; accesses: {dict(counts)}; "
+            f"{len(history.tenures)} tenures, {len(history.watched_reads)} watched reads"
+        )
         check(
             "every kind of client made progress",
             True,
             bool(history.tenures and history.watched_reads),
         )
+        check("partitions stalled connections", "isolate" in faults, ensemble.has_stalled)
         check("the history has no anomalies", [], list(itertools.islice(anomalies(history), 10)))
 
 
@@ -177,7 +204,7 @@ def wait_for_writes(history: History) -> None:
     start = len(history.accesses)
     until(
         "writes succeed",
-        lambda: sum(it.outcome == "written" for it in history.accesses[start:]) > 15,
+        lambda: sum(it.outcome == "written" for it in history.accesses[start:]) > 3,
     )
 
 

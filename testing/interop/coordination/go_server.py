@@ -8,7 +8,7 @@ import signal
 import sys
 from pathlib import Path
 
-from relay import start_relay
+from relay import Relay
 from wire import Op, Request, Session
 
 
@@ -30,7 +30,7 @@ def main() -> None:
         session.call(Request(Op.AUTH, (0, "digest", "super:test")))
         delete_children(session, "")
         session.close()
-    start_relay(int(settings["clientPort"]), ports[server_id % len(ports)])
+    Relay(int(settings["clientPort"]), ports[server_id % len(ports)])
     signal.pause()
 
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
 EVENT_XID = -1
-PERSISTENT, EPHEMERAL = 0, 1
+PERSISTENT, EPHEMERAL, SEQUENTIAL = 0, 1, 2
 
 Acl = tuple[int, str, str]
 OPEN_ACL = [(31, "world", "anyone")]
@@ -185,15 +185,21 @@ class Session:
         # When the last request that got a response was sent.
         self.renewed_at = 0.0
 
-    def connect(self, port: int, patience: float = 30) -> "Session":
+    def connect(self, port: int, socket_timeout: float = 30) -> "Session":
+        self.begin_handshake(port, socket_timeout)
+        return self.finish_handshake()
+
+    def begin_handshake(self, port: int, socket_timeout: float = 30) -> None:
         self.socket.close()
         self.received.clear()
         self.pending.clear()
-        self.socket = socket.create_connection(("127.0.0.1", port), patience)
+        self.socket = socket.create_connection(("127.0.0.1", port), socket_timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         timeout_ms = int(self.timeout * 1000)
         hello = (0, Long(self.zxid), timeout_ms, Long(self.id), self.password, False)
         self.socket.sendall(encode(encode(hello)))
+
+    def finish_handshake(self) -> "Session":
         _, timeout_ms, session_id, _, password = self.frame().unpack("iiqi16s")
         if timeout_ms <= 0:
             raise ExpiredError

@@ -8,6 +8,8 @@ import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.zookeeper.KeeperException;
@@ -133,21 +135,27 @@ public final class TestingServer implements Closeable {
     private static void emptyTree() throws Exception {
         ZooKeeper client = new ZooKeeper(SERVERS, 30_000, event -> { });
         client.addAuthInfo("digest", "super:test".getBytes(StandardCharsets.UTF_8));
-        for (String name : client.getChildren("/", false)) {
-            if (!name.equals("zookeeper")) {
-                delete(client, "/" + name);
-            }
+        List<String> paths = new ArrayList<>();
+        addDescendants(client, "", paths);
+        // Pipelined, because a test leaves 65,000 nodes. The next call waits for all of them.
+        for (String path : paths) {
+            client.delete(path, -1, (code, deleted, context) -> { }, null);
         }
         client.setACL("/", ZooDefs.Ids.OPEN_ACL_UNSAFE, -1);
         client.close();
     }
 
-    private static void delete(ZooKeeper client, String path) throws Exception {
+    /** Adds children before their parents. */
+    private static void addDescendants(ZooKeeper client, String path, List<String> paths)
+            throws Exception {
         try {
-            for (String name : client.getChildren(path, false)) {
-                delete(client, path + "/" + name);
+            for (String name : client.getChildren(path.isEmpty() ? "/" : path, false)) {
+                String child = path + "/" + name;
+                if (!child.equals("/zookeeper")) {
+                    addDescendants(client, child, paths);
+                    paths.add(child);
+                }
             }
-            client.delete(path, -1);
         } catch (KeeperException.NoNodeException expected) {
             // The server has removed an ephemeral node or a container.
         }

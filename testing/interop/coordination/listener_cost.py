@@ -1,0 +1,61 @@
+"""Compares a single node whose ZooKeeper listener is off with one whose listener has no clients."""
+
+import re
+import statistics
+import subprocess
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+
+from ensemble import Server, argument_parser, free_port, until
+
+
+def measure(binary: str, has_listener: bool, seconds: int) -> Iterator[tuple[str, float]]:
+    port = free_port()
+    with tempfile.TemporaryDirectory(prefix="listener-") as directory:
+        settings = [f"log.dirs={directory}/data", f"listeners=PLAINTEXT://127.0.0.1:{port}"]
+        settings += ["http.listeners=", *["milena.zookeeper.listeners=127.0.0.1:0"] * has_listener]
+        command = [binary, "serve", *(f"--set={setting}" for setting in settings)]
+        node = Server(port, command, Path(directory, "log"))
+        try:
+            started = until("it starts", lambda: re.search(r"took_ms=(\d+)", node.log.read_text()))
+            yield "start ms", float(started[1])
+            time.sleep(1)
+            yield "idle anonymous KiB", node.anonymous_bytes() / 1024
+            before = node.cpu_seconds()
+            produce = [binary, "bench", "produce", f"--bootstrap=127.0.0.1:{port}", "--prepared=1"]
+            subprocess.run([*produce, f"--seconds={seconds}"], capture_output=True, check=True)
+            used = node.cpu_seconds() - before
+            describe = [
+                binary,
+                "topic",
+                "describe",
+                f"--bootstrap=127.0.0.1:{port}",
+                "milena-bench",
+            ]
+            report = subprocess.run(describe, capture_output=True, check=True, text=True).stdout
+            requests = int(report.split("offsets")[1].split()[0].replace(",", ""))
+            yield "produce requests per second", requests / seconds
+            yield "CPU µs per produce request", used / requests * 1e6
+        finally:
+            node.kill()
+
+
+def main() -> None:
+    parser = argument_parser(__doc__)
+    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--seconds", type=int, default=1, help="of producing, in each round")
+    arguments = parser.parse_args()
+    samples = defaultdict(list)
+    for state in ["off", "on"] * arguments.rounds:
+        for name, value in measure(arguments.binary, state == "on", arguments.seconds):
+            samples[name, state].append(value)
+    for (name, state), values in sorted(samples.items()):
+        median = statistics.median(values)
+        print(f"{name}, {state}: {median:.1f} ({min(values):.1f} to {max(values):.1f})")
+
+
+if __name__ == "__main__":
+    main()
