@@ -25,6 +25,8 @@ const FIRST_ZSTD: i16 = 7;
 
 /// Decompressing this many bytes takes milliseconds, too long for a thread that serves connections.
 const COSTLY_PLAIN_BYTES: usize = 2 << 20;
+/// So does appending to this many partitions, and up to a second if their logs have been idle.
+const COSTLY_PARTITIONS: usize = 256;
 /// The headers of a smaller batch overstate its contents, so it counts as [`SMALL_BATCH_RATIO`]
 /// times its size.
 pub(super) const SMALL_BATCH_BYTES: usize = 4 * 1024;
@@ -89,9 +91,12 @@ impl ProducedBatches {
         self.topics.iter().flat_map(|topic| &topic.partitions)
     }
 
-    /// Whether decompressing its batches may delay the other connections of this thread.
+    /// Whether appending its batches may delay the other connections of this thread.
     #[must_use]
     pub fn is_costly(&self) -> bool {
+        if self.topics.iter().map(|it| it.partitions.len()).sum::<usize>() >= COSTLY_PARTITIONS {
+            return true;
+        }
         let batches = self.partitions().filter_map(|it| Some(it.batch.as_ref().ok()?.view()));
         let compressed = batches.filter(|it| it.attributes().codec() != Some(Compression::None));
         let plain_bytes = compressed.map(|batch| match batch.total_bytes() {
@@ -182,8 +187,15 @@ mod tests {
         ProducedBatches::parse(ProduceRequest { topic_data, ..Default::default() }, FIRST_BY_ID)
     }
 
+    /// A node whose threads are all busy with such requests would be demoted as frozen.
     #[test]
-    fn only_a_request_that_decompresses_to_megabytes_is_costly() {
+    fn a_request_for_hundreds_of_partitions_is_costly() {
+        assert!(!compressed_request(Compression::None, 100, 1).is_costly());
+        assert!(compressed_request(Compression::None, 1_000, 1).is_costly());
+    }
+
+    #[test]
+    fn a_request_that_decompresses_to_megabytes_is_costly() {
         for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
             let ordinary = compressed_request(codec, 4, 500);
             let batch = ordinary.partitions().next().unwrap().batch.as_ref().ok().unwrap();
