@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 20 minutes.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 22 minutes:
+# 10 for one node, and 6 for each cluster table.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 9m)
-#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 4m30s)
+#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 5m30s)
+#   MIN_WARM_UP          as --min-warm-up, for the cluster tables (default: 5,35)
 #   ROUNDS, RUN_SECONDS, WARM_UP, RATE, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
 #   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
 # See brokers.sh for more variables. It needs Java, Maven, OpenSSL, a C compiler and librdkafka-dev.
@@ -56,8 +58,11 @@ SCRIPT
 }
 
 compare_clusters() {
-    compare "$1" --only "${CLUSTER_LOADS:-pipeline-100,pipeline-10000}" --rate "${RATE:-5000}" \
-        --time-limit "${CLUSTER_TIME_LIMIT:-4m30s}" --setup-limit "${SETUP_LIMIT:-90}"
+    # Three JVMs need minutes to compile their code while they share a few cores.
+    RUN_SECONDS=${RUN_SECONDS:-3} WARM_UP=${WARM_UP:-4} compare "$1" \
+        --only "${CLUSTER_LOADS:-pipeline-100,pipeline-10000}" --rate "${RATE:-5000}" \
+        --min-warm-up "${MIN_WARM_UP:-5,35}" --setup-limit "${SETUP_LIMIT:-120}" \
+        --time-limit "${CLUSTER_TIME_LIMIT:-5m30s}"
 }
 
 IFS=, read -ra tables <<<"${TABLES:-comparison,cluster,cluster-tls}"

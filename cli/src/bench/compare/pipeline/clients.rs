@@ -27,6 +27,9 @@ const MEMBERS: usize = 2;
 const SEND_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the last records of a run may take.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// A partition's first record costs a broker far more than later ones, so the setup sends this many
+/// for each producer and waits for them.
+const FIRST_RECORDS_AT_ONCE: usize = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The options of the pipeline workloads.
@@ -88,8 +91,11 @@ impl Pipeline {
         let mut pipeline =
             Self { producers, partitions, tally, rate, sent: 0, producing, consuming };
         pipeline.form_group(client, topics, deadline)?;
-        let total = pipeline.begin_sending(pipeline.partitions.len());
-        pipeline.await_records(total, deadline)?;
+        while pipeline.sent < pipeline.partitions.len() {
+            let each = (pipeline.partitions.len() - pipeline.sent).min(FIRST_RECORDS_AT_ONCE);
+            let total = pipeline.begin_sending(each);
+            pipeline.await_records(total, deadline)?;
+        }
         Ok(pipeline)
     }
 
