@@ -15,6 +15,7 @@ use super::observer::broker_states;
 use super::removal;
 use crate::broker::Broker;
 use crate::status::balance::plan_round;
+use crate::system::log_suppressor::LogSuppressor;
 
 /// The pause after a round that changed something, one that waits for moves or brokers, and one
 /// that found nothing to do.
@@ -33,7 +34,7 @@ pub async fn drive(broker: Arc<Broker>) {
     let triggers =
         |image: &MetadataImage| (BalanceOrders::of(image), mode(image), broker_states(image));
     let (mut quorum, mut watch) = (controller.watch(), BalanceWatch::default());
-    let mut pruned_at = Instant::now();
+    let (mut pruned_at, mut missing_reports) = (Instant::now(), LogSuppressor::default());
     broker.metadata.until(ledger::is_available).await;
     loop {
         if !controller.is_active() {
@@ -47,7 +48,7 @@ pub async fn drive(broker: Arc<Broker>) {
         let mut pause = PRUNE_INTERVAL;
         if orders.has_work() || (*mode == BalanceMode::On && brokers.len() > 1) {
             let began_at = Instant::now();
-            pause = run_round(&broker, &mut watch).await;
+            pause = run_round(&broker, &mut watch, &mut missing_reports).await;
             sleep((began_at.elapsed() * REST_FACTOR).min(IDLE_PAUSE)).await;
         }
         if pruned_at.elapsed() >= PRUNE_INTERVAL {
@@ -60,12 +61,26 @@ pub async fn drive(broker: Arc<Broker>) {
 }
 
 /// Plans and applies one step, and returns the pause before the next.
-async fn run_round(broker: &Broker, watch: &mut BalanceWatch) -> Duration {
+async fn run_round(
+    broker: &Broker,
+    watch: &mut BalanceWatch,
+    missing_reports: &mut LogSuppressor,
+) -> Duration {
     let Some(planned) = plan_round(broker, std::mem::take(watch), false).await else {
         return IDLE_PAUSE;
     };
     *watch = planned.watch;
     let (hold, step) = (planned.round.hold, planned.round.step);
+    // Brokers plan for the reports that users see, and may reach what this node cannot.
+    if let Some(BalanceHold::Unmeasured(brokers)) = &hold
+        && missing_reports.is_news()
+    {
+        tracing::warn!(
+            ?brokers,
+            "the balancer waits for brokers to report their disk usage; a dedicated controller \
+             needs their inter.broker.listener.name and its security settings to request it"
+        );
+    }
     if step.is_empty() {
         return match hold {
             _ if step.orders.has_work() => WAITING_PAUSE,

@@ -44,7 +44,7 @@ impl Config {
         self.check_ports(reading);
         self.check_controller_listeners(&map, reading);
         self.read_advertised(reading);
-        self.read_inter_broker(reading);
+        self.read_inter_broker(&map, reading);
         self.check_prefixes(&map, reading);
     }
 
@@ -188,7 +188,11 @@ impl Config {
         }
     }
 
-    fn read_inter_broker(&mut self, reading: &mut ConfigReader<'_>) {
+    fn read_inter_broker(
+        &mut self,
+        map: &BTreeMap<String, SecurityProtocol>,
+        reading: &mut ConfigReader<'_>,
+    ) {
         let requested = reading.get(broker_keys::INTER_BROKER_LISTENER_NAME);
         let requested = requested.map(|name| name.to_uppercase());
         if requested.is_some() && reading.is_set("security.inter.broker.protocol") {
@@ -219,6 +223,17 @@ impl Config {
                 if self.controller_listener_names.is_empty() {
                     self.peer_security.controllers = self.peer_security.brokers.clone();
                 }
+            }
+            // A dedicated controller lacks the listener, but its balancer connects to it.
+            None if !self.process_roles.broker
+                && !self.controller_listener_names.is_empty()
+                && let Some((name, protocol)) =
+                    requested.as_ref().and_then(|name| map.get_key_value(name)) =>
+            {
+                let mechanism = broker_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
+                self.inter_broker_listener_name = name.clone();
+                self.peer_security.brokers =
+                    peer_security::read(reading, name, *protocol, mechanism);
             }
             None if requested.is_some() => {
                 let expected = format!("a name from listeners: {}", self.names());

@@ -450,6 +450,25 @@ fn a_node_listens_where_it_is_advertised() {
 }
 
 #[test]
+fn a_dedicated_controller_authenticates_to_the_brokers_listener() {
+    let config = loaded(&[
+        "process.roles=controller",
+        "node.id=1",
+        "listeners=CONTROLLER://127.0.0.1:9093",
+        "controller.listener.names=CONTROLLER",
+        "listener.security.protocol.map=CONTROLLER:PLAINTEXT,INTERNAL:SASL_PLAINTEXT",
+        "inter.broker.listener.name=INTERNAL",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "listener.name.internal.plain.sasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required \
+         username=\"node\" password=\"secret\";",
+    ]);
+    assert_eq!(config.inter_broker_listener_name, "INTERNAL");
+    let security = format!("{:?}", config.peer_security.brokers);
+    assert!(security.contains("mechanism: Some"), "{security}");
+}
+
+#[test]
 fn listeners_that_cannot_work_are_rejected() {
     for (set, expected) in [
         (&["listeners="] as &[&str], "at least one"),
