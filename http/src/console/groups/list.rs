@@ -7,10 +7,13 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::groups::{GroupListing, lag};
 use milena_broker::access::AclResource;
+use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::ListedGroup;
+use tokio::time::timeout;
 
 use super::header::{group_path, state_badge};
-use super::progress::{GroupProgress, TimeLag, format_offset};
+use super::offsets::GroupOffsets;
+use super::progress::{TimeLag, format_offset};
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
     Page, PageResult, Section, Table, TableQuery, Tone, alert, empty_state, user_link,
@@ -40,14 +43,13 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
     let needs_all = matches!(query.text("sort"), "members" | "lag" | "time");
     let (mut totals, mut skipped) = (BTreeMap::new(), 0);
     if needs_all {
-        let ids: Vec<String> = groups.iter().map(|listed| listed.group.clone()).collect();
-        (totals, skipped) = measure(&context, &ids).await;
+        (totals, skipped) = measure(&context, groups.clone()).await;
     }
     let rows = groups.into_iter().map(|listed| (totals.get(&listed.group).copied(), listed));
     let table = table(&query, rows.collect());
     if !needs_all {
-        let ids: Vec<String> = table.visible().map(|(_, listed)| listed.group.clone()).collect();
-        (totals, _) = measure(&context, &ids).await;
+        let visible: Vec<ListedGroup> = table.visible().map(|(_, listed)| listed.clone()).collect();
+        (totals, _) = measure(&context, visible).await;
     }
     let content = html! {
         @if !missing.is_empty() {
@@ -69,26 +71,54 @@ pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult 
 /// Returns the totals by group, and the number of groups for which there was no time.
 async fn measure(
     context: &HttpRequestContext,
-    ids: &[String],
+    mut groups: Vec<ListedGroup>,
 ) -> (BTreeMap<String, GroupTotals>, usize) {
-    let deadline = Instant::now() + TIME_LIMIT;
+    // Each refresh would otherwise be audited as a denial.
+    groups.retain(|listed| context.may_see(AclResource::Group(&listed.group)));
+    let (admin, deadline) = (context.admin(), Instant::now() + TIME_LIMIT);
     let (mut totals, mut skipped) = (BTreeMap::new(), 0);
-    for batch in ids.chunks(CONCURRENT_GROUPS) {
+    for batch in groups.chunks(CONCURRENT_GROUPS) {
         if Instant::now() >= deadline {
             skipped += batch.len();
             continue;
         }
         let mut loads = Vec::with_capacity(batch.len());
-        // Each refresh would otherwise be audited as a denial.
-        for id in batch.iter().filter(|id| context.may_see(AclResource::Group(id))) {
-            loads.push(GroupProgress::load(context, id, ROW_TIMEOUT));
+        for listed in batch {
+            loads.push(timeout(ROW_TIMEOUT, GroupOffsets::load(context, &admin, listed)));
         }
-        for GroupProgress { group, partitions, .. } in join_all(loads).await.into_iter().flatten() {
-            let (lag, age) = (lag::total(&partitions), TimeLag::of(&partitions));
-            totals.insert(group.group, GroupTotals { members: group.members.len(), lag, age });
+        let (mut loaded, mut partitions) = (Vec::new(), Vec::new());
+        for (listed, result) in batch.iter().zip(join_all(loads).await) {
+            let Ok(Ok(offsets)) = result else { continue };
+            partitions.extend(offsets.committed.iter().map(|lag| lag.partition.clone()));
+            loaded.push((listed, offsets));
         }
+        // One request to each leader serves all groups.
+        let ranges = OffsetRanges::of(&context.broker, partitions, ROW_TIMEOUT).await;
+        let mut rows = Vec::with_capacity(loaded.len());
+        for (listed, mut offsets) in loaded {
+            for lag in &mut offsets.committed {
+                if let Some(range) = ranges.get(&lag.partition) {
+                    lag.set_range(*range);
+                }
+            }
+            rows.push(totals_of(context, listed, offsets));
+        }
+        totals.extend(join_all(rows).await);
     }
     (totals, skipped)
+}
+
+async fn totals_of(
+    context: &HttpRequestContext,
+    listed: &ListedGroup,
+    GroupOffsets { members, committed: mut lags }: GroupOffsets,
+) -> (String, GroupTotals) {
+    if lags.iter().any(|lag| lag.age.is_none()) {
+        let measured = timeout(ROW_TIMEOUT, context.lags_for_page(lags, &listed.kind)).await;
+        lags = measured.ok().and_then(Result::ok).unwrap_or_default();
+    }
+    let (lag, age) = (lag::total(&lags), TimeLag::of(&lags));
+    (listed.group.clone(), GroupTotals { members: members.len(), lag, age })
 }
 
 type GroupRow = (Option<GroupTotals>, ListedGroup);

@@ -4,6 +4,7 @@ pub mod delete;
 pub mod detail;
 mod header;
 pub mod list;
+pub mod offsets;
 pub mod progress;
 pub mod reset;
 pub mod settings;

@@ -36,8 +36,10 @@ impl GroupProgress {
         })??;
         let missing = || Failure::not_found(format!("there is no consumer group {id}"));
         let group = found.ok_or_else(missing)?.group;
+        let measure =
+            async { context.lags_for_page(context.committed(&group).await?, group.kind).await };
         // The members are worth showing while a leader does not respond.
-        let lags = timeout(limit, context.lags_for_page(&group)).await;
+        let lags = timeout(limit, measure).await;
         let (partitions, lag_error) = match lags {
             Ok(Ok(partitions)) => (partitions, None),
             Ok(Err(failure)) => (Vec::new(), Some(failure.into_body().message)),

@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use milena_admin::groups::{SHARE, lag};
+use milena_admin::groups::lag;
 use milena_broker::access::AclResource;
-use milena_client::admin::{Admin, DescribedGroup, ListedGroup};
+use milena_client::admin::{Admin, ListedGroup};
 use tokio::time::{Instant, timeout_at};
 
 use super::actions::page_with_actions;
 use super::header::TopicTab;
 use super::lookup::find_topic;
 use crate::console::fields::NameInPath;
+use crate::console::groups::offsets::GroupOffsets;
 use crate::console::groups::progress::TimeLag;
 use crate::console::ui::format::{NONE, count, number};
 use crate::console::ui::{
@@ -28,7 +29,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(1);
 const CONCURRENT_GROUPS: usize = 64;
 
 struct GroupRow {
-    group: DescribedGroup,
+    group: ListedGroup,
     /// The number of members that have a partition of the topic.
     members: usize,
     lag: Option<i64>,
@@ -80,28 +81,18 @@ async fn find_consumer(
     listed: &ListedGroup,
     topic: &str,
 ) -> Result<Option<GroupRow>, Failure> {
-    // Describing a group takes several requests, which most groups without members can skip.
-    let mut has_offsets = false;
-    if listed.kind != SHARE {
-        has_offsets = admin.group_offsets(&listed.group).await?.keys().any(|it| it.0 == topic);
-        if !has_offsets && listed.state == "Empty" {
-            return Ok(None);
-        }
-    }
-    let Some(details) = context.find_group(&listed.group).await? else { return Ok(None) };
-    let group = details.group;
-    let assignments = group.members.iter().map(|member| &member.assigned);
+    let GroupOffsets { members, mut committed } =
+        GroupOffsets::load(context, admin, listed).await?;
+    let assignments = members.iter().map(|member| &member.assigned);
     let members = assignments.filter(|assigned| assigned.iter().any(|it| it.0 == topic)).count();
-    if group.kind == SHARE {
-        has_offsets = lag::committed(admin, &group).await?.iter().any(|it| it.partition.0 == topic);
-    }
-    if members == 0 && !has_offsets {
+    committed.retain(|lag| lag.partition.0 == topic);
+    if members == 0 && committed.is_empty() {
         return Ok(None);
     }
     // The lag is unknown while a leader does not respond, but the group still belongs in the list.
-    let mut lags = context.lags_for_page(&group).await.unwrap_or_default();
-    lags.retain(|lag| lag.partition.0 == topic);
-    Ok(Some(GroupRow { group, members, lag: lag::total(&lags), age: TimeLag::of(&lags) }))
+    let lags = context.lags_for_page(committed, &listed.kind).await.unwrap_or_default();
+    let (lag, age) = (lag::total(&lags), TimeLag::of(&lags));
+    Ok(Some(GroupRow { group: listed.clone(), members, lag, age }))
 }
 
 fn table(query: &TableQuery, rows: Vec<GroupRow>) -> Markup {

@@ -162,32 +162,42 @@ impl HttpRequestContext {
         isolation: Isolation,
         only: Option<&TopicPartition>,
     ) -> Result<Vec<PartitionLag>, Failure> {
-        self.measure_lags(group, isolation, only, AGE_TIMEOUT).await
+        let mut lags = self.committed(group).await?;
+        lags.retain(|lag| only.is_none_or(|only| *only == lag.partition));
+        self.measure_lags(lags, group.kind, isolation, AGE_TIMEOUT).await
     }
 
-    /// Like [`lags`](Self::lags), but soon stops fetching ages from other brokers. Those of the
-    /// largest lags come first.
+    /// Returns a group's offsets, without their lag.
+    ///
+    /// # Errors
+    /// If the coordinator does not respond, or the caller may not describe the group.
+    pub async fn committed(&self, group: &DescribedGroup) -> Result<Vec<PartitionLag>, Failure> {
+        let permission = (AclOperation::Describe, AclResource::Group(&group.group));
+        lag::committed(&self.admin(), group).await.map_err(|it| self.failure(it, permission))
+    }
+
+    /// Like [`lags`](Self::lags) for the offsets of a group of this kind, but soon stops fetching
+    /// ages from other brokers. Those of the largest lags come first. Ranges that are already
+    /// known are not requested again.
     ///
     /// # Errors
     /// As [`lags`](Self::lags).
     pub async fn lags_for_page(
         &self,
-        group: &DescribedGroup,
+        committed: Vec<PartitionLag>,
+        kind: &str,
     ) -> Result<Vec<PartitionLag>, Failure> {
-        self.measure_lags(group, Isolation::ReadUncommitted, None, PAGE_AGE_BUDGET).await
+        self.measure_lags(committed, kind, Isolation::ReadUncommitted, PAGE_AGE_BUDGET).await
     }
 
     async fn measure_lags(
         &self,
-        group: &DescribedGroup,
+        lags: Vec<PartitionLag>,
+        kind: &str,
         isolation: Isolation,
-        only: Option<&TopicPartition>,
         age_budget: Duration,
     ) -> Result<Vec<PartitionLag>, Failure> {
-        let (admin, right) =
-            (self.admin(), (AclOperation::Describe, AclResource::Group(&group.group)));
-        let mut lags = lag::committed(&admin, group).await.map_err(|it| self.failure(it, right))?;
-        lags.retain(|lag| only.is_none_or(|only| *only == lag.partition));
+        let admin = self.admin();
         let permit = MEASURE_PERMITS.acquire().await.map_err(|_| shutting_down())?;
         let broker = Arc::clone(&self.broker);
         let measured = blocking::spawn(move || {
@@ -204,8 +214,7 @@ impl HttpRequestContext {
             lag::add_ranges(&admin, &mut remote, isolation).await
         };
         timeout(LEADER_TIMEOUT, ranges).await.unwrap_or(Ok(()))?;
-        if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && group.kind != SHARE)
-        {
+        if let Some(unknown) = remote.iter().find(|lag| lag.range.is_none() && kind != SHARE) {
             let (topic, index) = &unknown.partition;
             let message = format!("the leader of {topic}-{index} does not respond").into();
             return Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message)));
@@ -230,7 +239,8 @@ impl HttpRequestContext {
 
     /// Queries the leaders once. Unlike a client, this needs no copy of the topics' metadata.
     async fn add_ranges_of_leaders(&self, lags: &mut [PartitionLag]) {
-        let partitions = lags.iter().map(|lag| lag.partition.clone()).collect();
+        let unknown = lags.iter().filter(|lag| lag.range.is_none());
+        let partitions = unknown.map(|lag| lag.partition.clone()).collect();
         let ranges = OffsetRanges::at_leaders(&self.broker, partitions, LEADER_TIMEOUT).await;
         for lag in lags {
             if let Some(range) = ranges.get(&lag.partition) {
