@@ -1,5 +1,5 @@
 //! Converts JSON in the form that [`crate::avro`] writes back to binary Avro. A union gets the
-//! first of its types that accepts the value.
+//! first of its types that accepts the value, preferably without rounding it.
 
 use crate::avro::{AvroSchema, Type, TypeIndex};
 use crate::calendar;
@@ -42,6 +42,7 @@ impl AvroWriter<'_> {
         let steps = match kind {
             Type::Enum(symbols) => symbols.len(),
             Type::Record(fields) => fields.len(),
+            Type::Union(branches) => branches.len() * value.number_length().max(1),
             Type::Decimal { .. } | Type::BigDecimal => DECIMAL_WORK,
             _ => 0,
         };
@@ -96,7 +97,9 @@ impl AvroWriter<'_> {
         value: &Json<'_>,
     ) -> Result<(), DecodeFailure> {
         let (start, mut errors) = (self.out.len(), Vec::new());
-        for (position, &branch) in (0..).zip(branches) {
+        let mut branches: Vec<(i64, TypeIndex)> = (0..).zip(branches.iter().copied()).collect();
+        branches.sort_by_cached_key(|(_, branch)| rounding(self.types.get(*branch), value));
+        for (position, branch) in branches {
             put_long(&mut self.out, position);
             match self.write(branch, value) {
                 Err(error) if !self.budget.is_exhausted() => {
@@ -110,6 +113,19 @@ impl AvroWriter<'_> {
         let only = errors.pop().filter(|_| errors.is_empty());
         Err(only.unwrap_or_else(|| "no type of the union accepts the value".into()))
     }
+}
+
+/// Ranks how much a type may change a value: integers belong in an integer type, and a `float` has
+/// fewer digits than a `double`.
+fn rounding(kind: Option<&Type>, value: &Json<'_>) -> u8 {
+    let (Some(kind @ (Type::Float | Type::Double)), Json::Number(text)) = (kind, value) else {
+        return 0;
+    };
+    let as_float = || text.parse::<f32>().ok()?.to_string().parse::<f64>().ok();
+    if *kind == Type::Float && as_float() != text.parse::<f64>().ok() {
+        return 2;
+    }
+    u8::from(!text.contains(['.', 'e', 'E']))
 }
 
 fn write_scalar(kind: &Type, value: &Json<'_>, out: &mut Vec<u8>) -> Result<(), DecodeFailure> {
@@ -255,6 +271,15 @@ mod tests {
             (r#"{"f":1,"f":2}"#, "the field \"f\" appears twice"),
         ] {
             assert_eq!(encode(schema, json), Err(reason.to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_union_does_not_round_a_number_that_another_type_holds() {
+        let schema = r#"["float","double","long"]"#;
+        for (json, position) in [("1.5", 0), ("0.1234567891", 1), ("7", 2), ("9007199254740993", 2)]
+        {
+            assert_eq!(encode(schema, json).unwrap()[0], 2 * position, "{json}");
         }
     }
 

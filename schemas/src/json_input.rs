@@ -74,6 +74,11 @@ impl<'a> Json<'a> {
         })
     }
 
+    /// Returns the number of characters of a number; zero for any other value.
+    pub fn number_length(&self) -> usize {
+        if let Self::Number(text) = self { text.len() } else { 0 }
+    }
+
     pub fn boolean(&self) -> Result<bool, DecodeFailure> {
         if let Self::Bool(value) = self { Ok(*value) } else { Err(expected("true or false")) }
     }
