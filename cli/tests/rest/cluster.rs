@@ -153,7 +153,12 @@ fn a_dead_broker_is_seen_everywhere() {
         let (by_command, is_content) = health_by_command(node, &[]);
         let findings = by_command["findings"].as_array().expect("a list");
         let mut of_node = reported["findings"].as_array().expect("a list").iter();
-        assert!(!is_content && of_node.all(|it| findings.contains(it)), "{reported}: {by_command}");
+        // How long the broker has been fenced changes between the two requests.
+        let is_shared = |it: &Value| match it["kind"].as_str() {
+            Some("fenced brokers") => findings.iter().any(|other| other["kind"] == it["kind"]),
+            _ => findings.contains(it),
+        };
+        assert!(!is_content && of_node.all(is_shared), "{reported}: {by_command}");
         let missed = findings.iter().find(|it| it["kind"] == OUT_OF_SYNC);
         let which = missed.expect("a finding about the broker")["which"].clone();
         assert_eq!(which, json!([format!("{dead} in 2 partitions")]));
