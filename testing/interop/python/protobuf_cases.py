@@ -35,8 +35,8 @@ def compile_files(texts: list[tuple[str, str]]) -> Any:
         arguments = [f"-I{include}" for include in [directory, *INCLUDES]]
         # protoc warns of unused imports only in the files that it is given.
         root = f'syntax = "proto3"; import public "{texts[-1][0]}";'
-        Path(directory, "all.proto").write_text(root)
-        arguments += ["--include_imports", f"-o{output}", "all.proto"]
+        Path(directory, "root.proto").write_text(root)
+        arguments += ["--include_imports", f"-o{output}", "root.proto"]
         if protoc.main(["protoc", *arguments]) != 0:
             raise ValueError(f"protoc rejects {texts}")
         pool = descriptor_pool.DescriptorPool()
