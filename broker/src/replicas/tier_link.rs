@@ -37,6 +37,7 @@ pub struct TierLink {
     awaited_epoch: AtomicI32,
     cleared_epoch: AtomicI32,
     behind_epoch: AtomicI32,
+    reconciled_epoch: AtomicI32,
 }
 
 impl Default for TierLink {
@@ -48,6 +49,7 @@ impl Default for TierLink {
             awaited_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             cleared_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             behind_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
+            reconciled_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
         }
     }
 }
@@ -91,6 +93,17 @@ impl TierLink {
 
     pub(super) fn set_awaited_epoch(&self, epoch: Option<LeaderEpoch>) {
         self.awaited_epoch.store(epoch.unwrap_or(LeaderEpoch::NONE).0, Ordering::Release);
+    }
+
+    /// Notes that the leader of this epoch continues the bucket, and may upload its records.
+    pub fn note_reconciled(&self, epoch: LeaderEpoch) {
+        self.reconciled_epoch.store(epoch.0, Ordering::Release);
+    }
+
+    /// Whether the bucket may have records that this process has uploaded in this epoch.
+    #[must_use]
+    pub fn is_reconciled(&self, epoch: LeaderEpoch) -> bool {
+        self.reconciled_epoch.load(Ordering::Acquire) == epoch.0
     }
 
     /// Notes that the leader of this epoch has found the bucket ahead of its log.

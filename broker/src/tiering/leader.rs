@@ -138,13 +138,14 @@ impl TierLeader {
         if !self.is_reconciled {
             let _turn = tiering.admit(0).await;
             let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
-            let found = compare(log, writer).await?;
+            let found = compare_since_start(log, writer, self.epoch).await?;
             if matches!(found, Reconciliation::Diverged(_))
                 && step_back(tiering, log, self.epoch).await?
             {
                 return Ok(STEP_BACK_PAUSE);
             }
             continue_bucket(log, writer, found).await?;
+            log.partition.tier().note_reconciled(self.epoch);
             self.is_reconciled = true;
         }
         let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
@@ -244,6 +245,26 @@ async fn compare(
     .await
 }
 
+/// Compares the log of a serving leader with the manifest. A single node keeps its leader epoch
+/// over a restart, so after a start from an old copy the epochs can match although the records
+/// differ. But before its first upload, no record of this leadership can be in the bucket.
+async fn compare_since_start(
+    log: &Arc<RemoteLog>,
+    writer: &TierWriter,
+    epoch: LeaderEpoch,
+) -> Result<Reconciliation, TieringError> {
+    let (found, partition) = (compare(log, writer).await?, &log.partition);
+    let (start, end) = (partition.leadership_start(), writer.manifest().end_offset);
+    let is_ahead = !partition.tier().is_reconciled(epoch)
+        && start.max(partition.reader().offsets().log_start_offset) < end
+        && !writer.manifest().objects.is_empty();
+    Ok(match found {
+        Reconciliation::Diverged(offset) if is_ahead => Reconciliation::Diverged(offset.min(start)),
+        Reconciliation::Continue if is_ahead => Reconciliation::Diverged(start),
+        found => found,
+    })
+}
+
 /// Makes a leader wait for the bucket, unless it has accepted records. Returns whether it did.
 /// Nothing else shows that a node has started from an old copy of its disk.
 async fn step_back(
@@ -253,9 +274,8 @@ async fn step_back(
 ) -> Result<bool, TieringError> {
     let (replicas, partition) = (Arc::clone(&tiering.replicas), Arc::clone(&log.partition));
     on_disk(move || {
-        let (end, epochs) =
-            (partition.reader().offsets().log_end_offset, partition.reader().epochs());
-        let has_accepted = epochs.iter().any(|it| it.epoch == epoch && it.start_offset < end);
+        let end = partition.reader().offsets().log_end_offset;
+        let has_accepted = partition.leadership_start() < end;
         Ok(!has_accepted && replicas.await_bucket(&partition, epoch))
     })
     .await

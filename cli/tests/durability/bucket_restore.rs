@@ -115,12 +115,17 @@ fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
     site.out(&old, "acl add alice --consumer --topic orders --group billing");
     site.out(&old, "quota set producer_byte_rate=1000 --user alice");
     succeeded(site.run(Some(&old), "user add alice --password-file -", "a long password\n"));
-    until("everything is saved", || site.saved()["users"] == 1 && site.saved()["groups"] == 1);
+    // Each mechanism of a user is a change of its own, so the last change must be another.
+    site.out(&old, "topic create unused");
+    until("everything is saved", || {
+        let saved = site.saved();
+        saved["topics"].to_string().contains("unused") && saved["groups"] == 1
+    });
     let state = |node: &Process| ["export", "user list"].map(|line| site.out(node, line));
     let before = state(&old);
     old.kill();
     let report = site.restore("new");
-    assert_eq!(report["missing"][0], "the records of plain, which is not tiered");
+    assert!(report["missing"].to_string().contains("the records of plain, which is not tiered"));
     let new = site.start("new", &[]);
     assert_eq!(state(&new), before);
     succeeded(site.run(Some(&new), "topic produce orders", "d\n"));
@@ -290,7 +295,9 @@ fn a_partition_is_restored_although_its_newest_object_is_missing() {
 #[test]
 fn a_restore_warns_that_znodes_are_missing_and_that_acls_need_security_settings() {
     let site = Site::new();
-    let old = site.start("old", &["milena.zookeeper.listeners=127.0.0.1:0"]);
+    let address = format!("127.0.0.1:{}", cluster::free_ports(1)[0]);
+    let old = site.start("old", &[&format!("milena.zookeeper.listeners={address}")]);
+    site.out(&old, &format!("zookeeper list / --server {address}"));
     site.out(&old, "acl add alice --consumer --topic orders --group billing");
     until("both are saved", || {
         let saved = site.saved();

@@ -36,6 +36,12 @@ impl Partition {
         state.leader().ok().map(|leader| leader.leader_epoch())
     }
 
+    /// The end that the log had when this broker last began to lead.
+    #[must_use]
+    pub fn leadership_start(&self) -> Offset {
+        self.leadership.epoch_start()
+    }
+
     /// Whether the log is empty and knows of no earlier record.
     #[must_use]
     pub fn is_blank(&self) -> bool {

@@ -131,8 +131,8 @@ fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
 }
 
-#[test]
-fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() {
+/// A stopped node whose disk is from before offset 1, which the bucket has.
+fn with_an_old_copy_of_the_disk() -> Tiered {
     let mut tiered = Tiered::start(1, &[]);
     tiered.create(&OFFLOADED);
     tiered.write(batch(&[1]));
@@ -148,8 +148,27 @@ fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() 
     tiered.cluster.node(1).stop();
     std::fs::remove_dir_all(&directory).unwrap();
     std::fs::rename(&copy, &directory).unwrap();
+    tiered
+}
+
+#[test]
+fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() {
+    let mut tiered = with_an_old_copy_of_the_disk();
     tiered.cluster.node(1).start();
     until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
     assert_eq!(tiered.write(batch(&[3])), 2);
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}
+
+#[test]
+fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_ones() {
+    let mut tiered = with_an_old_copy_of_the_disk();
+    tiered.set_store_away(true);
+    tiered.cluster.node(1).start();
+    assert_eq!(tiered.write(batch(&[3])), 1);
+    let accepted = consume(&mut tiered.connect(), 1);
+    tiered.set_store_away(false);
+    tiered.until_offloaded();
+    assert!(consume(&mut tiered.connect(), 1) == accepted);
+    assert!(tiered.elected().directory().join("t-0/lost-records").exists());
 }
