@@ -116,7 +116,9 @@ class Trial:
 
     def wait_for_file(self, file: str) -> int:
         """Returns a node that has it."""
-        until(f"a node has a {file} (needs ext4 or XFS)", lambda: any(self.cluster.nodes_with(file)))
+        until(
+            f"a node has a {file} (needs ext4 or XFS)", lambda: any(self.cluster.nodes_with(file))
+        )
         return self.cluster.nodes_with(file)[0]
 
     def end_fast_writes(self, current: str) -> None:
