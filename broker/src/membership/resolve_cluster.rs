@@ -113,7 +113,9 @@ pub async fn resolve_cluster(
                 return Ok(None);
             }
             FormationDecision::Join { servers: others, is_listed } => {
-                (servers, config.quorum.is_listed) = (others, is_listed);
+                // In Kubernetes, a node's own name may resolve later than those of the others.
+                let is_named = config.advertised_listeners.values().any(|own| others.contains(own));
+                (servers, config.quorum.is_listed) = (others, is_listed || is_named);
             }
         }
     }

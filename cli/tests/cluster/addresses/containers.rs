@@ -22,6 +22,22 @@ fn a_node_that_waits_for_a_majority_is_alive_and_not_ready() {
     assert!(node.get("/readyz").starts_with("HTTP/1.1 503"));
 }
 
+#[test]
+fn a_listed_node_whose_own_name_resolves_late_becomes_a_voter() {
+    let (mut early, mut late) = ([Node::new(), Node::new()], Node::new());
+    let name = Name::of(0);
+    let servers = [early[0].second_address(), early[1].second_address(), name.address.clone()];
+    let servers = format!("controller.quorum.bootstrap.servers={}", servers.join(","));
+    let words =
+        |id, node: &Node| [node.with_controller_listener(id), vec![servers.clone()]].concat();
+    start_all(&mut early, words);
+    let mut settings = words(3, &late);
+    settings.push(format!("advertised.listeners=CONTROLLER://{}", name.address));
+    late.start(&settings);
+    name.resolve_to(late.second_port);
+    early[0].until_success("cluster health --voters 3");
+}
+
 /// The first process of a container does not get a signal for which it has no handler.
 #[test]
 fn a_node_that_waits_for_a_majority_handles_signals() {
