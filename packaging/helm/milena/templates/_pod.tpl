@@ -1,0 +1,55 @@
+{{/* What the pods of nodes and of jobs have in common. */}}
+
+{{- define "milena.podSettings" -}}
+automountServiceAccountToken: false
+# A Service named kafka would set variables that a node reads as settings.
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+{{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "milena.containerSettings" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "milena.env" -}}
+- {name: HOME, value: /tmp}
+- {name: POD_DOMAIN, value: {{ include "milena.podDomain" . | quote }}}
+- {name: MILENA_BOOTSTRAP, value: {{ include "milena.bootstrap" . | quote }}}
+- {name: MILENA_COMMAND_CONFIG, value: /tmp/client.conf}
+- {name: SECURITY_PROTOCOL, value: {{ include "milena.protocol" . }}}
+{{- end }}
+
+{{- define "milena.volumeMounts" -}}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.tls.secretName }}
+- {name: tls, mountPath: /etc/milena/tls, readOnly: true}
+{{- end }}
+{{- if .Values.auth.nodeSecret }}
+- {name: node, mountPath: /etc/milena/node, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "milena.volumes" -}}
+# In memory, because it holds the private key and the password.
+- {name: tmp, emptyDir: {medium: Memory, sizeLimit: 64Mi}}
+{{- with .Values.tls.secretName }}
+- {name: tls, secret: {secretName: {{ quote . }}}}
+{{- end }}
+{{- with .Values.auth.nodeSecret }}
+- {name: node, secret: {secretName: {{ quote . }}}}
+{{- end }}
+{{- end }}

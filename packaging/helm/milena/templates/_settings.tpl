@@ -1,0 +1,66 @@
+{{/* The settings that all nodes share. files/start.sh adds those of each pod. */}}
+
+{{- define "milena.settings" -}}
+{{- $protocol := include "milena.protocol" . }}
+{{- $protocols := list }}
+{{- range list "CLIENT" "INTERNAL" "CONTROLLER" "EXTERNAL" }}
+{{- $protocols = append $protocols (printf "%s:%s" . $protocol) }}
+{{- end }}
+{{- $own := dict
+  "controller.quorum.bootstrap.servers" (include "milena.quorum" .)
+  "controller.listener.names" "CONTROLLER"
+  "inter.broker.listener.name" "INTERNAL"
+  "listener.security.protocol.map" (join "," $protocols)
+  "milena.balance.mode" .Values.balancer.mode
+  "http.listeners" "http://:9644" }}
+{{- $defaults := dict }}
+{{- if ge (int .Values.replicas) 3 }}
+{{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
+{{- end }}
+{{- if .Values.tls.secretName }}
+{{- $_ := set $own "http.listeners" "https://:9644" }}
+{{- $_ := set $own "ssl.keystore.location" "/tmp/keystore.pem" }}
+{{- $_ := set $own "ssl.truststore.location" "/etc/milena/tls/ca.crt" }}
+{{- $_ := set $defaults "ssl.allow.san.changes" true }}
+{{- end }}
+{{- if .Values.auth.nodeSecret }}
+{{- $superUsers := prepend .Values.auth.superUsers "node" }}
+{{- $_ := set $own "super.users" (printf "User:%s" (join ";User:" $superUsers)) }}
+{{- $_ := set $own "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
+{{- /* Controllers cannot use SCRAM, whose users are in the metadata that they have yet to agree on. */}}
+{{- $_ := set $own "sasl.mechanism.inter.broker.protocol" "PLAIN" }}
+{{- $_ := set $own "sasl.mechanism.controller.protocol" "PLAIN" }}
+{{- $_ := set $own "listener.name.internal.sasl.enabled.mechanisms" "PLAIN" }}
+{{- $_ := set $own "listener.name.controller.sasl.enabled.mechanisms" "PLAIN" }}
+{{- $_ := set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256" }}
+{{- else }}
+{{- $_ := set $own "http.allow.unauthenticated" true }}
+{{- end }}
+{{- with .Values.tieredStorage.url }}
+{{- $_ := set $own "milena.tier.url" . }}
+{{- end }}
+{{- $perPod := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners"
+  "log.dir" "log.dirs" "metadata.log.dir" "controller.quorum.voters"
+  "controller.quorum.auto.join.enable" }}
+{{- range $key, $value := .Values.config }}
+{{- if or (hasKey $own $key) (has $key $perPod) }}
+{{- fail (printf "the chart sets %s itself; remove it from config" $key) }}
+{{- end }}
+{{- $_ := set $own $key $value }}
+{{- end }}
+{{- range $key, $value := $defaults }}
+{{- if not (hasKey $own $key) }}{{ $_ := set $own $key $value }}{{ end }}
+{{- end }}
+{{- range $key, $value := $own }}
+{{- /* JSON prints large numbers without an exponent. */}}
+{{- $text := ternary (toString $value) (toJson $value) (kindIs "string" $value) }}
+{{ $key }}={{ $text | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
+{{- end }}
+{{- end }}
+
+{{/* The files that a node's pod mounts. */}}
+{{- define "milena.files" -}}
+server.properties: |
+  {{- include "milena.settings" . | trim | nindent 2 }}
+{{ (.Files.Glob "files/{client,start,stop}.sh").AsConfig }}
+{{- end }}

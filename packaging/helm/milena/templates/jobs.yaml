@@ -1,0 +1,70 @@
+{{- $name := include "milena.name" . }}
+{{- $jobs := list
+  (dict "name" "scale-down" "hooks" "pre-upgrade,pre-rollback" "weight" 0)
+  (dict "name" "setup" "hooks" "post-install,post-upgrade,post-rollback" "weight" 0) }}
+{{- if .Values.upgrade.checkSeconds }}
+{{- $jobs = append $jobs (dict "name" "check" "hooks" "pre-upgrade" "weight" 1) }}
+{{- end }}
+{{- range $job := $jobs }}
+{{- $hasUsers := and (eq $job.name "setup") $.Values.auth.usersSecret }}
+{{- $hasManifest := and (eq $job.name "setup") $.Values.manifest }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ $job.name }}
+  labels: {{- include "milena.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $job.hooks }}
+    helm.sh/hook-weight: {{ quote $job.weight }}
+    # A failed job stays, for its log.
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels:
+        {{- include "milena.selector" $ | nindent 8 }}
+        app.kubernetes.io/component: {{ $job.name }}
+    spec:
+      {{- include "milena.podSettings" $ | nindent 6 }}
+      restartPolicy: Never
+      # A shell that is the first process ignores SIGTERM, and every step can be repeated.
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: milena
+          {{- include "milena.containerSettings" $ | nindent 10 }}
+          # Inline, because these hooks run before Helm updates the ConfigMap.
+          command:
+            - /bin/bash
+            - -c
+            - |
+              {{- $.Files.Get "files/client.sh" | nindent 14 }}
+              {{- $.Files.Get (printf "files/%s.sh" $job.name) | nindent 14 }}
+          env:
+            {{- include "milena.env" $ | nindent 12 }}
+            - {name: BROKER_SET, value: {{ quote $name }}}
+            - {name: BROKERS, value: "{{ int $.Values.replicas }}"}
+            - {name: CONTROLLERS, value: "{{ int $.Values.controllers.replicas }}"}
+            - {name: FEATURE_LEVEL, value: "{{ int $.Values.featureLevel }}"}
+            - {name: CHECK_SECONDS, value: "{{ int $.Values.upgrade.checkSeconds }}"}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {cpu: "1", memory: 512Mi}
+          volumeMounts:
+            {{- include "milena.volumeMounts" $ | nindent 12 }}
+            {{- if $hasUsers }}
+            - {name: users, mountPath: /etc/milena/users, readOnly: true}
+            {{- end }}
+            {{- if $hasManifest }}
+            - {name: manifest, mountPath: /etc/milena/manifest, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "milena.volumes" $ | nindent 8 }}
+        {{- if $hasUsers }}
+        - {name: users, secret: {secretName: {{ quote $.Values.auth.usersSecret }}}}
+        {{- end }}
+        {{- if $hasManifest }}
+        - {name: manifest, configMap: {name: {{ $name }}-manifest}}
+        {{- end }}
+{{- end }}

@@ -1,0 +1,139 @@
+{{- $name := include "milena.name" . }}
+{{- $values := .Values }}
+{{- $sets := list (dict "role" "broker" "name" $name "size" $values) }}
+{{- if $values.controllers.replicas }}
+{{- $sets = append $sets (dict "role" "controller" "name" (printf "%s-controller" $name) "size" $values.controllers) }}
+{{- end }}
+{{- range $set := $sets }}
+{{- $selector := include "milena.nodeSelector" $ | fromYaml }}
+{{- $_ := set $selector "app.kubernetes.io/component" $set.role }}
+{{- $isBroker := eq $set.role "broker" }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $values.tls.secretName) }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $set.name }}
+  labels: {{- include "milena.labels" $ | nindent 4 }}
+spec:
+  replicas: {{ $set.size.replicas }}
+  serviceName: {{ $name }}-nodes
+  # One voter of three never becomes ready alone.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: {{ $values.upgrade.strategy }}}
+  selector:
+    matchLabels: {{ toJson $selector }}
+  template:
+    metadata:
+      labels: {{ merge (dict) $selector $values.podLabels | toJson }}
+      {{- $checksum := dict "checksum/files" (include "milena.files" $ | sha256sum) }}
+      annotations: {{ merge $checksum $values.podAnnotations | toJson }}
+    spec:
+      {{- include "milena.podSettings" $ | nindent 6 }}
+      terminationGracePeriodSeconds: {{ int $values.terminationGracePeriodSeconds }}
+      {{- with $values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {{ toJson $selector }}}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $values.racks.fromZone }}
+          labelSelector: {matchLabels: {{ toJson $selector }}}
+      containers:
+        - name: milena
+          {{- include "milena.containerSettings" $ | nindent 10 }}
+          command: [/bin/bash, /etc/milena/chart/start.sh]
+          env:
+            {{- include "milena.env" $ | nindent 12 }}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: MEMORY_LIMIT, valueFrom: {resourceFieldRef: {resource: limits.memory}}}
+            - {name: FIRST_NODE_ID, value: {{ ternary "0" "9000" $isBroker | quote }}}
+            - name: ROLE
+              value: {{ ternary "combined" $set.role (empty $values.controllers.replicas) }}
+            - {name: READY_BROKERS, value: "{{ $name }}-ready.{{ include "milena.domain" $ }}"}
+            - {name: GRACE_SECONDS, value: "{{ int $values.terminationGracePeriodSeconds }}"}
+            {{- if and $isBroker $values.racks.fromZone }}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
+            {{- if and $isBroker $values.external.type }}
+            - {name: EXTERNAL_HOST, value: {{ quote $values.external.host }}}
+            {{- if eq $values.external.type "NodePort" }}
+            - {name: FIRST_NODE_PORT, value: "{{ int $values.external.firstNodePort }}"}
+            {{- end }}
+            {{- end }}
+            {{- range $values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with $values.tieredStorage.credentialsSecret }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
+          ports:
+            - {name: http, containerPort: 9644}
+            {{- if $isBroker }}
+            - {name: internal, containerPort: 9091}
+            - {name: kafka, containerPort: 9092}
+            {{- end }}
+            {{- if not (and $isBroker $values.controllers.replicas) }}
+            - {name: controller, containerPort: 9093}
+            {{- end }}
+            {{- if and $isBroker $values.external.type }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
+          livenessProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+            # The cluster gains nothing from waiting for a node that hangs.
+            terminationGracePeriodSeconds: 30
+          readinessProbe:
+            httpGet: {path: /readyz/in-sync, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          lifecycle:
+            preStop:
+              exec: {command: [/bin/bash, /etc/milena/chart/stop.sh]}
+          resources: {{ toJson $set.size.resources }}
+          volumeMounts:
+            {{- include "milena.volumeMounts" $ | nindent 12 }}
+            - {name: chart, mountPath: /etc/milena/chart, readOnly: true}
+            - {name: data, mountPath: /var/lib/kafka/data}
+            {{- range $values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes:
+        {{- include "milena.volumes" $ | nindent 8 }}
+        - {name: chart, configMap: {name: {{ $name }}}}
+        {{- range $values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  # This cannot change, so it has no label with a version.
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $set.size.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources: {requests: {storage: {{ $set.size.storage.size }}}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $set.name }}
+  labels: {{- include "milena.labels" $ | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  # A broken pod must not block the drain of its machine. Its preStop hook still runs.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{ toJson $selector }}
+{{- end }}

@@ -1,0 +1,35 @@
+{{- /* Rejects combinations of values, with better messages than the schema can give. */}}
+{{- $name := include "milena.name" . }}
+{{- $values := .Values }}
+{{- if gt (len $name) 41 }}
+{{- fail (printf "the name %s is longer than 41 characters; choose a shorter release name" $name) }}
+{{- end }}
+{{- if and (eq (int $values.replicas) 2) (not $values.controllers.replicas) }}
+{{- fail "two nodes tolerate no failure; set replicas to 1, or to 3 or more" }}
+{{- end }}
+{{- if and $values.auth.nodeSecret (not $values.tls.secretName) }}
+{{- fail "auth needs tls.secretName, or passwords would cross the network unencrypted" }}
+{{- end }}
+{{- if and (or $values.auth.usersSecret $values.auth.superUsers) (not $values.auth.nodeSecret) }}
+{{- fail "users need auth.nodeSecret, which turns on authentication" }}
+{{- end }}
+{{- with $values.external.type }}
+{{- if not $values.auth.nodeSecret }}
+{{- fail "an external listener needs tls.secretName and auth.nodeSecret" }}
+{{- end }}
+{{- if not $values.external.host }}
+{{- fail "set external.host to the name that clients connect to" }}
+{{- end }}
+{{- if and (eq . "LoadBalancer") (not (contains "{id}" $values.external.host)) }}
+{{- fail "each load balancer needs its own name; put {id} into external.host" }}
+{{- end }}
+{{- end }}
+{{- if and $values.serviceMonitor.enabled $values.auth.nodeSecret (not $values.serviceMonitor.basicAuthSecret) }}
+{{- fail "with auth, Prometheus needs serviceMonitor.basicAuthSecret" }}
+{{- end }}
+{{- /* Where Helm cannot look this up, the API server rejects the changed selector instead. */}}
+{{- $layout := include "milena.layout" . }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "selector" "matchLabels" "milena/layout" $layout }}
+{{- if ne $installed $layout }}
+{{- fail (printf "a cluster cannot change from %s to %s; install another one and copy the topics" $installed $layout) }}
+{{- end }}

@@ -1,0 +1,115 @@
+# docs/kubernetes.md explains these values. Those marked "fixed" cannot change after the
+# installation.
+
+image:
+  repository: milena
+  # The chart's appVersion if empty.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of brokers. Without dedicated controllers: 1 (fixed), or 3 and more.
+replicas: 3
+storage:
+  # Both are fixed.
+  size: 20Gi
+  className: ""
+# The page cache counts towards the memory limit. A CPU limit works, but adds latency.
+resources:
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 2Gi}
+
+controllers:
+  # The number of dedicated controllers: 0, 1, 3 or 5 (fixed). With 0, the first three brokers are
+  # the controllers.
+  replicas: 0
+  storage:
+    size: 5Gi
+    className: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 1Gi}
+
+# Settings of all nodes, such as `num.partitions: 6`. A change restarts the pods one at a time.
+config: {}
+
+# The milena.version to which the cluster is raised. The balancer and tiered storage need 3. It
+# cannot be lowered; 0 leaves it as it is.
+featureLevel: 3
+
+balancer:
+  # "on", "advise" or "off", in quotes.
+  mode: "on"
+
+racks:
+  # Sets broker.rack to the pod's zone, and spreads the pods evenly. Needs Kubernetes 1.35.
+  fromZone: false
+
+tls:
+  # A Secret with tls.key, tls.crt and ca.crt. Whether there is one is fixed.
+  secretName: ""
+
+auth:
+  # A Secret whose key `password` the nodes use among themselves. It turns on authentication and
+  # ACLs, and needs TLS. Whether there is one is fixed.
+  nodeSecret: ""
+  # A Secret with a key for each SCRAM user, and the password as its value.
+  usersSecret: ""
+  superUsers: []
+
+# A listener for clients outside Kubernetes, with a Service for each broker. Needs `auth`.
+external:
+  # NodePort or LoadBalancer.
+  type: ""
+  # The name that clients connect to. {id} stands for the broker id.
+  host: ""
+  # With NodePort, the port of broker 0. The others follow.
+  firstNodePort: 31090
+  # For each Service. {id} stands for the broker id.
+  annotations: {}
+
+tieredStorage:
+  # Such as s3://BUCKET/PREFIX?region=eu-west-1.
+  url: ""
+  # A Secret with the cloud's environment variables, such as AWS_ACCESS_KEY_ID.
+  credentialsSecret: ""
+
+# Topics, ACLs and quotas in the TOML of `milena apply`, which runs after each installation and
+# upgrade: --set-file manifest=cluster.toml.
+manifest: ""
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+  # With `auth`, a Secret with the `username` and `password` of a user who may describe the cluster.
+  basicAuthSecret: ""
+
+upgrade:
+  # How long an upgrade waits until every node could stop, before it fails. 0 skips the check.
+  checkSeconds: 60
+  # RollingUpdate or OnDelete.
+  strategy: RollingUpdate
+
+# How long a pod may wait until the cluster can do without it.
+terminationGracePeriodSeconds: 1800
+
+clusterDomain: cluster.local
+# An existing service account, for example with a cloud identity. Its token is not mounted.
+serviceAccountName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,60 @@
+"""Runs one suite of the Helm chart or the Compose file. `run` starts it in its namespaces."""
+
+import shutil
+import sys
+from pathlib import Path
+
+from compose import compose
+from control_plane import CHART, Helm
+from machine import Json, Machine, run
+from operations import outages, rolls, scaling, single
+from release import NAME, Release
+from secure import VALUES, secure
+
+INSTALLATIONS = {suite.__name__: suite for suite in [rolls, outages, scaling, single, secure]}
+SECURE = {"tls": {"secretName": "tls"}, "auth": {"nodeSecret": "node"}}
+INVALID_VALUES: list[tuple[Json, str]] = [
+    ({"replica": 3}, "'replica' not allowed"),
+    ({"replicas": 2}, "two nodes tolerate no failure"),
+    ({"controllers": {"replicas": 2}}, "/controllers/replicas"),
+    ({"balancer": {"mode": False}}, "/balancer/mode"),
+    ({"config": {"node.id": 1}}, "the chart sets node.id itself"),
+    ({"auth": {"nodeSecret": "node"}}, "auth needs tls.secretName"),
+    ({"auth": {"usersSecret": "users"}}, "users need auth.nodeSecret"),
+    ({"external": {"type": "NodePort", "host": "a"}}, "an external listener needs"),
+    (SECURE | {"external": {"type": "LoadBalancer", "host": "a"}}, "put {id} into"),
+    (SECURE | {"serviceMonitor": {"enabled": True}}, "needs serviceMonitor.basicAuthSecret"),
+]
+
+
+def values(helm: Helm) -> None:
+    for valid in [{}, VALUES]:
+        helm.run("lint", "--strict", CHART, values=valid)
+        first, second = (helm.run("template", NAME, CHART, values=valid) for _ in range(2))
+        assert first == second, "the chart renders random values"
+    for invalid, message in INVALID_VALUES:
+        status, output = helm.attempt("template", NAME, CHART, values=invalid)
+        assert status != 0 and message in output, f"{invalid}: {output[:500]}"
+    print("ok: valid values render the same each time, and invalid ones are rejected")
+
+
+def main(suite: str, work: Path, binary: Path) -> None:
+    if suite not in ["values", "compose", *INSTALLATIONS]:
+        sys.exit(f"there is no suite {suite}; try values, compose, {', '.join(INSTALLATIONS)}")
+    tools, logs, scratch = work / "tools/bin", work / "logs" / suite, work / "scratch"
+    print(f"== {suite} (logs in {logs})")
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    scratch.mkdir(exist_ok=True)
+    # It disappears with the mount namespace.
+    run("mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", scratch)
+    if suite == "values":
+        return values(Helm(tools, scratch))
+    machine = Machine(scratch, logs, work / "shells", binary)
+    if suite == "compose":
+        return compose(machine, tools)
+    return INSTALLATIONS[suite](Release(machine, tools))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]).resolve(), Path(sys.argv[3]).resolve())
