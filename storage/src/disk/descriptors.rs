@@ -63,7 +63,8 @@ impl DescriptorCache {
     }
 
     fn shard(&self, id: FileId) -> &Mutex<HashMap<FileId, CachedFile>> {
-        &self.shards.get(id.0 as usize % SHARDS).unwrap_or(&self.shards[0]).0
+        let [first, ..] = &*self.shards;
+        &self.shards.get(id.0 as usize % SHARDS).unwrap_or(first).0
     }
 
     /// Returns a file if it is open.
