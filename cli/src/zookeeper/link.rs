@@ -10,6 +10,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The largest response. A list of children can be much larger than any request.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const READ_BYTES: usize = 16 << 10;
+/// The start of a TLS alert. As the length of a frame, it would exceed the limit.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
 /// An open connection, plain or with TLS.
 pub struct Link {
@@ -32,6 +34,11 @@ impl Link {
     /// Returns the body of the next frame. Dropping the future loses no data.
     pub async fn receive(&mut self) -> io::Result<BytesMut> {
         loop {
+            if self.received.starts_with(&TLS_ALERT) {
+                return Err(io::Error::other(
+                    "the server expects TLS; pass security.protocol=SSL with --command-config",
+                ));
+            }
             let frame = split_frame(&mut self.received, MAX_RESPONSE_BYTES);
             if let Some(frame) = frame.map_err(io::Error::other)? {
                 return Ok(frame);

@@ -1,5 +1,7 @@
 //! `milena zookeeper`. The manual's examples cover the simple cases.
 
+use std::io::{self, Write};
+use std::net::TcpListener;
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -32,6 +34,20 @@ fn errors_name_the_znode_or_the_next_step() {
     assert_failed(&node.run("milena zk get a/"), 2, &["starts with /"]);
     let kafka_port = node.run("milena zk list --timeout 1 --server $MILENA_BOOTSTRAP");
     assert_failed(&kafka_port, 1, &["milena.zookeeper.listeners"]);
+}
+
+#[test]
+fn a_plaintext_connection_to_a_tls_listener_names_the_setting() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let _ = client.write_all(&[0x15, 3, 3, 0, 2, 2, 50]);
+            let _ = io::copy(&mut client, &mut io::sink());
+        }
+    });
+    let list = format!("milena zk list --timeout 1 --server {address}");
+    assert_failed(&ZooKeeperNode::start().run(&list), 1, &["security.protocol=SSL"]);
 }
 
 #[test]
