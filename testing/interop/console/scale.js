@@ -20,6 +20,8 @@ const GROUPS = 200;
 const TOPICS_PER_COMMAND = 100;
 /** Three nodes on one machine share its limits on open files and memory maps. */
 const REPLICAS = 1;
+/** What a page says when it has given up on part of its data, which makes it fast too. */
+const INCOMPLETE = /(be|is) incomplete|are missing|continues on the next page|lag is unknown|lack the samples/;
 
 const LARGE_PAGES = [
   "/topics?sort=size",
@@ -53,19 +55,18 @@ async function fill(cluster) {
   }
 }
 
-/** Returns the milliseconds to the last byte of each request, sorted. */
+/** Returns the milliseconds to the last byte of each request, sorted, and what went wrong. */
 async function measure(cluster, path) {
-  const times = [];
+  const [times, problems] = [[], []];
   for (let count = 0; count < REQUESTS; count++) {
     const start = performance.now();
     const response = await cluster.request(`/console${path}`);
     const page = await response.text();
     times.push(Math.round(performance.now() - start));
-    assert.equal(response.status, 200, `${path}: ${/id="failure">(.*?)<\/p>/.exec(page)?.[1]}`);
-    // A page that gives up on part of its data is fast too.
-    assert.doesNotMatch(page, /class="alert (warning|danger)"/, path);
+    const problem = response.ok ? INCOMPLETE.exec(page)?.[0] : `status ${response.status}`;
+    if (problem) problems.push(problem);
   }
-  return times.sort((left, right) => left - right);
+  return { times: times.sort((left, right) => left - right), problems };
 }
 
 /** Follows "Newer" from the oldest record of the wide topic, and returns the partitions seen. */
@@ -95,9 +96,10 @@ async function main([binary, directory]) {
     assert.match(await (await cluster.request("/console")).text(), /The cluster is healthy/);
   });
   for (const path of [...PAGES, ...LARGE_PAGES]) {
-    const times = await measure(cluster, path);
+    const { times, problems } = await measure(cluster, path);
     const median = times[Math.floor(times.length / 2)];
     await check(`/console${path}: median ${median} ms, slowest ${times.at(-1)} ms`, () => {
+      assert.deepEqual(problems, []);
       assert.ok(median <= LIMIT_MS, `over ${LIMIT_MS} ms`);
     });
   }
