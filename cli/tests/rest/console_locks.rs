@@ -1,9 +1,11 @@
 //! The console's pages of locks and sessions.
 
+use milena_harness::process::broker::until;
 use milena_harness::process::cluster::Cluster;
-use milena_harness::rest_client::call;
+use milena_harness::rest_client::{Rest, call};
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection};
 use milena_zookeeper::wire::CreateMode;
+use serde_json::json;
 
 #[test]
 fn every_node_shows_the_holder_of_a_lock_and_all_sessions() {
@@ -29,4 +31,21 @@ fn every_node_shows_the_holder_of_a_lock_and_all_sessions() {
         }
         assert!(!locks.contains("<b>job") && !sessions.contains("<b>job"));
     }
+}
+
+#[test]
+fn a_denial_names_the_topic_of_the_service() {
+    let rest = Rest::start_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "http.authentication=optional",
+    ]);
+    let acl = json!({
+        "resource_type": "TOPIC", "resource_name": "__milena_zookeeper", "pattern_type": "LITERAL",
+        "principal": "User:*", "host": "*", "operation": "DESCRIBE", "permission": "DENY",
+    });
+    assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
+    until("the page is denied", || rest.call("GET", "/console/locks", "").status == 403);
+    let page = rest.call("GET", "/console/locks", "").body;
+    assert!(page.contains("DESCRIBE on topic __milena_zookeeper"), "{page}");
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::response::Response;
 use maud::{Markup, html};
 use milena_admin::zookeeper_status::{self, EphemeralNode, ZooKeeperSession, ZooKeeperStatus};
+use milena_broker::access::{AclOperation, AclResource};
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::api::ApiKey;
 use tokio::time::timeout;
@@ -76,6 +77,8 @@ fn lock_rows(sessions: &[ZooKeeperSession]) -> Vec<LockRow<'_>> {
 
 async fn describe(context: &HttpRequestContext) -> Result<Option<ZooKeeperStatus>, PageFailure> {
     context.check(ApiKey::DescribeCluster, DESCRIBE_CLUSTER)?;
+    context
+        .check(ApiKey::Metadata, (AclOperation::Describe, AclResource::Topic(ZOOKEEPER_TOPIC)))?;
     let admin = context.admin();
     let status = timeout(TIME_LIMIT, zookeeper_status::describe(&admin))
         .await

@@ -66,7 +66,7 @@ async function checkAnalyst(user, cluster) {
 
   await check("a reader sees only their topics, and the lag of their groups", async () => {
     await user.visit("/topics");
-    await user.sees("2 topics, 9 partitions");
+    await user.sees("3 topics, 10 partitions");
     await user.visit("/groups");
     // As in Kafka, Describe on the cluster allows listing the names of all groups.
     await user.finds(/billing \w+ Empty – – – /, /shipping \w+ Empty 0 120 /);

@@ -34,7 +34,7 @@ async function createShop(cluster) {
   await cluster.addUser("analyst");
   await cluster.run("acl add analyst read --topic orders --topic __milena_dead_letters");
   await cluster.run("acl add analyst describe-configs --topic orders --cluster");
-  await cluster.run("acl add analyst describe --topic payments");
+  await cluster.run("acl add analyst describe --topic payments --topic __milena_zookeeper");
   await cluster.run("acl add analyst describe --cluster --group shipping");
   await cluster.run("acl add analyst describe-configs --group shipping");
   await cluster.run("quota set consumer_byte_rate=52428800 --user analyst");
