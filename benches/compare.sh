@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 22 minutes:
-# 10 for one node, and 6 for each cluster table.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 30 minutes:
+# 10 for each table, on two cores.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
+#   WITHOUT_KAFKA        if set, only Milena is measured
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 9m)
-#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 5m30s)
-#   MIN_WARM_UP          as --min-warm-up, for the cluster tables (default: 5,35)
+#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 10m)
+#   MIN_WARM_UP          as --min-warm-up, for the cluster tables (default: 5,70)
 #   ROUNDS, RUN_SECONDS, WARM_UP, RATE, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
 #   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
 # See brokers.sh for more variables. It needs Java, Maven, OpenSSL, a C compiler and librdkafka-dev.
@@ -15,20 +16,23 @@ set -euo pipefail
 . "$(dirname "$0")/brokers.sh"
 out=${1:-$root/target/bench}
 all=large,medium,small,single,single-16,synced-16,synced-100,fetch,librdkafka,java,java-lz4,java-1000
+brokers=(milena kafka) broker_names="Milena,Apache Kafka" min_warm_up=5,70
+[[ -z ${WITHOUT_KAFKA:-} ]] || brokers=(milena) broker_names=Milena min_warm_up=1
 status=0
 mkdir -p "$out"
 
 # compare TABLE OPTION...: starts both clusters, compares them and removes them
 compare() {
-    local table=$1 broker
+    local table=$1 broker addresses=()
     shift
-    for broker in milena kafka; do
+    for broker in "${brokers[@]}"; do
         echo "$table: starting $broker" >&2
         configure "$broker"
         start "$broker"
+        addresses+=("$(address "$broker")")
     done
     upgrade_features
-    "$milena" bench compare "$(address milena)" "$(address kafka)" --names "Milena,Apache Kafka" \
+    "$milena" bench compare "${addresses[@]}" --names "$broker_names" \
         --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" --warm-up "${WARM_UP:-15}" \
         --replicas "$nodes" "$@" --column "Goal=$root/benches/goals.csv" \
         --progress --markdown "$out/$table.md" --chart "$out/$table.svg" \
@@ -61,8 +65,8 @@ compare_clusters() {
     # Three JVMs need minutes to compile their code while they share a few cores.
     RUN_SECONDS=${RUN_SECONDS:-3} WARM_UP=${WARM_UP:-4} compare "$1" \
         --only "${CLUSTER_LOADS:-pipeline-100,pipeline-10000}" --rate "${RATE:-5000}" \
-        --min-warm-up "${MIN_WARM_UP:-5,35}" --setup-limit "${SETUP_LIMIT:-120}" \
-        --time-limit "${CLUSTER_TIME_LIMIT:-5m30s}"
+        --min-warm-up "${MIN_WARM_UP:-$min_warm_up}" --setup-limit "${SETUP_LIMIT:-180}" \
+        --time-limit "${CLUSTER_TIME_LIMIT:-10m}"
 }
 
 IFS=, read -ra tables <<<"${TABLES:-comparison,cluster,cluster-tls}"
