@@ -15,7 +15,7 @@ print_reads() {
 
 # print_gets FILE BEFORE: each MiB takes a GET, so fewer would mean that the cache has served it
 print_gets() {
-    echo "GETs per GiB: $((($(requests get) - $2 << 30) / $(jq --slurp 'map(.bytes) | add' "$data/$1")))"
+    echo "GETs per GiB: $(((($(requests get) - $2) << 30) / $(values "$1" .bytes | jq add)))"
 }
 
 # Creates the topic that `consume` reads.

@@ -105,7 +105,9 @@ offload() {
 }
 
 # lags_less_than BYTES TOPIC
-lags_less_than() { "$milena" tier status --json | jq -e ".topics.$2.pending_bytes < $1" >/dev/null; }
+lags_less_than() {
+    "$milena" tier status --json | jq -e "(.topics.$2.pending_bytes // infinite) < $1" >/dev/null
+}
 
 # has_caught_up TOPIC: whether less than an object waits for its upload
 has_caught_up() { lags_less_than $((64 << 20)) "$1"; }

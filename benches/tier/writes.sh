@@ -57,18 +57,19 @@ measure_latency() {
 
 # sample_untiered CASE BINARY KEY=VALUE...: measures one new node
 sample_untiered() {
-    local milena=$2 began
+    local began
     configure milena
     append_settings milena "${@:3}"
     began=$(now_ms)
-    start milena
+    milena=$2 start milena
     echo $(($(now_ms) - began)) >>"$data/$1-start.json"
     upgrade_features
     sleep 1
     memory_kib RssAnon >>"$data/$1-anonymous.json"
     memory_kib VmRSS >>"$data/$1-resident.json"
-    "$milena" bench produce --prepared 16 --size 1000 --seconds 1 --pid "${pids[0]}" \
-        --json >>"$data/$1-produce.json"
+    # The smallest requests show best what is added to each one.
+    "$milena" bench produce --prepared 1 --producers 16 --size 1000 --seconds 1 \
+        --pid "${pids[0]}" --json >>"$data/$1-produce.json"
     "$milena" bench consume --seconds 1 --pid "${pids[0]}" --json >>"$data/$1-fetch.json"
     stop
     wipe
@@ -80,7 +81,8 @@ print_untiered() {
     echo "$1: start $(summary "$2-start.json" .) ms," \
         "idle $(summary "$2-anonymous.json" .) KiB anonymous," \
         "$(summary "$2-resident.json" .) KiB resident"
-    print_reads "$1, produce" "$2-produce.json"
+    echo "$1, produce: $(summary "$2-produce.json" .broker.cpu_us_each) CPU-µs per request," \
+        "$(summary "$2-produce.json" .per_second) requests per second"
     print_reads "$1, fetch" "$2-fetch.json"
 }
 
