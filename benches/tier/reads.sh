@@ -1,6 +1,9 @@
 # shellcheck shell=bash disable=SC2154
 # The parts of tier.sh that read remote records.
 
+# With the default size, the cache would serve a part of a topic that is read in a loop.
+small_cache=milena.tier.cache.bytes=$((32 << 20))
+
 # consume milena|kafka PID SECONDS OPTION...: reads the topic in a loop, and prints the report
 consume() {
     "$milena" bench consume --bootstrap "$(address "$1")" --topic remote --pid "$2" \
@@ -38,7 +41,7 @@ start_tiered_kafka() {
 measure_directory() {
     local warm_up=${WARM_UP:-20} gets
     start_store directory
-    start_tiered "${frequent_tasks[@]}"
+    start_tiered "${frequent_tasks[@]}" "$small_cache"
     prepare_remote milena
     if ((warm_up > 0)); then
         start_tiered_kafka
@@ -77,7 +80,7 @@ measure_minio() {
         | "PUTs per GiB: \((.requests.put - $before.requests.put) * pow(2; 30) / $bytes | round)"'
 
     stop
-    append_settings milena "${frequent_tasks[@]}"
+    append_settings milena "${frequent_tasks[@]}" "$small_cache"
     start milena
     offload milena remote
     consume milena "${pids[0]}" "$run_seconds" >/dev/null
@@ -89,6 +92,7 @@ measure_minio() {
     python3 "$root/benches/tier/delay.py" "$relay_port" "$minio_port" 50 &
     store_pids+=($!)
     await "the relay" is_listening "$relay_port"
+    sed -i "/^$small_cache/d" "$data/milena-1.properties"
     append_settings milena "milena.tier.url=$(minio_url "$relay_port")"
     for _ in $(seq "$rounds"); do
         # Each round starts without cached blocks and open connections.
