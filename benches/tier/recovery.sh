@@ -14,7 +14,7 @@ dump_orders() {
         sort
 }
 
-has_manifests() { (($(requests put) >= $1)); }
+has_manifests() { (($(requests put 2>/dev/null) >= $1)); }
 
 # restore_once STORE PARTITIONS INTERVAL_SECONDS
 restore_once() {
@@ -79,7 +79,7 @@ has_brokers() { "$milena" cluster info --json | jq -e ".brokers | length == $1" 
 # print_copy TITLE BEGAN NODE
 print_copy() {
     echo "$1: $(($(now_ms) - $2)) ms," \
-        "$(du -smc "$data/milena-$3"/orders-* | awk 'END { print $1 }') MiB on its disk"
+        "$(du -smc "$data/milena-$3"/orders-* | awk 'END { print $1 }') MiB allocated on its disk"
 }
 
 # replace_once IS_TIERED

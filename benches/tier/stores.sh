@@ -106,7 +106,8 @@ offload() {
 
 # lags_less_than BYTES TOPIC
 lags_less_than() {
-    "$milena" tier status --json | jq -e "(.topics.$2.pending_bytes // infinite) < $1" >/dev/null
+    "$milena" tier status --json 2>/dev/null |
+        jq -e "(.topics.$2.pending_bytes // infinite) < $1" >/dev/null
 }
 
 # has_caught_up TOPIC: whether less than an object waits for its upload
