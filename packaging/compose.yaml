@@ -10,7 +10,8 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:
-    test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:9644/readyz/in-sync"]
+    # Docker passes its client's proxy to containers, and this wget ignores no_proxy.
+    test: [CMD, wget, -Y, "off", -q, -O, /dev/null, "http://127.0.0.1:9644/readyz/in-sync"]
     interval: 2s
     start_period: 60s
 

@@ -19,6 +19,8 @@ INVALID_VALUES: list[tuple[Json, str]] = [
     ({"controllers": {"replicas": 2}}, "/controllers/replicas"),
     ({"balancer": {"mode": False}}, "/balancer/mode"),
     ({"config": {"node.id": 1}}, "the chart sets node.id itself"),
+    ({"config": {"ssl.key.password": "a"}}, "ssl.key.password is a secret"),
+    ({"config": {"log.retention.ms": 2**63 - 1}}, "Helm rounds a number"),
     ({"auth": {"nodeSecret": "node"}}, "auth needs tls.secretName"),
     ({"auth": {"usersSecret": "users"}}, "users need auth.nodeSecret"),
     ({"external": {"type": "NodePort", "host": "a"}}, "an external listener needs"),
@@ -32,6 +34,7 @@ def values(helm: Helm) -> None:
         helm.run("lint", "--strict", CHART, values=valid)
         first, second = (helm.run("template", NAME, CHART, values=valid) for _ in range(2))
         assert first == second, "the chart renders random values"
+        assert "podAntiAffinity" in first, "pods on machines without a zone are not spread"
     for invalid, message in INVALID_VALUES:
         status, output = helm.attempt("template", NAME, CHART, values=invalid)
         assert status != 0 and message in output, f"{invalid}: {output[:500]}"

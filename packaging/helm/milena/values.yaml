@@ -31,6 +31,7 @@ controllers:
     limits: {memory: 1Gi}
 
 # Settings of all nodes, such as `num.partitions: 6`. A change restarts the pods one at a time.
+# Secrets belong in extraEnv.
 config: {}
 
 # The milena.version to which the cluster is raised. The balancer and tiered storage need 3. It
@@ -108,6 +109,7 @@ podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
+# By default the pods prefer different machines. A preferred podAntiAffinity here replaces that.
 affinity: {}
 priorityClassName: ""
 extraEnv: []

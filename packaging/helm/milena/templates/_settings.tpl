@@ -46,6 +46,13 @@
 {{- if or (hasKey $own $key) (has $key $perPod) }}
 {{- fail (printf "the chart sets %s itself; remove it from config" $key) }}
 {{- end }}
+{{- if regexMatch "[.](password|passphrase|secret|secret[.]key|secret[.]access[.]key|keystore[.]key|jaas[.]config)$" $key }}
+{{- fail (printf "%s is a secret, and config goes into a ConfigMap; pass it from a Secret as a KAFKA_ variable in extraEnv" $key) }}
+{{- end }}
+{{- /* Helm reads numbers as floats, which turns the largest long into one that no node accepts. */}}
+{{- if and (not (kindIs "string" $value)) (gt (float64 $value) 9007199254740991.0) }}
+{{- fail (printf "Helm rounds a number as large as that of %s; put it in quotes, or use --set-string" $key) }}
+{{- end }}
 {{- $_ := set $own $key $value }}
 {{- end }}
 {{- range $key, $value := $defaults }}

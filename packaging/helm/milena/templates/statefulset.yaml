@@ -31,14 +31,11 @@ spec:
     spec:
       {{- include "milena.podSettings" $ | nindent 6 }}
       terminationGracePeriodSeconds: {{ int $values.terminationGracePeriodSeconds }}
-      {{- with $values.affinity }}
-      affinity: {{ toJson . }}
-      {{- end }}
+      {{- /* Not a second spread constraint: machines without a zone label would disable both. */}}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
+      {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+      affinity: {{ merge ($values.affinity | default dict | deepCopy) (dict "podAntiAffinity" $apart) | toJson }}
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector: {matchLabels: {{ toJson $selector }}}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $values.racks.fromZone }}
