@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures tiered storage, and prints one line for each result. All parts take about ten minutes.
+# Measures tiered storage, and prints one line for each result.
 #   benches/tier.sh [PART...]
 #   directory  remote reads from a directory, beside Apache Kafka with the plug-in of its tests
 #   minio      remote reads from MinIO, also with 50 ms added to each request; PUTs per GiB
