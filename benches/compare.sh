@@ -5,7 +5,7 @@
 # For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
 #   WITHOUT_KAFKA        if set, only Milena is measured
-#   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 9m)
+#   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 13m)
 #   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 10m)
 #   MIN_WARM_UP          as --min-warm-up, for the cluster tables (default: 5,70)
 #   ROUNDS, RUN_SECONDS, WARM_UP, RATE, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
@@ -56,7 +56,7 @@ exec java -Xmx512m -XX:+UseG1GC -cp $(printf %q "$jars/*") \
     org.apache.kafka.tools.ProducerPerformance "\$@"
 SCRIPT
     chmod +x "$data/java-producer"
-    compare comparison --only "$loads" --time-limit "${TIME_LIMIT:-9m}" \
+    compare comparison --only "$loads" --time-limit "${TIME_LIMIT:-13m}" \
         --java-producer "$data/java-producer" --librdkafka "$data/librdkafka" \
         --column "Kernel alone=$out/floor.csv"
 }
