@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 30 minutes:
-# 10 for each table, on two cores.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 33 minutes:
+# 13 for one node and 10 for each cluster table, on two cores.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
 # For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
