@@ -1,7 +1,6 @@
 //! Turns the state of a cluster into a diagnosis.
 
 use milena_client::admin::QuorumStatus;
-use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::diagnosis::Diagnosis;
 use super::node_check::{NodeCheck, ObservedName};
@@ -45,26 +44,11 @@ impl<'a> ClusterHealthCheck<'a> {
     /// `None` if no leader responds.
     #[must_use]
     pub fn diagnose(mut self, quorum: Option<&QuorumStatus>) -> Diagnosis {
-        self.check_hidden_partitions();
-        self.diagnose_for(quorum, &|_| true, &mut |text| text.to_owned())
-    }
-
-    /// Every broker lists those of the whole cluster, so only the longest list counts.
-    fn check_hidden_partitions(&mut self) {
         let survey = self.survey;
-        let lists = survey.reports.iter().map(|(_, report)| &report.hidden_partitions);
-        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        for hidden in lists.max_by_key(|list| list.len()).into_iter().flatten() {
-            let partition = PartitionState {
-                index: PartitionIndex(0),
-                leader: hidden.leader.map(NodeId),
-                replicas: &nodes(&hidden.replicas),
-                in_sync: &nodes(&hidden.in_sync),
-                adding: &nodes(&hidden.adding),
-                is_reassigning: !hidden.adding.is_empty(),
-            };
-            self.partitions.check_partition(survey, None, 1, &partition);
-        }
+        survey.for_each_hidden_partition(|partition| {
+            self.partitions.check_partition(survey, None, 1, partition);
+        });
+        self.diagnose_for(quorum, &|_| true, &mut |text| text.to_owned())
     }
 
     /// Completes the check, from unfiltered reports. Items that fail `may_see` are counted but not

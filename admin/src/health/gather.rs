@@ -8,7 +8,7 @@ use milena_client::ClientError;
 use milena_client::admin::{Admin, ClusterDescription, QuorumStatus, Reassignment};
 use milena_client::metadata::Topic;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -73,10 +73,7 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
         Some(quorum) => quorum.voters.len(),
         None => count_known_voters(admin).await,
     };
-    let adding: BTreeMap<_, _> = reassignments
-        .iter()
-        .map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice()))
-        .collect();
+    let adding = adding_replicas(&reassignments);
     let mut check = ClusterHealthCheck::new(&survey);
     for topic in &topics {
         let partitions = topic.partitions.iter().map(|partition| {
@@ -103,6 +100,12 @@ pub async fn check_cluster(admin: &Admin) -> Result<ClusterHealth, ClientError> 
     })
 }
 
+/// Returns the replicas that the reassignments add, by topic and partition.
+fn adding_replicas(reassignments: &[Reassignment]) -> BTreeMap<(&str, PartitionIndex), &[NodeId]> {
+    let by_partition = reassignments.iter();
+    by_partition.map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice())).collect()
+}
+
 /// Checks whether a node can stop now. Returns `None` if the cluster has no such node.
 ///
 /// # Errors
@@ -114,10 +117,7 @@ pub async fn check_stop(admin: &Admin, node: NodeId) -> Result<Option<StopVerdic
     let survey = survey_brokers(&brokers, RESPONSE_TIMEOUT, |node| query_broker(&separate, node));
     let (survey, controller) = tokio::join!(survey, query_controller(admin));
     let (quorum, reassignments) = controller?;
-    let adding: BTreeMap<_, _> = reassignments
-        .iter()
-        .map(|it| ((it.topic.as_str(), it.partition), it.adding.as_slice()))
-        .collect();
+    let adding = adding_replicas(&reassignments);
     let mut check = StopCheck::new(node, &survey);
     // The survey may have taken seconds, so the ISRs are read again.
     let topics = Admin::new(admin.client().apart()).list_topics().await?;

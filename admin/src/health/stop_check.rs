@@ -99,19 +99,7 @@ impl<'a> StopCheck<'a> {
     /// Adds the degraded partitions that the brokers report because the caller may not see them.
     pub(super) fn check_hidden_partitions(&mut self) {
         let survey = self.survey;
-        let lists = survey.reports.iter().map(|(_, report)| &report.hidden_partitions);
-        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        for hidden in lists.max_by_key(|list| list.len()).into_iter().flatten() {
-            let partition = PartitionState {
-                index: PartitionIndex(0),
-                leader: hidden.leader.map(NodeId),
-                replicas: &nodes(&hidden.replicas),
-                in_sync: &nodes(&hidden.in_sync),
-                adding: &nodes(&hidden.adding),
-                is_reassigning: !hidden.adding.is_empty(),
-            };
-            self.check_partition(None, None, &partition);
-        }
+        survey.for_each_hidden_partition(|partition| self.check_partition(None, None, partition));
     }
 
     /// Completes the check. `quorum` is `None` if no leader has responded. Returns `None` if the

@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_client::admin::DescribedBroker;
 use milena_client::tcp::TcpStream;
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use tokio::time::timeout;
 
+use super::partition::PartitionState;
 use super::report::{BrokerReport, DirectoryReport};
 use super::unavailable::{UnavailableBroker, UnavailableBrokers};
 
@@ -54,6 +55,23 @@ pub struct BrokerSurvey {
 }
 
 impl BrokerSurvey {
+    /// Visits the degraded partitions that the brokers report because the caller may not see them.
+    /// Every broker lists those of the whole cluster, so only the longest list counts.
+    pub(super) fn for_each_hidden_partition(&self, mut visit: impl FnMut(&PartitionState<'_>)) {
+        let lists = self.reports.iter().map(|(_, report)| &report.hidden_partitions);
+        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        for hidden in lists.max_by_key(|list| list.len()).into_iter().flatten() {
+            visit(&PartitionState {
+                index: PartitionIndex(0),
+                leader: hidden.leader.map(NodeId),
+                replicas: &nodes(&hidden.replicas),
+                in_sync: &nodes(&hidden.in_sync),
+                adding: &nodes(&hidden.adding),
+                is_reassigning: !hidden.adding.is_empty(),
+            });
+        }
+    }
+
     /// Whether a node has neither responded nor timed out.
     pub(super) fn is_incomplete(&self) -> bool {
         self.is_controller_pending || !self.pending.is_empty()
