@@ -20,7 +20,7 @@ const PERMISSIONS: &[(&str, ErrorCode, &str)] = &[
     ("topic delete", TOPIC, "DELETE on the topic"),
     ("topic trim", TOPIC, "DELETE on the topic"),
     ("topic produce", TOPIC, "WRITE on the topic"),
-    // Whoever may write to any topic gets a producer id.
+    // WRITE on any topic also permits InitProducerId.
     ("topic produce", CLUSTER, "WRITE on the topic"),
     ("topic consume", TOPIC, "READ on the topic"),
     ("topic consume", GROUP, "READ on the group"),

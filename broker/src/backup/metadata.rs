@@ -164,7 +164,7 @@ async fn purge(
 }
 
 /// Deletes what a paused leader, or a write that took effect late, has added to purged topics.
-/// A purged topic never returns, so this is safe on a controller that is no longer active.
+/// A purged topic never returns, so this is safe even on an inactive controller.
 async fn repeat_purges(broker: &Broker, repeats: &mut Repeats) {
     let Some(store) = broker.tiering.store() else { return };
     for (topic_id, (since, pause)) in repeats.iter_mut() {

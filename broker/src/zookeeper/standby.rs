@@ -1,5 +1,5 @@
 //! Replays the service's partition. A follower does so as records are committed, and a new leader
-//! continues from there, so a failover takes no longer with a large tree.
+//! continues from there, so the failover time does not depend on the tree's size.
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::record::Records;

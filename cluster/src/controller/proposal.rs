@@ -115,7 +115,7 @@ mod tests {
         );
     }
 
-    /// Otherwise nobody could delete a topic on a disk that another program has filled.
+    /// Otherwise no topic could be deleted from a disk that another program has filled.
     #[test]
     fn a_broker_registers_without_free_space() {
         let record = milena_protocol::metadata_record::RegisterBrokerRecord::default();
