@@ -113,13 +113,13 @@ impl TierLeader {
     ) -> Result<(), TieringError> {
         let _turn = tiering.admit(0).await;
         let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
-        let offset = match compare(log, writer).await? {
-            Reconciliation::Diverged(offset) => offset,
-            // An empty log starts where the bucket does, even if all records have expired.
-            _ if log.partition.is_blank() && writer.manifest().end_offset > Offset::ZERO => {
-                Offset::ZERO
-            }
-            _ => return Ok(()),
+        // An empty log starts where the bucket does, even if all records have expired.
+        let offset = if log.partition.is_blank() && writer.manifest().end_offset > Offset::ZERO {
+            Offset::ZERO
+        } else if let Reconciliation::Diverged(offset) = compare(log, writer).await? {
+            offset
+        } else {
+            return Ok(());
         };
         cut::restart_leader(tiering, log, writer, (self.epoch, offset)).await
     }

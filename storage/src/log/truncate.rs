@@ -247,8 +247,13 @@ impl LogState {
             let mut tail = self.tail.lock();
             self.ensure_available()?;
             self.environment.settle(&self.key())?;
-            log_start::remove(&self.environment, &self.directory)?;
-            self.lower_checkpoints(start, Some(start))?;
+            let is_unused = self.is_unused();
+            if is_unused {
+                self.set_first_start(start)?;
+            } else {
+                log_start::remove(&self.environment, &self.directory)?;
+                self.lower_checkpoints(start, Some(start))?;
+            }
             self.update_manifest(|entries| entries.clear())?;
             tail.writer = None;
             let segments = self.segments.load_full();
@@ -257,10 +262,12 @@ impl LogState {
             }
             // No record is left that would show that epochs in the file are outdated.
             self.epochs.write().clear();
-            self.retry_on_exhaustion(|| {
-                let written = self.write_epochs(DurabilityLevel::PowerLoss);
-                self.environment.check_io("write leader epochs", written)
-            })?;
+            if !is_unused {
+                self.retry_on_exhaustion(|| {
+                    let written = self.write_epochs(DurabilityLevel::PowerLoss);
+                    self.environment.check_io("write leader epochs", written)
+                })?;
+            }
             // Nor is any record of the old producers left.
             self.retry_on_exhaustion(|| self.remove_snapshots_after(Offset::NONE))?;
             saving.cut(Offset::NONE);
@@ -275,12 +282,36 @@ impl LogState {
         })
     }
 
+    /// Whether no file has an offset or epoch of this log that a new start would contradict.
+    fn is_unused(&self) -> bool {
+        let marks = self.environment.checkpoints.marks(&self.topic, self.partition);
+        self.log_end() == Offset::ZERO
+            && marks.log_start.is_none()
+            && marks.tail.is_none()
+            && self.epochs.read().latest().is_none()
+            && !self.directory.join("leader-epoch-checkpoint").exists()
+    }
+
+    /// Sets the start of an unused log without writing the checkpoint of all logs. A restored or
+    /// replaced broker does this for every partition, which would take quadratic time.
+    fn set_first_start(&self, start: Offset) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        environment.with_reserve(|| {
+            log_start::write_durably(environment, &self.directory, self.topic_id, start)
+        })?;
+        self.update_checkpoints(|marks| marks.log_start = Some(start));
+        environment.checkpoints.mark_log_start_changed();
+        Ok(())
+    }
+
     /// Writes the producers before the epochs, so that a log with epochs has both after a crash.
     fn write_seed(&self, start: Offset, seed: &LogSeed<'_>) -> Result<(), StorageError> {
-        let (environment, durability) = (&self.environment, DurabilityLevel::PowerLoss);
-        for (kind, bytes) in [
-            (SegmentFileKind::Snapshot, seed.producers.encode()),
-            (SegmentFileKind::Producers, window::encode(seed.producers)),
+        let environment = &self.environment;
+        // The window file is used only with a tail mark, which no power loss leaves valid.
+        let windows = window::encode(seed.producers);
+        for (kind, bytes, durability) in [
+            (SegmentFileKind::Snapshot, seed.producers.encode(), DurabilityLevel::PowerLoss),
+            (SegmentFileKind::Producers, windows, DurabilityLevel::ProcessCrash),
         ] {
             let path = kind.path(&self.directory, start);
             let written =
@@ -288,7 +319,7 @@ impl LogState {
             environment.check_io("write a producer snapshot", written)?;
         }
         *self.epochs.write() = seed.epochs.clone();
-        environment.check_io("write leader epochs", self.write_epochs(durability))
+        environment.check_io("write leader epochs", self.write_epochs(DurabilityLevel::PowerLoss))
     }
 
     /// Runs a step that must not fail midway through a truncation, because the log would have a

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
+use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     EpochEntry, LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
 };
@@ -127,4 +128,57 @@ fn a_log_that_starts_at_a_cut_knows_the_producers_before_it() {
     let aborted = follower.reader().aborted_transactions(Offset(2), Offset(4));
     assert_eq!(aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>(), [Offset(1)]);
     assert!(follower.append_as_leader(&retried, context(1)).unwrap().duplicate);
+}
+
+/// A cut at offset 5, of a log that starts at 1.
+fn cut_without_producers() -> LogCut {
+    LogCut {
+        log_start_offset: Offset(1),
+        end: Offset(5),
+        epochs: vec![EpochEntry { epoch: LeaderEpoch(3), start_offset: Offset(1) }],
+        producers: ProducerSnapshot::default(),
+    }
+}
+
+/// A restore would write that file once for each partition, with a line for each partition.
+#[test]
+fn a_new_log_starts_at_a_cut_durably_without_the_checkpoint_of_all_logs() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open_directory(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, tiered());
+    directory.disk().sync_all(root.path()).unwrap();
+    log.start_at_cut(&cut_without_producers(), NOW).unwrap();
+    assert!(!root.path().join("log-start-offset-checkpoint").exists());
+    drop((log, directory));
+    disk.cut_power(root.path()).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let log = open_log(&directory, tiered());
+    assert_eq!((starts(&log), log.latest_epoch()), ((1, 5), Some(LeaderEpoch(3))));
+    assert_eq!(log.incomplete().and_then(|it| it.gap), None);
+}
+
+#[test]
+fn a_cut_of_a_new_log_can_be_repeated_after_a_power_loss_at_any_step() {
+    for step in 1.. {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open_directory(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, tiered());
+        directory.disk().sync_all(root.path()).unwrap();
+        disk.fail_in(step, InjectedFault::Crash);
+        let _ = log.start_at_cut(&cut_without_producers(), NOW);
+        if !disk.has_crashed() {
+            assert!(step > 10, "the cut has only {step} steps");
+            return;
+        }
+        drop((log, directory));
+        disk.cut_power(root.path()).unwrap();
+
+        let directory = open_directory(root.path(), Arc::new(disk.restarted()));
+        let mut log = open_log(&directory, tiered());
+        assert_eq!(log.incomplete().and_then(|it| it.gap), None, "step {step}");
+        assert_eq!(log.local_start_offset(), log.log_end_offset(), "step {step}");
+        log.start_at_cut(&cut_without_producers(), NOW).unwrap();
+        assert_eq!(starts(&log), (1, 5), "step {step}");
+    }
 }

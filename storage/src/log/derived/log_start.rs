@@ -2,7 +2,7 @@
 //!
 //! The batches do not show which of them DeleteRecords deleted. The copy is used only if
 //! `log-start-offset-checkpoint` has no valid line for the log. One line: `1 TOPIC_ID OFFSET CRC`,
-//! with the CRC-32 of what precedes it. It is never synced.
+//! with the CRC-32 of what precedes it. It is synced only where it stands in for that line.
 //!
 //! `milena-tier-start` has the same format, and holds the start of both tiers of a tiered log.
 
@@ -48,6 +48,19 @@ pub(crate) fn write(
             written => written,
         },
     }
+}
+
+/// Writes and syncs the copy, for a log that has no line in the checkpoint yet.
+pub(crate) fn write_durably(
+    environment: &DirectoryEnvironment,
+    directory: &Path,
+    topic_id: Uuid,
+    start: Offset,
+) -> Result<(), StorageError> {
+    let (path, text) = (directory.join(FILE_NAME), render(topic_id, start));
+    let (disk, durability) = (&*environment.disk, DurabilityLevel::PowerLoss);
+    let written = checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability);
+    environment.check_io("write a log start offset", written)
 }
 
 /// Removes the copy, for a log that starts again at another offset.
