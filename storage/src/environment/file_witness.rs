@@ -80,9 +80,10 @@ fn set_guard(disk: &dyn Disk, root: &Path, is_guarded: bool) -> io::Result<()> {
         return Ok(());
     }
     let file = match disk.open(&path, OpenMode::Write) {
-        // Another user has formatted the directory.
+        // Another user has formatted the directory. The new file belongs to this one.
         Err(error) if is_guarded && error.kind() == io::ErrorKind::PermissionDenied => {
-            return Ok(());
+            let (guarded, durability) = (text + GUARD, DurabilityLevel::PowerLoss);
+            return checkpoint::replace_atomically(disk, &path, guarded.as_bytes(), durability);
         }
         opened => opened?,
     };
