@@ -153,10 +153,25 @@ impl LogDirectory {
         let unknown = || KernelIdentity { boot: format!("unknown-{}", new_uuid()), mount: 0 };
         let kernel = found_kernel.unwrap_or_else(unknown);
         let mut previous = LossWitness::read(&path.join(WITNESS));
-        let replayed = replay::replay(&*disk, path, (previous.clone().as_ref(), &kernel), || {
+        // A checkpoint that cannot be read would count as empty: deleted records would return.
+        for file in CheckpointFile::ALL.map(|file| path.join(file.name())) {
+            match File::open(&file) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(OpenDirectoryError::Io { path: file, error });
+                }
+                _ => {}
+            }
+        }
+        let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
+        let last = previous.clone();
+        let replayed = replay::replay(&*disk, path, (last.as_ref(), &kernel), &ledger, || {
             assume_power_loss(&*disk, path, previous.as_mut())
         })
         .map_err(at(path))?;
+        if replayed.has_lost_buffer {
+            // Without the tail marks.
+            ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
+        }
         let now = LossWitness {
             boot_id: kernel.boot.clone(),
             mount_id: kernel.mount,
@@ -169,16 +184,6 @@ impl LogDirectory {
         let last = previous.as_ref().filter(|last| last.is_of_same_kernel(&now));
         let witness = last.cloned().unwrap_or(now);
         let space = disk.space(path).map_err(at(path))?;
-        // A checkpoint that cannot be read would count as empty: deleted records would return.
-        for file in CheckpointFile::ALL.map(|file| path.join(file.name())) {
-            match File::open(&file) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(OpenDirectoryError::Io { path: file, error });
-                }
-                _ => {}
-            }
-        }
-        let ledger = CheckpointStore::load(path.to_owned(), kernel);
         // Find the reserve before anything is written, because the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
         let environment = Arc::new(DirectoryEnvironment::new(

@@ -518,6 +518,12 @@ impl Segment {
         self.map.load().as_ref().is_some_and(|map| map.residency.buffered_from().is_some())
     }
 
+    /// Whether any of the newest `bytes` are in the write buffer, or went through it to the disk.
+    pub(crate) fn has_bypassed_cache(&self, bytes: u64) -> bool {
+        let uncached_end = self.map.load().as_ref().map_or(0, |map| map.residency.uncached_end());
+        self.is_buffered() || uncached_end as u64 > self.size().saturating_sub(bytes)
+    }
+
     /// Loads the pages that a read from an offset will touch. Blocks.
     pub(crate) fn prefault(
         &self,

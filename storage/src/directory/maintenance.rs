@@ -124,7 +124,10 @@ impl LogRegistry {
     /// One round of the sync thread.
     pub(crate) fn sync(&self, writes_ledger: bool) -> Result<(), StorageError> {
         let awake = self.active_logs();
-        awake.iter().for_each(|state| state.active().age());
+        for state in &awake {
+            state.active().age();
+            state.reads.tick();
+        }
         let is_dirty = |state: &&Arc<LogState>| state.recovery_point() < state.log_end();
         let (linked, mut dirty): (Vec<&Arc<LogState>>, Vec<_>) =
             awake.iter().filter(is_dirty).partition(|state| state.evidence.is_linked);
@@ -253,7 +256,7 @@ impl LogRegistry {
             let is_due = worth_saving().map(|it| it.unsaved_bytes()).sum::<u64>() >= URGENT_BYTES;
             // Recovery reads what went through the write buffer from the disk, which is slower.
             worth_saving()
-                .filter(|state| is_due || state.active().is_buffered())
+                .filter(|state| is_due || state.active().has_bypassed_cache(state.unsaved_bytes()))
                 .try_for_each(|state| save(state, SaveScope::Recovery))?;
             for state in &awake {
                 if matches!(state.release_if_idle(idle_seconds), Ok(true)) {

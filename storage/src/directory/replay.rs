@@ -12,7 +12,7 @@ use super::logs::read_topic_id;
 use super::names::parse_log_name;
 use super::previous_process::LossWitness;
 use crate::disk::{Disk, OpenMode, is_unsupported};
-use crate::environment::checkpoint_store::KernelIdentity;
+use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file as journal;
 use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
@@ -34,6 +34,7 @@ pub(super) fn replay(
     disk: &dyn Disk,
     root: &Path,
     (previous, kernel): (Option<&LossWitness>, &KernelIdentity),
+    checkpoints: &CheckpointStore,
     distrust_page_cache: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Replayed> {
     let mut replayed = Replayed::default();
@@ -51,7 +52,7 @@ pub(super) fn replay(
     }
     if buffer::exists(root) {
         let was_rebooted = previous.is_some_and(|it| it.boot_id != kernel.boot);
-        replayed.has_lost_buffer = replay_buffer(disk, root, was_rebooted)?;
+        replayed.has_lost_buffer = replay_buffer(disk, root, checkpoints, was_rebooted)?;
         if replayed.has_lost_buffer {
             distrust_page_cache()?;
         }
@@ -61,11 +62,18 @@ pub(super) fn replay(
 }
 
 /// Returns whether records may be lost, other than those that a power loss takes.
-fn replay_buffer(disk: &dyn Disk, root: &Path, was_rebooted: bool) -> io::Result<bool> {
+fn replay_buffer(
+    disk: &dyn Disk,
+    root: &Path,
+    checkpoints: &CheckpointStore,
+    was_rebooted: bool,
+) -> io::Result<bool> {
     let mut affected = Vec::new();
     let damage = buffer::read_unwritten(root, |address, bytes| {
+        // Comparing saved bytes would read them from the disk.
+        let (saved, rest) = bytes.split_at(saved_bytes(checkpoints, &address).min(bytes.len()));
         if let Some(file) = open_segment(disk, root, &address)?
-            && !fill(disk, &file, address.position, bytes)?
+            && !fill(disk, &file, address.position + saved.len() as u64, rest)?
             && !was_rebooted
         {
             affected.push(root.join(address.directory));
@@ -79,6 +87,15 @@ fn replay_buffer(disk: &dyn Disk, root: &Path, was_rebooted: bool) -> io::Result
     }
     mark_lost_tails(disk, &affected)?;
     Ok(is_damaged || !affected.is_empty())
+}
+
+/// The number of bytes from an address on that the segment has, according to its log's tail mark.
+fn saved_bytes(checkpoints: &CheckpointStore, address: &SegmentAddress<'_>) -> usize {
+    let marks = parse_log_name(address.directory).map(|(topic, at)| checkpoints.marks(topic, at));
+    let mark = marks.and_then(|marks| marks.tail);
+    let mark =
+        mark.filter(|it| (it.topic_id, it.segment) == (address.topic_id, address.base_offset));
+    mark.map_or(0, |mark| mark.position.saturating_sub(address.position) as usize)
 }
 
 /// Lists all logs but the metadata log, which uses neither the buffer nor the journal.
@@ -157,6 +174,8 @@ fn open_segment(
 fn fill(disk: &dyn Disk, file: &File, position: u64, bytes: &[u8]) -> io::Result<bool> {
     let Some(after) = file.metadata()?.len().checked_sub(position) else { return Ok(false) };
     let mut present = vec![0; after.min(bytes.len() as u64) as usize];
+    // Read-ahead would fill the page cache with the zeros that follow.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
     file.read_exact_at(&mut present, position)?;
     if present == bytes {
         return Ok(true);

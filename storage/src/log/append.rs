@@ -328,6 +328,7 @@ impl LogState {
                 topic: &self.topic,
                 partition: self.partition,
                 topic_id: self.topic_id,
+                reads: &self.reads,
                 is_durable: self.config.load().flush_messages == 1 || self.topic_id.is_reserved(),
             };
             match tail.buffering.append(&target, writer, parts) {

@@ -13,7 +13,7 @@ use milena_protocol::partition::TopicPartition;
 use crate::disk::map::{MapWriter, SegmentMap};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::segment_address::SegmentAddress;
-use crate::environment::write_buffer::{BufferedSegment, Chunk};
+use crate::environment::write_buffer::{BufferedSegment, Chunk, ReadActivity};
 use crate::segment::{Segment, SegmentFileKind};
 
 /// How long a log uses the page cache after a reader had to go to the disk for recent records.
@@ -37,6 +37,7 @@ pub(crate) struct AppendTarget<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: PartitionIndex,
     pub(crate) topic_id: Uuid,
+    pub(crate) reads: &'a Arc<ReadActivity>,
     /// Whether every append is synced, which the page cache does better.
     pub(crate) is_durable: bool,
 }
@@ -151,6 +152,7 @@ fn open_segment(target: &AppendTarget<'_>) -> io::Result<Arc<BufferedSegment>> {
         file_id: segment.file_id,
         direct: environment.disk.open_direct(&path)?,
         cached: segment.file(environment)?,
+        reads: Arc::clone(target.reads),
         path,
     }))
 }

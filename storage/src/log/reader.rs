@@ -505,6 +505,7 @@ fn read_state(
     limit: ReadLimit,
     waits: BlockingMode,
 ) -> Result<Option<ReadSlice>, ReadError> {
+    state.reads.note_read();
     for _ in 0..READ_ATTEMPTS {
         match read_now(state, from, limit, waits) {
             // Retention or compaction removed the segment after it was looked up. Wait for the new

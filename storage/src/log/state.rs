@@ -29,6 +29,7 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::MapWriter;
 use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::sync_journal::JournaledSegment;
+use crate::environment::write_buffer::ReadActivity;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
 use crate::error::{ReadError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
@@ -78,6 +79,7 @@ pub(crate) struct LogState {
     pub(crate) sync: Mutex<SyncState>,
     pub(crate) sync_ended: Condvar,
     pub(crate) remote: RemoteBounds,
+    pub(crate) reads: Arc<ReadActivity>,
     /// The first offset on the disk.
     log_start: AtomicI64,
     log_end: AtomicI64,
@@ -203,6 +205,7 @@ impl LogState {
             sync: Mutex::default(),
             sync_ended: Condvar::new(),
             remote: beginning.remote,
+            reads: Arc::default(),
             log_start: AtomicI64::new(beginning.log_start.0),
             log_end: AtomicI64::new(beginning.log_end.0),
             high_watermark: AtomicI64::new(beginning.high_watermark.0),

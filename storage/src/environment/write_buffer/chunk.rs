@@ -4,7 +4,7 @@
 //! |---|---|
 //! | open | the log appends to it |
 //! | closed | it is full, or its segment is sealed |
-//! | written | the segment's file has its bytes; it stays for readers |
+//! | written | the segment's file has its bytes; it stays if the log has readers |
 //! | released | the slot is free again |
 
 use std::fs::File;
@@ -17,6 +17,7 @@ use std::time::Instant;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
+use super::read_activity::ReadActivity;
 use crate::disk::Disk;
 use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::descriptors::FileId;
@@ -43,6 +44,7 @@ pub(crate) struct BufferedSegment {
     pub(crate) cached: Arc<File>,
     /// The same file, for direct writes.
     pub(crate) direct: File,
+    pub(crate) reads: Arc<ReadActivity>,
 }
 
 /// Order of locks: `output` → `writer`.

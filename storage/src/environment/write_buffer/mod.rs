@@ -10,10 +10,13 @@
 //! | `files` | the two files, and what a later process reads from them |
 //! | `chunk` | one window of one segment |
 //! | `pool` | all chunks of a data directory, and the thread that writes them |
+//! | `read_activity` | whether a log's written chunks are kept |
 
 mod chunk;
 pub(crate) mod files;
 mod pool;
+mod read_activity;
 
 pub(crate) use chunk::{BufferedSegment, Chunk};
 pub(crate) use pool::WriteBuffer;
+pub(crate) use read_activity::ReadActivity;

@@ -84,6 +84,13 @@ impl Pool {
         self.chunks.iter().find(|chunk| chunk.status() == status).cloned()
     }
 
+    /// A written chunk of a log without readers, such as a follower's.
+    fn unread(&self) -> Option<Arc<Chunk>> {
+        let is_unread =
+            |it: &&Arc<Chunk>| it.status() == WRITTEN && !it.segment.reads.has_readers();
+        self.chunks.iter().find(is_unread).cloned()
+    }
+
     fn capacity(&self) -> usize {
         self.unallocated.len() + self.free.len() + self.chunks.len()
     }
@@ -335,7 +342,11 @@ impl WriteBuffer {
         let has_grown = self.grow();
         let closed = self.pool.lock().oldest(CLOSED);
         self.write_out(closed.as_slice())?;
-        Ok(has_grown || closed.is_some())
+        // Its slot is used next, while the pages are still in the CPU's cache. That also leaves the
+        // rest of the buffer to readers, and the kernel little of it to write back.
+        let unread = self.pool.lock().unread();
+        unread.iter().try_for_each(|chunk| self.release(chunk))?;
+        Ok(has_grown || closed.is_some() || unread.is_some())
     }
 
     /// Releases old chunks, and removes the files if they are not needed.
@@ -373,7 +384,8 @@ impl WriteBuffer {
             if pool.is_stopping {
                 return;
             }
-            let has_work = stepped.is_ok() && (pool.should_grow || pool.count(CLOSED) > 0);
+            let has_work = stepped.is_ok()
+                && (pool.should_grow || pool.count(CLOSED) > 0 || pool.unread().is_some());
             match pool.wanted_at {
                 _ if has_work => {}
                 Some(_) => _ = self.changed.wait_until(&mut pool, tick_at),

@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,9 @@ use std::time::Duration;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{DirectoryOptions, FileView, LogConfig, LogDirectory, ReadLimit, RealDisk};
+use milena_storage::{
+    DirectoryOptions, FileView, Log, LogConfig, LogDirectory, ReadLimit, RealDisk,
+};
 
 use super::fixture::{
     CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, options, values,
@@ -100,6 +103,46 @@ fn a_view_keeps_its_bytes_when_its_chunk_is_reused() {
     assert_eq!(view, copy);
 }
 
+/// Followers would otherwise take two thirds of the buffer from the leaders' consumers.
+#[test]
+fn written_chunks_stay_only_while_their_log_has_readers() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let mut expected = fill_buffer(&directory, &mut log);
+    let mut chunks_after = |count, log: &mut Log| {
+        for _ in 0..count {
+            expected.push(append_numbered(log, CHUNK_BYTES / 2));
+            directory.maintain().unwrap();
+        }
+        directory.buffered_bytes() / CHUNK_BYTES
+    };
+    assert_eq!(chunks_after(10, &mut log), 1, "before the first read");
+    values(&log);
+    assert!(chunks_after(10, &mut log) >= 5, "after a read");
+    assert_eq!(chunks_after(30, &mut log), 1, "long after it");
+    assert_eq!(values(&log), expected);
+}
+
+/// The replay must not read what was saved: that takes time, and damage there is not the buffer's.
+#[test]
+fn a_chunk_is_replayed_from_the_tail_mark_on() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    fill_buffer(&directory, &mut log);
+    let saved_bytes = log.reader().size_bytes();
+    directory.maintain().unwrap();
+    let newest = append_numbered(&mut log, 100);
+    assert!(!file_has(root.path(), &newest));
+    drop((log, directory));
+    let segment = OpenOptions::new().write(true).open(first_segment(root.path())).unwrap();
+    segment.write_all_at(b"damage", saved_bytes - 20).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert!(!directory.has_lost_buffer() && file_has(root.path(), &newest));
+}
+
 /// `sendfile` would send the zeros that the file still has.
 #[test]
 fn buffered_records_are_not_sent_from_the_file() {
@@ -151,6 +194,7 @@ fn a_log_whose_chunks_are_not_written_is_congested_and_loses_nothing() {
     let mut expected = fill_buffer(&directory, &mut log);
     while directory.buffered_bytes() < 12 * CHUNK_BYTES {
         expected.push(append_numbered(&mut log, CHUNK_BYTES));
+        assert_eq!(values(&log), expected);
         directory.maintain().unwrap();
     }
     assert!(!log.reader().is_congested());
