@@ -55,7 +55,7 @@ pub struct Produce {
     acks: i16,
     /// Sends prebuilt batches of this many records, one at a time on each producer's connection, to
     /// measure the broker alone. Counts requests instead of records.
-    #[arg(long, value_name = "RECORDS", conflicts_with_all = ["rate", "linger", "batch_bytes"],
+    #[arg(long, value_name = "RECORDS", conflicts_with_all = ["linger", "batch_bytes"],
         value_parser = count::<1, 1_000_000>)]
     prepared: Option<usize>,
 }
@@ -179,7 +179,7 @@ fn acks(number: i16) -> Acks {
     }
 }
 
-/// Sends prebuilt requests, one at a time.
+/// Sends prebuilt requests, one at a time. With a rate, latency counts from when each is due.
 async fn prepared(
     arguments: &Produce,
     client: &Client,
@@ -195,9 +195,17 @@ async fn prepared(
         BatchShape { records, value_bytes: arguments.size, compression: arguments.compression };
     let produce =
         PreparedProduce::new(&client, (&topic.name, partition), shape, arguments.acks).await?;
+    let rate = arguments.rate.map(|rate| rate / (arguments.producers * records) as f64);
     let began = Instant::now();
-    while began.elapsed() < span {
-        let since = Instant::now();
+    for sent in 0_u64.. {
+        let due = rate.map(|rate| began + Duration::from_secs_f64(sent as f64 / rate));
+        if began.elapsed() >= span || due.is_some_and(|due| due >= began + span) {
+            break;
+        }
+        if let Some(due) = due.filter(|due| *due > Instant::now()) {
+            tokio::time::sleep_until(due).await;
+        }
+        let since = due.unwrap_or_else(Instant::now);
         match produce.send().await {
             Ok(()) => {
                 meter.record_latency(since.elapsed());

@@ -635,6 +635,8 @@ fn benchmarks_count_what_they_do() {
     let requests = prepared["count"].as_u64().unwrap();
     let read = shell.json("bench consume -t b --seconds 5 --once --json");
     assert_eq!(read["count"].as_u64().unwrap(), requests * 10);
+    let paced = shell.json("bench produce -t d --seconds 0.5 --prepared 10 --rate 100 --json");
+    assert!((1..=5).contains(&paced["count"].as_u64().unwrap()), "{paced}");
     let latency = shell.json("bench latency -t c --seconds 0.2 --rate 500 --json");
     assert_eq!(latency["count"], 100);
     assert_eq!(latency["failed"], 0);
