@@ -158,7 +158,15 @@ impl ReachedOffset {
         directory: &Path,
         topic_id: Uuid,
     ) -> io::Result<File> {
-        write_offset(disk, &directory.join(REACHED_OFFSET), Some(format!("{self}\n{topic_id}")))
+        let (path, text) = (directory.join(REACHED_OFFSET), format!("{self}\n{topic_id}\n"));
+        // A log's first append waits for this, and freeing the file's block would take longest.
+        let is_covered = |it: std::fs::Metadata| it.len() <= text.len() as u64;
+        let mode = match std::fs::metadata(&path).is_ok_and(is_covered) {
+            true => OpenMode::Write,
+            false => OpenMode::Replace,
+        };
+        let file = disk.open(&path, mode)?;
+        disk.write_at(&file, text.as_bytes(), 0).map(|()| file)
     }
 
     /// The topic id in the file of the log in `directory`.
