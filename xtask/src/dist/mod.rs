@@ -7,10 +7,12 @@
 
 mod base;
 pub mod command;
+mod compiler;
 mod debian;
 mod documents;
 mod image;
 mod notices;
+pub mod optimize;
 mod product;
 mod tarball;
 mod training;

@@ -6,14 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use milena_programs::check::{TaskError, TaskResult};
-use milena_programs::packages;
 use milena_programs::program::ExternalProgram;
 
-use super::{notices, training};
+use super::compiler::{Compiler, static_target};
+use super::notices;
 
-/// How long the optimised build may take.
-const BUILD_LIMIT: Duration = Duration::from_secs(3600);
-/// How long any other command may take.
+/// How long a command may take.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Where the binary comes from.
@@ -57,13 +55,9 @@ impl ReleaseBuild {
             .map_err(TaskError::context(format!("cannot make {}", out.display())))?;
         let binary = match source {
             BinarySource::File(path) => path.to_owned(),
-            BinarySource::Plain => build(root, "")?,
-            BinarySource::Profile(profile) => build_with_profile(root, profile)?,
-            BinarySource::Training => {
-                let profile = out.join("milena.profdata");
-                training::record(&build(root, "-Cprofile-generate")?, &profile)?;
-                build_with_profile(root, &profile)?
-            }
+            BinarySource::Plain => Compiler::for_packages(root)?.build("")?,
+            BinarySource::Profile(profile) => Compiler::for_packages(root)?.optimize(profile)?,
+            BinarySource::Training => Compiler::for_packages(root)?.train_and_optimize(&out)?,
         };
         let binary = fs::read(&binary)
             .map_err(TaskError::context(format!("cannot read {}", binary.display())))?;
@@ -76,7 +70,7 @@ impl ReleaseBuild {
             out,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             binary,
-            notices: notices::of(root, &target())?,
+            notices: notices::of(root, &static_target())?,
             changed_at: changed_at(root)?,
         })
     }
@@ -110,52 +104,6 @@ pub fn architecture() -> &'static str {
         "aarch64" => "arm64",
         other => other,
     }
-}
-
-fn build_with_profile(root: &Path, profile: &Path) -> TaskResult<PathBuf> {
-    // The compiler runs in a different directory for each dependency.
-    let absolute = profile.canonicalize();
-    let absolute =
-        absolute.map_err(TaskError::context(format!("cannot read {}", profile.display())))?;
-    build(root, &format!("-Cprofile-use={}", absolute.display()))
-}
-
-/// Builds the statically linked binary with extra compiler flags, and returns its path.
-fn build(root: &Path, extra_flags: &str) -> TaskResult<PathBuf> {
-    let target = target();
-    packages::musl()?;
-    ExternalProgram::new("rustup", BUILD_LIMIT)
-        .args(["target", "add", &target])
-        .run_for_stdout()?;
-    let variable = format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase().replace('-', "_"));
-    let cargo_home = std::env::var("CARGO_HOME")
-        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-    // Remap local paths, which would make the build non-reproducible.
-    let flags = format!(
-        "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena {extra_flags}",
-        root.display()
-    );
-    let messages = ExternalProgram::new(env!("CARGO"), BUILD_LIMIT)
-        .args(["build", "--package", "milena", "--bin", "milena", "--profile", "packaged"])
-        .args(["--target", &target, "--message-format", "json-render-diagnostics"])
-        .env(&variable, flags)
-        .current_dir(root)
-        .run_for_stdout()?;
-    executable(&messages)
-}
-
-fn target() -> String {
-    format!("{}-unknown-linux-musl", std::env::consts::ARCH)
-}
-
-/// Extracts the binary's path from Cargo's messages.
-fn executable(messages: &str) -> TaskResult<PathBuf> {
-    let path = |line: &str| {
-        let message: serde_json::Value = serde_json::from_str(line).ok()?;
-        Some(PathBuf::from(message["executable"].as_str()?))
-    };
-    let found = messages.lines().filter_map(path).next_back();
-    found.ok_or_else(|| TaskError::new("Cargo names no program that it built"))
 }
 
 fn changed_at(root: &Path) -> TaskResult<u64> {

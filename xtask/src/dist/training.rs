@@ -21,7 +21,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROFILE_VARIABLE: &str = "LLVM_PROFILE_FILE";
 /// The workloads of `milena bench compare`.
 const WORKLOADS: &str = "large,medium,small,steady-100,single,single-16,synced-16,synced-100,\
-                         fetch,records-1k,records-100,transactions,queue";
+                         fetch,records-1k,records-100,transactions,queue,pipeline-100";
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// An instrumented binary, and the directory for its data and counters.
@@ -33,9 +33,8 @@ struct Training<'a> {
 /// Trains an instrumented binary and writes the merged profile to `profile`.
 ///
 /// # Errors
-/// When a node or a workload fails, or `llvm-profdata` cannot be installed.
-pub fn record(binary: &Path, profile: &Path) -> TaskResult {
-    let profdata = install_profdata()?;
+/// When a node or a workload fails.
+pub fn record(binary: &Path, profdata: &Path, profile: &Path) -> TaskResult {
     let training = Training { binary, directory: profile.with_extension("training") };
     let directory = &training.directory;
     let failed = || TaskError::context(format!("cannot recreate {}", directory.display()));
@@ -50,8 +49,15 @@ pub fn record(binary: &Path, profile: &Path) -> TaskResult {
     fs::remove_dir_all(directory).map_err(failed())
 }
 
-/// Returns the `llvm-profdata` of the toolchain, since profiles depend on the version of LLVM.
-fn install_profdata() -> TaskResult<PathBuf> {
+/// Returns `LLVM_PROFDATA`, or else installs the `llvm-profdata` of the toolchain. It must have the
+/// same version of LLVM as `rustc`.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn find_profdata() -> TaskResult<PathBuf> {
+    if let Some(path) = std::env::var_os("LLVM_PROFDATA") {
+        return Ok(path.into());
+    }
     let install = ExternalProgram::new("rustup", LIMIT).args(["component", "add", "llvm-tools"]);
     install.run_for_stdout()?;
     let query = ExternalProgram::new("rustc", LIMIT).args(["--print", "target-libdir"]);

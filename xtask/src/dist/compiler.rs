@@ -1,0 +1,104 @@
+//! Compiles the binary with the Cargo profile of the packages.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use milena_programs::check::{TaskError, TaskResult};
+use milena_programs::packages;
+use milena_programs::program::ExternalProgram;
+
+use super::training;
+
+/// How long a build may take.
+const LIMIT: Duration = Duration::from_secs(3600);
+
+/// The sources, and the platform to compile them for.
+#[derive(Debug)]
+pub struct Compiler<'a> {
+    root: &'a Path,
+    target: String,
+}
+
+impl<'a> Compiler<'a> {
+    /// Installs what a statically linked binary needs.
+    ///
+    /// # Errors
+    /// When musl or its Rust target cannot be installed.
+    pub fn for_packages(root: &'a Path) -> TaskResult<Self> {
+        let target = static_target();
+        packages::musl()?;
+        ExternalProgram::new("rustup", LIMIT).args(["target", "add", &target]).run_for_stdout()?;
+        Ok(Self { root, target })
+    }
+
+    /// Links with the libraries of this machine.
+    ///
+    /// # Errors
+    /// When `rustc` does not run.
+    pub fn for_host(root: &'a Path) -> TaskResult<Self> {
+        let query = ExternalProgram::new("rustc", LIMIT).args(["--print", "host-tuple"]);
+        Ok(Self { root, target: query.run_for_stdout()?.trim().to_owned() })
+    }
+
+    /// Records `milena.profdata` in `out`, and returns the path of a binary optimized with it.
+    ///
+    /// # Errors
+    /// When a build or the training fails.
+    pub fn train_and_optimize(&self, out: &Path) -> TaskResult<PathBuf> {
+        // Found first, because the instrumented build takes long.
+        let (profdata, profile) = (training::find_profdata()?, out.join("milena.profdata"));
+        training::record(&self.build("-Cprofile-generate")?, &profdata, &profile)?;
+        self.optimize(&profile)
+    }
+
+    /// Returns the path of a binary that is optimized with a recorded profile.
+    ///
+    /// # Errors
+    /// When the profile cannot be read, or the build fails.
+    pub fn optimize(&self, profile: &Path) -> TaskResult<PathBuf> {
+        // The compiler runs in a different directory for each dependency.
+        let absolute = profile.canonicalize();
+        let absolute =
+            absolute.map_err(TaskError::context(format!("cannot read {}", profile.display())))?;
+        self.build(&format!("-Cprofile-use={}", absolute.display()))
+    }
+
+    /// Builds the binary with extra compiler flags, and returns its path.
+    ///
+    /// # Errors
+    /// When the build fails.
+    pub fn build(&self, extra_flags: &str) -> TaskResult<PathBuf> {
+        let Self { root, target } = self;
+        let variable =
+            format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase().replace('-', "_"));
+        let cargo_home = std::env::var("CARGO_HOME")
+            .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
+        // Remap local paths, which would make the build non-reproducible.
+        let flags = format!(
+            "--remap-path-prefix={cargo_home}=cargo --remap-path-prefix={}=milena {extra_flags}",
+            root.display()
+        );
+        let messages = ExternalProgram::new(env!("CARGO"), LIMIT)
+            .args(["build", "--package", "milena", "--bin", "milena", "--profile", "packaged"])
+            .args(["--target", target, "--message-format", "json-render-diagnostics"])
+            .env(&variable, flags)
+            .current_dir(root)
+            .run_for_stdout()?;
+        executable(&messages)
+    }
+}
+
+/// The Rust target of the packages.
+pub fn static_target() -> String {
+    format!("{}-unknown-linux-musl", std::env::consts::ARCH)
+}
+
+/// Extracts the binary's path from Cargo's messages.
+fn executable(messages: &str) -> TaskResult<PathBuf> {
+    let path = |line: &str| {
+        let message: serde_json::Value = serde_json::from_str(line).ok()?;
+        Some(PathBuf::from(message["executable"].as_str()?))
+    };
+    let found = messages.lines().filter_map(path).next_back();
+    found.ok_or_else(|| TaskError::new("Cargo names no program that it built"))
+}
