@@ -5,17 +5,24 @@
 # without a rate limit may be slowed down, but no response may take more than 500 ms.
 #   RUN_SECONDS  the duration of each of the three runs (default: 15)
 #   IMAGE_GIB    the size of the device (default: 16); the topic retains a quarter of it
+#   DISK_MBS     limits the device's write speed, in MB/s, with the blkio controller of cgroup v1
 # See brokers.sh for more variables. It needs jq, and xfsprogs for XFS.
 set -euo pipefail
 # shellcheck source=benches/brokers.sh
 . "$(dirname "$0")/brokers.sh"
 gib=${IMAGE_GIB:-16} record_bytes=16000 partitions=4
 disk=$data/disk device='' status=0
+blkio=/sys/fs/cgroup/blkio cgroup=''
 (($#)) || set -- ext4 xfs
 
 detach() {
     stop
     if mountpoint -q "$disk"; then umount "$disk"; fi
+    if [[ -n $cgroup ]]; then
+        echo $$ >"${cgroup%/*}/cgroup.procs"
+        rmdir "$cgroup"
+        cgroup=''
+    fi
     [[ -z $device ]] || losetup --detach "$device"
     device=''
     rm -f "$data/image"
@@ -33,6 +40,18 @@ attach() {
     esac
     mkdir -p "$disk"
     mount "$device" "$disk"
+    [[ -z ${DISK_MBS:-} ]] || limit_speed
+}
+
+# Moves this script, and so the node that it starts, into a cgroup of its own.
+limit_speed() {
+    local parent
+    parent=$blkio$(sed -n 's/^[0-9]*:blkio://p' /proc/self/cgroup)
+    mkdir "$parent/milena-stalls-$$"
+    cgroup=$parent/milena-stalls-$$
+    echo "$(<"/sys/block/${device##*/}/dev") $((DISK_MBS * 1000000))" \
+        >"$cgroup/blkio.throttle.write_bps_device"
+    echo $$ >"$cgroup/cgroup.procs"
 }
 
 # Prints the sustained write speed in bytes per second.
@@ -51,7 +70,8 @@ run() {
     row=$("$milena" bench produce --bootstrap "$(address milena)" --partitions "$partitions" \
         --config "retention.bytes=$(((gib << 28) / partitions))" \
         --config "segment.bytes=$((gib << 24))" --config file.delete.delay.ms=0 \
-        --size "$record_bytes" --seconds "${RUN_SECONDS:-15}" --json "$@" |
+        --prepared 55 --producers "$partitions" --size "$record_bytes" \
+        --seconds "${RUN_SECONDS:-15}" --json "$@" |
         jq --raw-output --argjson limit "$limit_ms" '
             [.bytes_per_second / 1e6, .latency_us.p99 / 1e3, .latency_us.max / 1e3 | round]
             + [if .latency_us.max <= $limit * 1e3 then "ok" else "over \($limit) ms" end]
@@ -72,10 +92,9 @@ for file_system in "$@"; do
     upgrade_features
     title="$file_system | $((speed / 1000000))"
     for percent in 50 80; do
-        run "$title | $percent %" 100 --rate $((speed * percent / 100 / record_bytes)) \
-            --batch-bytes 500000
+        run "$title | $percent %" 100 --rate $((speed * percent / 100 / record_bytes))
     done
-    run "$title | unlimited" 500 --prepared 55 --producers "$partitions"
+    run "$title | unlimited" 500
     detach
 done
 exit "$status"

@@ -10,13 +10,13 @@ produce_steadily() {
     wait $!
 }
 
-# print_latency TITLE CASE
+# print_latency TITLE CASE [BASELINE_CASE]
 print_latency() {
     local kind line="$1:" p99='.latency_us.p99 / 1e3'
     for kind in batched single; do
         line+=" $kind p99 $(summary "$2-$kind.json" "$p99") ms,"
-        [[ $2 == plain ]] || line+=" $(ratio "$(median "$2-$kind.json" "$p99")" \
-            "$(median "plain-$kind.json" "$p99")")×,"
+        [[ -z ${3:-} ]] || line+=" $(ratio "$(median "$2-$kind.json" "$p99")" \
+            "$(median "$3-$kind.json" "$p99")")×,"
     done
     echo "$line $(summary "$2-batched.json" .broker.cpu_seconds_per_gib) CPU-s/GiB"
 }
@@ -35,21 +35,27 @@ measure_latency() {
             await "the uploads" has_caught_up tiered
             produce_steadily plain plain
             produce_steadily tiered uploads
-            [[ $store == minio ]] || continue
             await "the uploads" has_caught_up tiered
+            produce_steadily plain control
+            [[ $store == minio ]] || continue
             kill -STOP "${store_pids[0]}"
             produce_steadily tiered paused
             kill -CONT "${store_pids[0]}"
         done
         print_latency "$store, a topic that is not tiered" plain
-        print_latency "$store, during uploads" uploads
+        print_latency "$store, the same again, which shows the noise" control plain
+        print_latency "$store, during uploads" uploads plain
         if [[ $store == minio ]]; then
-            print_latency "$store, paused" paused
+            print_latency "$store, paused" paused plain
             kill -KILL "${store_pids[0]}"
             wait "${store_pids[0]}" 2>/dev/null || true
             store_pids=()
-            for _ in $(seq "$rounds"); do produce_steadily tiered killed; done
-            print_latency "$store, killed" killed
+            for _ in $(seq "$rounds"); do
+                produce_steadily plain later
+                produce_steadily tiered killed
+            done
+            print_latency "$store, killed, a topic that is not tiered" later
+            print_latency "$store, killed" killed later
         fi
         clean_up
     done
