@@ -10,11 +10,16 @@ use std::time::Duration;
 use cluster::*;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{
+    LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    Uuid,
+};
 use milena_protocol::metadata_record::{
     FeatureLevelRecord, PartitionChangeRecord, RemoveTopicRecord,
 };
+use milena_protocol::record::{BatchBuilder, BatchOptions};
 
+use super::error_codes::append_fault;
 use super::partition::{NotAcknowledged, ProduceError};
 
 const DURABLE: (&str, &str) = ("flush.messages", "1");
@@ -130,6 +135,34 @@ async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
     }
     is_copied(&cluster, &[3, 1, 2]).await;
     assert_eq!(cluster.ends(2).0, Offset(2));
+}
+
+/// librdkafka may send a batch to the new leader before it retries the one that the old leader has
+/// rejected. It would answer a gap with a new epoch, which duplicates records.
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_lets_a_producer_retry_its_first_gap() {
+    let cluster = ReplicationCluster::new(&[]);
+    let send = |node, producer, sequence| {
+        let mut batch = BatchBuilder::new(BatchOptions {
+            producer_id: ProducerId(producer),
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(sequence),
+            ..BatchOptions::default()
+        });
+        batch.append(Timestamp(1), None, Some(b"v"), &[]);
+        let batch = batch.build().unwrap();
+        match cluster.partition(node).append_as_leader(parsed(&batch), 1, Timestamp(1)) {
+            Ok(_) => ErrorCode::NONE,
+            Err(ProduceError::Refused(code)) => code,
+            Err(ProduceError::Append(error)) => append_fault(&error).code,
+        }
+    };
+    let (stored, gap) = (ErrorCode::NONE, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!([send(1, 7, 0), send(1, 8, 0), send(1, 7, 2)], [stored, stored, gap]);
+    is_copied(&cluster, &[1, 2, 3]).await;
+    cluster.elect(2, &[1, 2, 3]);
+    assert_eq!([send(2, 7, 2), send(2, 7, 2)], [ErrorCode::NOT_LEADER_OR_FOLLOWER, gap]);
+    assert_eq!([send(2, 8, 1), send(2, 8, 3)], [stored, gap], "after a write to the new leader");
 }
 
 /// Producers must not wait for a former leader until they time out.

@@ -273,6 +273,11 @@ impl ProducerStateManager {
         self.by_id.contains_key(&id)
     }
 
+    /// The last offset of a producer's newest batch in its current epoch.
+    pub(crate) fn last_offset_of(&self, id: ProducerId) -> Option<Offset> {
+        Some(self.by_id.get(&id)?.recent_batches().last()?.last_offset)
+    }
+
     /// Whether a producer has a transaction open, in this epoch.
     pub(crate) fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         let known = self.by_id.get(&id);

@@ -218,6 +218,12 @@ impl Log {
         self.state.tail.lock().producers.knows(id)
     }
 
+    /// Returns the offset of a producer's newest record, if it has one in its current epoch.
+    #[must_use]
+    pub fn last_offset_of(&self, id: ProducerId) -> Option<Offset> {
+        self.state.tail.lock().producers.last_offset_of(id)
+    }
+
     /// Returns the first offset of the oldest open transaction. The last stable offset is the
     /// minimum of this and the high watermark.
     #[must_use]

@@ -7,7 +7,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
-use milena_storage::{AppendContext, AppendOrigin, single_batch};
+use milena_storage::{AppendContext, AppendError, AppendOrigin, single_batch};
 
 use super::super::partition_waiters::PartitionWaiters;
 use super::super::transaction_gate::TransactionalWrite;
@@ -158,7 +158,14 @@ impl Partition {
             state.transactions.check(&state.log, write)?;
         }
         let context = AppendContext { leader_epoch, now, origin };
-        let appended = state.log.append_admitted(admitted, context)?;
+        let appended = match state.log.append_admitted(admitted, context) {
+            Err(AppendError::OutOfOrderSequence { producer_id, .. })
+                if state.retries_gap(producer_id, self.leadership.epoch_start()) =>
+            {
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+            }
+            appended => appended?,
+        };
         match appender {
             Appender::Producer | Appender::Coordinator(_) => {}
             Appender::TransactionalProducer(write) => state.transactions.opened(write.producer),
