@@ -70,10 +70,12 @@ fn replay_buffer(
 ) -> io::Result<bool> {
     let mut affected = Vec::new();
     let damage = buffer::read_unwritten(root, |address, bytes| {
-        // Comparing saved bytes would read them from the disk.
+        // Comparing saved bytes would read them from the disk. They are needed only if the file has
+        // been truncated.
         let (saved, rest) = bytes.split_at(saved_bytes(checkpoints, &address).min(bytes.len()));
         if let Some(file) = open_segment(disk, root, &address)?
             && !fill(disk, &file, address.position + saved.len() as u64, rest)?
+            && !fill(disk, &file, address.position, bytes)?
             && !was_rebooted
         {
             affected.push(root.join(address.directory));

@@ -81,9 +81,10 @@ fn set_guard(disk: &dyn Disk, root: &Path, is_guarded: bool) -> io::Result<()> {
     }
     let file = match disk.open(&path, OpenMode::Write) {
         // Another user has formatted the directory. The new file belongs to this one.
-        Err(error) if is_guarded && error.kind() == io::ErrorKind::PermissionDenied => {
-            let (guarded, durability) = (text + GUARD, DurabilityLevel::PowerLoss);
-            return checkpoint::replace_atomically(disk, &path, guarded.as_bytes(), durability);
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let text = [without_guard(&text), if is_guarded { GUARD } else { "" }].concat();
+            let durability = DurabilityLevel::PowerLoss;
+            return checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability);
         }
         opened => opened?,
     };

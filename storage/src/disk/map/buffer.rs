@@ -7,7 +7,7 @@
 //! detaching both returns it.
 //!
 //! Each slot has an entry in a table file: an atomic word with the slot's length and checksum, or
-//! 0, and then a description. The word is stored after the bytes that it covers.
+//! [`FREE_WORD`], and then a description. The word is stored after the bytes that it covers.
 
 use std::fs::File;
 use std::io;
@@ -26,6 +26,8 @@ use super::{SegmentMap, sigbus};
 pub(crate) const ENTRY_BYTES: usize = 512;
 /// The size of the word with which an entry begins.
 pub(crate) const WORD_BYTES: usize = 8;
+/// The word of a slot without unwritten bytes. It is not zero, so that a zeroed entry is noticed.
+pub(crate) const FREE_WORD: u64 = u32::MAX as u64;
 
 #[derive(Debug)]
 struct Mapping {
@@ -232,7 +234,7 @@ impl SlotReader {
 
     /// Removes the slot's entry, once the segment's file has all its bytes and no more follow.
     pub(crate) fn clear_entry(&self) {
-        self.slot.store_word(0);
+        self.slot.store_word(FREE_WORD);
     }
 
     /// Marks the segment's map as faulted, because its file cannot get the slot's bytes.

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::disk::map::buffer::{self, ENTRY_BYTES, FreeSlot, WORD_BYTES};
+use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
 use crate::environment::file_witness::FileWitness;
 use crate::environment::segment_address::SegmentAddress;
@@ -38,7 +38,11 @@ impl BufferFiles {
         disk.open_direct(&root.join(CHUNKS))?;
         let table = disk.open(&root.join(TABLE), OpenMode::Replace)?;
         let id = FileWitness::new_id();
-        let mut entries = vec![0; count * ENTRY_BYTES + WORD_BYTES];
+        let mut entries = Vec::new();
+        for start in (0..=count).map(|index| index * ENTRY_BYTES) {
+            entries.resize(start, 0);
+            entries.extend_from_slice(&FREE_WORD.to_le_bytes());
+        }
         entries.extend_from_slice(&id.to_be_bytes());
         disk.write_at(&table, &entries, 0)?;
         let slots = buffer::map_slots(&chunks, &table, options.chunk_bytes, count)?;
@@ -103,7 +107,9 @@ pub(crate) fn read_unwritten(
     let chunks_len = chunks.metadata()?.len();
     let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
     table.read_exact_at(&mut entries, 0)?;
-    let is_used = |entry: &&[u8]| entry.iter().take(WORD_BYTES).any(|byte| *byte != 0);
+    // The word of a free entry is repeated before the id.
+    let free = entries.chunks(ENTRY_BYTES).last().and_then(|last| last.get(..WORD_BYTES));
+    let is_used = |entry: &&[u8]| entry.get(..WORD_BYTES) != free;
     let used = || entries.chunks(ENTRY_BYTES).filter(is_used);
     let is_inside = |entry: &Entry<'_>| {
         entry.start.checked_add(entry.len as u64).is_some_and(|end| end <= chunks_len)

@@ -143,6 +143,22 @@ fn a_chunk_is_replayed_from_the_tail_mark_on() {
     assert!(!directory.has_lost_buffer() && file_has(root.path(), &newest));
 }
 
+#[test]
+fn a_chunk_restores_saved_records_that_were_cut_from_the_segment() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let expected = fill_buffer(&directory, &mut log);
+    let saved_bytes = log.reader().size_bytes();
+    directory.maintain().unwrap();
+    drop((log, directory));
+    let segment = OpenOptions::new().write(true).open(first_segment(root.path())).unwrap();
+    segment.set_len(saved_bytes - 20).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
+}
+
 /// `sendfile` would send the zeros that the file still has.
 #[test]
 fn buffered_records_are_not_sent_from_the_file() {

@@ -71,13 +71,14 @@ fn open_idle_log(directory: &LogDirectory) -> Log {
 
 #[test]
 fn records_that_are_lost_with_the_buffer_are_reported() {
-    let damages: [(&str, Damage); 10] = [
+    let damages: [(&str, Damage); 11] = [
         ("flipped bits", flip_chunks),
         ("no chunks", |root| delete(root, &[CHUNKS])),
         ("no table", |root| delete(root, &[TABLE])),
         ("neither file", |root| delete(root, &[CHUNKS, TABLE])),
         ("an empty table", |root| edit(root, TABLE, Vec::clear)),
         ("a zeroed table", |root| edit(root, TABLE, |bytes| bytes.fill(0))),
+        ("zeroed entries", |root| edit(root, TABLE, |bytes| bytes[..16 * 512].fill(0))),
         ("stale files", |root| replace_by_stale(root, &[CHUNKS, TABLE])),
         ("flipped bits in a new container", |root| {
             flip_chunks(root);
