@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::tier::{AbortedRange, Change, Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_storage::{LogCut, ProducerSnapshot};
+use milena_storage::{ActiveProducer, LogCut, ProducerSnapshot};
 use milena_tier::{TierError, TierWriter, layout};
 
 use super::error::{TieringError, on_disk};
@@ -38,16 +38,57 @@ pub(super) async fn restart_leader(
     let cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
     let mut open = cut.producers.producers();
     open.retain(|producer| producer.transaction_start_offset.is_some());
+    list_aborts(log, writer, &open, cut.end).await?;
+    let partition = Arc::clone(&log.partition);
+    on_disk(move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
+}
+
+/// Aborts the uploaded transactions whose markers a new leader lacks: it has crashed during
+/// [`restart_leader`], or was elected uncleanly soon after [`start_follower`].
+pub(super) async fn abort_uploaded_transactions(
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+    epoch: LeaderEpoch,
+) -> Result<(), TieringError> {
+    let partition = Arc::clone(&log.partition);
+    let mut open = on_disk(move || Ok(partition.transactions_open_before_disk())).await?;
+    let offsets = log.partition.reader().offsets();
+    // DeleteRecords may have passed the start of a transaction that is really open.
+    open.retain(|producer| {
+        producer.transaction_start_offset >= Some(offsets.log_start_offset)
+            || is_listed(writer.manifest(), producer)
+    });
+    if open.is_empty() {
+        return Ok(());
+    }
+    list_aborts(log, writer, &open, offsets.log_end_offset).await?;
+    let partition = Arc::clone(&log.partition);
+    on_disk(move || Ok(partition.abort_before_leading(epoch, &open)?)).await
+}
+
+/// Lists transactions as aborted in the manifest, with markers from `first_marker` on. Readers get
+/// the list before the markers let them pass those transactions.
+async fn list_aborts(
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+    open: &[ActiveProducer],
+    first_marker: Offset,
+) -> Result<(), TieringError> {
     let transactions = open.iter().zip(0..).filter_map(|(producer, number)| {
         Some(AbortedRange {
             producer_id: producer.producer_id,
             first_offset: producer.transaction_start_offset?,
-            last_offset: cut.end.plus(number),
+            last_offset: first_marker.plus(number),
         })
     });
     writer.commit(&Change::Abort { transactions: transactions.collect() }).await?;
-    let partition = Arc::clone(&log.partition);
-    on_disk(move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
+    log.publish(writer.manifest());
+    Ok(())
+}
+
+fn is_listed(manifest: &Manifest, producer: &ActiveProducer) -> bool {
+    let transaction = (producer.producer_id, producer.transaction_start_offset);
+    manifest.aborted.iter().any(|it| (it.producer_id, Some(it.first_offset)) == transaction)
 }
 
 /// Loads the state at the end of an object, or at the end of a manifest without objects.

@@ -119,7 +119,7 @@ impl TierLeader {
         } else if let Reconciliation::Diverged(offset) = compare(log, writer).await? {
             offset
         } else {
-            return Ok(());
+            return cut::abort_uploaded_transactions(log, writer, self.epoch).await;
         };
         cut::restart_leader(tiering, log, writer, (self.epoch, offset)).await
     }

@@ -9,6 +9,7 @@ use milena_protocol::record::run::Batches;
 use crate::error::StorageError;
 use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
 use crate::index::producers::{ActiveProducer, ProducerStateManager, window};
+use crate::log::derived::log_start;
 use crate::log::producer_replay;
 use crate::log::reader::LogReader;
 use crate::log::truncate::LogSeed;
@@ -90,15 +91,24 @@ impl Log {
         }
         let seed = LogSeed { epochs, producers: &cut.producers.0 };
         let state = Arc::clone(&self.state);
+        let start = cut.log_start_offset.min(cut.end);
+        if state.remote.is_tiered() {
+            // First, or after a crash the log would start at the cut, and consumers would be reset.
+            let _alone = state.log_start_lock.lock();
+            state.ensure_available()?;
+            state.persist_tier_start(start)?;
+        }
         state.restart_at(cut.end, Some(seed), now)?;
         self.note_truncation();
         if !state.remote.is_tiered() {
             return Ok(());
         }
         let _alone = state.log_start_lock.lock();
-        let start = cut.log_start_offset.min(cut.end);
         state.remote.reset(Some(start));
         state.remote.set_uploaded_end(cut.end);
+        if log_start::read_tier_start(&state.directory, state.topic_id) == Some(start) {
+            return Ok(());
+        }
         state.persist_tier_start(start)
     }
 }

@@ -15,6 +15,7 @@ use crate::error::StorageError;
 use crate::index::leader_epochs::EpochEntry;
 use crate::log::current_location::LogPlace;
 use crate::log::derived::log_start;
+use crate::log::evidence::ReachedOffset;
 use crate::log::retention::{self, RemovedSegment, RetentionReason};
 use crate::log::state::LogState;
 
@@ -139,6 +140,8 @@ impl LogState {
             return Ok(plan);
         }
         if plan.len() == self.segments.load().len() {
+            // After a kill, the empty segment would look as if another program had emptied it.
+            self.note_reached_offset(ReachedOffset::Exactly(self.log_end()));
             // All segments are removed, so roll a new one first. It may use the reserved space,
             // because this frees more.
             self.environment.with_reserve(|| self.roll(&mut tail, self.log_end(), now))?;

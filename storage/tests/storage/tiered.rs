@@ -68,6 +68,20 @@ fn the_start_of_both_tiers_and_its_epochs_survive_a_restart() {
     assert_eq!(log.reader().epoch_at(Offset(1)), LeaderEpoch(1));
 }
 
+/// A leader whose log is in doubt would wait for the bucket, also during an outage.
+#[test]
+fn a_kill_right_after_the_last_segment_has_left_the_disk_is_no_loss() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, tiered());
+    fill(&mut log);
+    offload(&mut log, 4);
+    assert_eq!(starts(&log), (0, 4));
+    drop((log, directory));
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert_eq!(open_log(&directory, tiered()).incomplete(), None);
+}
+
 /// A start that is too high would delete the records in the remote tier.
 #[test]
 fn a_lost_start_is_taken_from_the_remote_tier() {
@@ -178,6 +192,7 @@ fn a_cut_of_a_new_log_can_be_repeated_after_a_power_loss_at_any_step() {
         let mut log = open_log(&directory, tiered());
         assert_eq!(log.incomplete().and_then(|it| it.gap), None, "step {step}");
         assert_eq!(log.local_start_offset(), log.log_end_offset(), "step {step}");
+        assert!(matches!(starts(&log), (0, 0) | (1, 5)), "step {step}: {:?}", starts(&log));
         log.start_at_cut(&cut_without_producers(), NOW).unwrap();
         assert_eq!(starts(&log), (1, 5), "step {step}");
     }

@@ -221,7 +221,10 @@ impl FetchOperation {
                 false => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             });
         }
-        if self.needs_leader() && !partition.is_leading() {
+        // A log that has yet to adopt the bucket would look empty or short.
+        let is_behind =
+            self.fetcher == FetcherKind::Consumer && partition.tier().awaited_epoch().is_some();
+        if is_behind || self.needs_leader() && !partition.is_leading() {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         partition.check_epoch(wanted.current_leader_epoch)

@@ -48,6 +48,19 @@ impl Partition {
         is_blank(&self.state.lock(Work::Describe).log)
     }
 
+    /// The producers whose open transaction began before the first record on the disk. Only decided
+    /// transactions are uploaded, so unless records were deleted, this log lacks their markers.
+    #[must_use]
+    pub fn transactions_open_before_disk(&self) -> Vec<ActiveProducer> {
+        let log = &self.state.lock(Work::Describe).log;
+        let is_early =
+            |first: Option<Offset>| first.is_some_and(|it| it < log.local_start_offset());
+        if !is_early(log.first_open_transaction_offset()) {
+            return Vec::new();
+        }
+        log.producers().into_iter().filter(|it| is_early(it.transaction_start_offset)).collect()
+    }
+
     /// The log, for moving its start outside the partition's lock.
     #[must_use]
     pub fn start_handle(&self) -> StartHandle {
@@ -128,8 +141,7 @@ impl Partition {
         open: &[ActiveProducer],
     ) -> Result<(), StorageError> {
         let (mut state, now) = (self.state.lock(Work::ChangeRole), WallClock.now());
-        let is_waiting = state.following().is_some_and(|following| following.machine.is_none());
-        if !is_waiting || self.tier.awaited_epoch() != Some(epoch) {
+        if !self.is_waiting(&state, epoch) {
             return Ok(());
         }
         let log = &mut state.log;
@@ -143,21 +155,25 @@ impl Partition {
             }
         }
         log.start_at_cut(cut, now)?;
-        let context = AppendContext { leader_epoch: epoch, now, origin: AppendOrigin::Coordinator };
-        for producer in open {
-            let (id, coordinator_epoch) = (producer.producer_id, producer.coordinator_epoch.max(0));
-            let abort = ControlType::Abort;
-            let marker =
-                end_transaction_marker(abort, id, producer.producer_epoch, coordinator_epoch, now);
-            if let Ok(marker) = marker
-                && let Err(AppendError::Storage(error)) = log.append_as_leader(&marker, context)
-            {
-                return Err(error);
-            }
-        }
-        state.log_changed();
-        state.high_watermark_moved();
-        Ok(())
+        append_aborts(&mut state, epoch, open)
+    }
+
+    /// Aborts transactions in their order, on a replica that is about to lead in `epoch`. Blocks.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn abort_before_leading(
+        &self,
+        epoch: LeaderEpoch,
+        open: &[ActiveProducer],
+    ) -> Result<(), StorageError> {
+        let mut state = self.state.lock(Work::ChangeRole);
+        if self.is_waiting(&state, epoch) { append_aborts(&mut state, epoch, open) } else { Ok(()) }
+    }
+
+    fn is_waiting(&self, state: &ReplicaState, epoch: LeaderEpoch) -> bool {
+        state.following().is_some_and(|following| following.machine.is_none())
+            && self.tier.awaited_epoch() == Some(epoch)
     }
 
     /// Reports records that were deleted from the bucket, as the log reports its own losses.
@@ -168,4 +184,27 @@ impl Partition {
         tracing::error!(partition = %self, "{description}");
         self.state.lock(Work::Describe).log.report_loss(description)
     }
+}
+
+fn append_aborts(
+    state: &mut ReplicaState,
+    leader_epoch: LeaderEpoch,
+    open: &[ActiveProducer],
+) -> Result<(), StorageError> {
+    let now = WallClock.now();
+    let context = AppendContext { leader_epoch, now, origin: AppendOrigin::Coordinator };
+    for producer in open {
+        let (id, coordinator_epoch) = (producer.producer_id, producer.coordinator_epoch.max(0));
+        let abort = ControlType::Abort;
+        let marker =
+            end_transaction_marker(abort, id, producer.producer_epoch, coordinator_epoch, now);
+        if let Ok(marker) = marker
+            && let Err(AppendError::Storage(error)) = state.log.append_as_leader(&marker, context)
+        {
+            return Err(error);
+        }
+    }
+    state.log_changed();
+    state.high_watermark_moved();
+    Ok(())
 }

@@ -47,7 +47,8 @@ impl ReplicaManager {
     }
 
     /// Whether a new leader must compare its log with the bucket: after an unclean election, with
-    /// an empty log that no leader has confirmed, and after [`Self::await_bucket`].
+    /// an empty log that no leader has confirmed, with a transaction that may lack its marker, and
+    /// after [`Self::await_bucket`].
     pub(super) fn must_await_bucket(hosted: &Partition, standing: &PartitionEpochState) -> bool {
         let is_unconfirmed = || {
             let has_history = standing.leader_epoch > LeaderEpoch(0)
@@ -56,7 +57,9 @@ impl ReplicaManager {
         };
         hosted.tier().is_behind(standing.leader_epoch)
             || (hosted.is_unchecked_against_bucket(standing.leader_epoch)
-                && (standing.is_recovering || is_unconfirmed()))
+                && (standing.is_recovering
+                    || is_unconfirmed()
+                    || !hosted.transactions_open_before_disk().is_empty()))
     }
 
     /// Stops a leader that lacks uploaded records until it has adopted the bucket. Returns false

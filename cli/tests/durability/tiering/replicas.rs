@@ -1,6 +1,7 @@
 //! Replicas that start at the end of the bucket.
 
 use std::process::Command;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
@@ -8,11 +9,16 @@ use milena_harness::process::broker::{
 };
 use milena_harness::process::cluster::topic;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::ids::{
+    NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
+};
 use milena_protocol::record::BatchOptions;
+use milena_storage::{
+    DirectoryOptions, LocalRetention, LogConfig, LogCut, LogDirectory, ProducerSnapshot, RealDisk,
+};
 
 use super::fixture::{
-    EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, first_segment, metric, offsets,
+    EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, first_segment, metric, offsets,
 };
 
 /// A batch with a current timestamp, so that its producer has not expired.
@@ -100,6 +106,8 @@ fn a_leader_that_has_lost_its_log_waits_for_the_bucket_and_continues_it() {
     until("a failed claim", || metric(node, "milena_tier_failing_partitions") > 0.0);
     let rejected = produce(&mut node.connect(), "t", batch(&[3]), -1);
     assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    let read = fetch(&mut node.connect(), 0, 0);
+    assert_eq!(read.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER, "the partition looks empty");
     until("a failing health check", || {
         tiered.health_failure().is_some_and(|it| it.contains("1 partition is unavailable until"))
     });
@@ -107,6 +115,42 @@ fn a_leader_that_has_lost_its_log_waits_for_the_bucket_and_continues_it() {
     assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
     tiered.until_offloaded();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+}
+
+/// The disk is as a restored node leaves it if it is killed before it has written the abort marker.
+#[test]
+fn a_transaction_that_is_open_at_the_end_of_the_bucket_is_aborted_after_a_crash() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    let id = topic(&mut tiered.connect(), "t").topic_id;
+    let node = tiered.cluster.node(1);
+    node.stop();
+    let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+    let directory = LogDirectory::open(node.directory(), options, Arc::new(RealDisk)).unwrap();
+    let local_retention = Some(LocalRetention { bytes: 0, ms: -1 });
+    let config = LogConfig { local_retention, ..LogConfig::default() };
+    let mut log = directory.open_log("t", id, PartitionIndex(0), config).unwrap();
+    let transactional = BatchOptions {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(0),
+        is_transactional: true,
+        ..BatchOptions::default()
+    };
+    let mut producers = ProducerSnapshot::default();
+    producers.apply(&batch_with(transactional, &[now_ms()]));
+    let epochs = log.reader().epochs();
+    let cut = LogCut { log_start_offset: Offset(0), end: Offset(1), epochs, producers };
+    log.start_at_cut(&cut, Timestamp(now_ms())).unwrap();
+    drop((log, directory));
+
+    node.start();
+    assert_eq!(tiered.write(batch(&[2])), 2, "there is no marker");
+    let read = fetch(&mut tiered.connect(), 0, 1);
+    let aborted: Vec<_> = read.aborted_transactions.iter().flatten().collect();
+    assert_eq!((read.last_stable_offset, aborted.len()), (Offset(3), 1));
 }
 
 #[test]
