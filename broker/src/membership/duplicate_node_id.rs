@@ -5,6 +5,9 @@ use std::time::Duration;
 use milena_protocol::ids::{LeaderEpoch, Timestamp};
 use tokio::time::Instant;
 
+/// The fetches that prove a voter alive. The last ones of a dead voter may arrive late.
+const PROVING_FETCHES: u32 = 3;
+
 /// Watches a voter that has this node's id but a different directory. It is either another node
 /// with the same id, which fetches, or this node's own entry from a lost directory, which never
 /// does.
@@ -14,15 +17,19 @@ use tokio::time::Instant;
 pub(super) struct DuplicateIdWatch {
     /// How long the voter must be silent to count as lost.
     silence: Duration,
-    /// The leader epoch, the voter's last fetch and the local time at the first observation.
+    /// The leader epoch, the voter's last fetch and the local time at which that was first seen.
     seen: Option<(LeaderEpoch, Timestamp, Instant)>,
-    /// Whether the voter has fetched since.
-    pub(super) is_alive: bool,
+    /// How often the last fetch has changed.
+    fetches: u32,
 }
 
 impl DuplicateIdWatch {
     pub(super) fn new(silence: Duration) -> Self {
-        Self { silence, seen: None, is_alive: false }
+        Self { silence, seen: None, fetches: 0 }
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.fetches >= PROVING_FETCHES
     }
 
     /// Takes the leader's report. Returns true once the voter has been silent for long enough under
@@ -34,11 +41,13 @@ impl DuplicateIdWatch {
         now: Instant,
     ) -> bool {
         match self.seen {
-            Some((seen_epoch, seen_fetch, since)) if seen_epoch == epoch => {
-                self.is_alive |= last_fetch != seen_fetch;
-                !self.is_alive && now.duration_since(since) >= self.silence
+            Some((seen_epoch, seen_fetch, since))
+                if (seen_epoch, seen_fetch) == (epoch, last_fetch) =>
+            {
+                !self.is_alive() && now.duration_since(since) >= self.silence
             }
-            _ => {
+            seen => {
+                self.fetches += u32::from(seen.is_some_and(|(seen_epoch, ..)| seen_epoch == epoch));
                 self.seen = Some((epoch, last_fetch, now));
                 false
             }
@@ -63,7 +72,7 @@ mod tests {
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 1, 500, begin + SILENCE / 2));
         assert!(look(&mut watch, 1, 500, begin + SILENCE));
-        assert!(!watch.is_alive);
+        assert!(!watch.is_alive());
     }
 
     /// Another node with the same id must not be able to remove a live voter.
@@ -71,9 +80,21 @@ mod tests {
     fn a_voter_with_the_same_id_that_fetches_is_alive() {
         let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
+        for count in 1..=3 {
+            assert!(!look(&mut watch, 1, 500 + i64::from(count), begin + count * SILENCE));
+        }
+        assert!(watch.is_alive());
+        assert!(!look(&mut watch, 1, 503, begin + 9 * SILENCE));
+    }
+
+    /// The replacement of a wiped voter must not exit because of a fetch that was still in flight.
+    #[test]
+    fn a_late_fetch_only_restarts_the_watch() {
+        let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
+        assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 1, 900, begin + SILENCE));
-        assert!(watch.is_alive);
-        assert!(!look(&mut watch, 1, 900, begin + 3 * SILENCE));
+        assert!(!watch.is_alive());
+        assert!(look(&mut watch, 1, 900, begin + 2 * SILENCE));
     }
 
     /// A live voter must not count as lost just because a new leader has had no fetch from it yet.
@@ -82,7 +103,7 @@ mod tests {
         let (mut watch, begin) = (DuplicateIdWatch::new(SILENCE), Instant::now());
         assert!(!look(&mut watch, 1, 500, begin));
         assert!(!look(&mut watch, 2, -1, begin + SILENCE));
-        assert!(!watch.is_alive, "another leader's time is no fetch");
+        assert!(!watch.is_alive(), "another leader's time is no fetch");
         assert!(look(&mut watch, 2, -1, begin + 2 * SILENCE));
     }
 }

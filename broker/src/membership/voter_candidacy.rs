@@ -60,7 +60,7 @@ pub async fn run_candidacy(candidacy: VoterCandidacy) -> Result<(), JoinError> {
     let mut progress = CandidacyProgress::new(candidacy.fetch_timeout * SILENT_FETCH_TIMEOUTS);
     loop {
         let outcome = candidacy.advance(&mut progress).await;
-        if progress.duplicate.is_alive {
+        if progress.duplicate.is_alive() {
             return Err(JoinError::NodeIdTaken { id: candidacy.me.key.id });
         }
         match outcome {
