@@ -151,7 +151,11 @@ fn open_azure(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore
     if !value(Key::AccountName)
         .is_some_and(|name| name.bytes().all(|it| it.is_ascii_alphanumeric()))
     {
-        return Err("Azure needs an account name of letters and digits".to_owned());
+        return Err(
+            "Azure needs an account name of letters and digits: set milena.tier.access.key.id or \
+                    AZURE_STORAGE_ACCOUNT_NAME"
+                .to_owned(),
+        );
     }
     let sources = [Key::AccessKey, Key::SasKey, Key::ClientSecret, Key::FederatedTokenFile];
     let has_keys = sources.into_iter().any(|key| value(key).is_some());

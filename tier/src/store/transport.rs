@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use milena_auth::tls::{ClientTls, client_config, no_trust_client_config};
+use milena_auth::tls::{ClientTls, TlsError, client_config, no_trust_client_config};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -21,6 +21,8 @@ const BASE_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 256 << 10;
 /// S3 closes idle connections after 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+const CA_HINT: &str =
+    "set the environment variable SSL_CERT_FILE to a PEM file with the store's CA";
 
 /// A failure below HTTP. Its text contains no URL, because a query can hold a signature.
 #[derive(Debug, thiserror::Error)]
@@ -78,8 +80,13 @@ fn build_client(is_secure: bool) -> Result<reqwest::Client, String> {
         true => client_config(&ClientTls::default()).map(Arc::unwrap_or_clone),
         false => no_trust_client_config(),
     };
+    let tls = tls.map_err(|error| match error {
+        // The settings that this error names do not apply to the store.
+        TlsError::NoSystemAuthorities => format!("this system has no CA certificates; {CA_HINT}"),
+        error => error.to_string(),
+    });
     let builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls.map_err(|error| error.to_string())?)
+        .tls_backend_preconfigured(tls?)
         .user_agent(concat!("milena/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none())
         .no_gzip()
@@ -106,5 +113,9 @@ fn convert_error(error: reqwest::Error) -> HttpError {
         cause = source;
     }
     let host = host.as_deref().unwrap_or("the store");
-    HttpError::new(kind, TransportError(format!("the request to {host} failed: {cause}")))
+    let mut text = format!("the request to {host} failed: {cause}");
+    if text.contains("UnknownIssuer") {
+        text = format!("{text}; {CA_HINT}");
+    }
+    HttpError::new(kind, TransportError(text))
 }
