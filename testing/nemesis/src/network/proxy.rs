@@ -9,6 +9,7 @@ use std::time::Duration;
 use milena_seeds::Rng;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use super::link::{LinkEnd, LinkTable};
 use super::owner;
@@ -45,14 +46,16 @@ impl ListenerProxy {
     }
 
     async fn listen(&mut self) -> io::Result<()> {
-        while !is_listening(self.endpoint.port) {
+        // Reading the kernel's tables takes long, and must not delay the open connections.
+        let port = self.endpoint.port;
+        while !spawn_blocking(move || is_listening(port)).await? {
             tokio::time::sleep(PERIOD).await;
         }
         let address = (Ipv4Addr::LOCALHOST, self.endpoint.advertised);
         let listener = TcpListener::bind(address).await?;
         loop {
             let (stream, peer) = listener.accept().await?;
-            let from = self.from(peer.port());
+            let from = self.from(peer.port()).await?;
             tokio::spawn(connect(
                 stream,
                 self.endpoint.port,
@@ -63,9 +66,9 @@ impl ListenerProxy {
         }
     }
 
-    fn from(&self, port: u16) -> LinkEnd {
-        let ids = self.ids.lock().clone();
-        owner::connection_owner(port, self.endpoint.advertised, &ids)
+    async fn from(&self, port: u16) -> io::Result<LinkEnd> {
+        let (ids, listener) = (self.ids.lock().clone(), self.endpoint.advertised);
+        Ok(spawn_blocking(move || owner::connection_owner(port, listener, &ids)).await?)
     }
 }
 
