@@ -199,11 +199,11 @@ async fn prepared(
     let began = Instant::now();
     for sent in 0_u64.. {
         let due = rate.map(|rate| began + Duration::from_secs_f64(sent as f64 / rate));
-        if began.elapsed() >= span || due.is_some_and(|due| due >= began + span) {
-            break;
-        }
         if let Some(due) = due.filter(|due| *due > Instant::now()) {
-            tokio::time::sleep_until(due).await;
+            tokio::time::sleep_until(due.min(began + span)).await;
+        }
+        if began.elapsed() >= span {
+            break;
         }
         let since = due.unwrap_or_else(Instant::now);
         match produce.send().await {
