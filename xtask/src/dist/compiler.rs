@@ -11,6 +11,9 @@ use super::training;
 
 /// How long a build may take.
 const LIMIT: Duration = Duration::from_secs(3600);
+/// Loops over bytes have nearly all counts of a profile. With LLVM's default of 99 %, code that
+/// runs once per request would not count as hot.
+const HOT_CUTOFF: &str = "-Cllvm-args=-profile-summary-cutoff-hot=999500";
 
 /// The sources, and the platform to compile them for.
 #[derive(Debug)]
@@ -60,7 +63,7 @@ impl<'a> Compiler<'a> {
         let absolute = profile.canonicalize();
         let absolute =
             absolute.map_err(TaskError::context(format!("cannot read {}", profile.display())))?;
-        self.build(&format!("-Cprofile-use={}", absolute.display()))
+        self.build(&format!("-Cprofile-use={} {HOT_CUTOFF}", absolute.display()))
     }
 
     /// Builds the binary with extra compiler flags, and returns its path.
