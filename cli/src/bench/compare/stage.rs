@@ -348,10 +348,10 @@ impl Stage {
             self.client.refresh(Topics::All, false).await?;
             let metadata = self.client.metadata();
             let ours = metadata.topics.keys().filter(|name| name.starts_with(TOPIC_PREFIX));
-            let names: Vec<&str> = ours.map(|name| &**name).collect();
-            if !names.is_empty() {
-                let admin = Admin::new(self.client.clone());
-                await_controller(&admin, admin.delete_topics(&names)).await?;
+            let admin = Admin::new(self.client.clone());
+            // One at a time, because tens of thousands of replicas take longer than the timeout.
+            for name in ours {
+                await_controller(&admin, admin.delete_topics(&[&**name])).await?;
             }
             Ok(())
         })
