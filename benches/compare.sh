@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 33 minutes:
-# 13 for one node and 10 for each cluster table, on two cores.
+# Starts Milena and Apache Kafka, and compares them with `milena bench compare` in about 50 minutes:
+# 12 for one node and about 19 for each cluster, on two cores.
 #   benches/compare.sh [OUTPUT_DIRECTORY]
-# For each table it writes TABLE.md, TABLE.svg and TABLE.json, by default to target/bench.
+# It writes each table as .md, .svg and .json, by default to target/bench.
 #   TABLES               comparison (one node), cluster and cluster-tls (three nodes); default: all
 #   WITHOUT_KAFKA        if set, only Milena is measured
 #   LOADS, TIME_LIMIT    as --only and --time-limit, for comparison (default: 13m)
-#   CLUSTER_LOADS, CLUSTER_TIME_LIMIT    the same for each cluster table (default: 10m)
-#   MIN_WARM_UP          as --min-warm-up, for the cluster tables (default: 5,70)
-#   ROUNDS, RUN_SECONDS, WARM_UP, RATE, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
+#   CLUSTER_LOADS        LOAD:RECORDS_PER_SECOND for each table of a cluster, with commas
+#   CLUSTER_TIME_LIMIT   as --time-limit, for each of these (default: 10m)
+#   MIN_WARM_UP          as --min-warm-up, for the first of these (default: 2,28)
+#   ROUNDS, RUN_SECONDS, WARM_UP, SETUP_LIMIT    as --rounds, --seconds, --warm-up and so on
 #   FLOOR_SECONDS        how long floor.c measures each workload (default: 1.5)
 # See brokers.sh for more variables. It needs Java, Maven, OpenSSL, a C compiler and librdkafka-dev.
 set -euo pipefail
@@ -16,30 +17,30 @@ set -euo pipefail
 . "$(dirname "$0")/brokers.sh"
 out=${1:-$root/target/bench}
 all=large,medium,small,single,single-16,synced-16,synced-100,fetch,librdkafka,java,java-lz4,java-1000
-brokers=(milena kafka) broker_names="Milena,Apache Kafka" min_warm_up=5,70
+brokers=(milena kafka) broker_names="Milena,Apache Kafka" min_warm_up=2,28
 [[ -z ${WITHOUT_KAFKA:-} ]] || brokers=(milena) broker_names=Milena min_warm_up=1
 status=0
 mkdir -p "$out"
 
-# compare TABLE OPTION...: starts both clusters, compares them and removes them
-compare() {
-    local table=$1 broker addresses=()
-    shift
+start_brokers() {
+    local broker
+    addresses=()
     for broker in "${brokers[@]}"; do
-        echo "$table: starting $broker" >&2
+        echo "starting $broker" >&2
         configure "$broker"
         start "$broker"
         addresses+=("$(address "$broker")")
     done
     upgrade_features
+}
+
+# compare NAME OPTION...: compares the running brokers
+compare() {
     "$milena" bench compare "${addresses[@]}" --names "$broker_names" \
         --rounds "${ROUNDS:-3}" --seconds "${RUN_SECONDS:-2}" --warm-up "${WARM_UP:-15}" \
-        --replicas "$nodes" "$@" --column "Goal=$root/benches/goals.csv" \
-        --progress --markdown "$out/$table.md" --chart "$out/$table.svg" \
-        --json >"$out/$table.json" || status=$?
-    stop
-    wipe
-    cat "$out/$table.md"
+        --replicas "$nodes" "${@:2}" --column "Goal=$root/benches/goals.csv" \
+        --progress --markdown "$out/$1.md" --chart "$out/$1.svg" --json >"$out/$1.json" || status=$?
+    cat "$out/$1.md" || status=1
 }
 
 compare_nodes() {
@@ -56,17 +57,25 @@ exec java -Xmx512m -XX:+UseG1GC -cp $(printf %q "$jars/*") \
     org.apache.kafka.tools.ProducerPerformance "\$@"
 SCRIPT
     chmod +x "$data/java-producer"
+    start_brokers
     compare comparison --only "$loads" --time-limit "${TIME_LIMIT:-13m}" \
         --java-producer "$data/java-producer" --librdkafka "$data/librdkafka" \
         --column "Kernel alone=$out/floor.csv"
 }
 
 compare_clusters() {
-    # Three JVMs need minutes to compile their code while they share a few cores.
-    RUN_SECONDS=${RUN_SECONDS:-3} WARM_UP=${WARM_UP:-4} compare "$1" \
-        --only "${CLUSTER_LOADS:-pipeline-100,pipeline-10000}" --rate "${RATE:-5000}" \
-        --min-warm-up "${MIN_WARM_UP:-$min_warm_up}" --setup-limit "${SETUP_LIMIT:-180}" \
-        --time-limit "${CLUSTER_TIME_LIMIT:-10m}"
+    local run runs load rate first=${MIN_WARM_UP:-$min_warm_up}
+    IFS=, read -ra runs <<<"${CLUSTER_LOADS:-pipeline-100:5000,pipeline-100:400,pipeline-10000:5000}"
+    start_brokers
+    for run in "${runs[@]}"; do
+        IFS=: read -r load rate <<<"$run"
+        RUN_SECONDS=${RUN_SECONDS:-8} WARM_UP=${WARM_UP:-2} compare "$1-$load-${rate:=5000}" \
+            --only "$load" --rate "$rate" --min-warm-up "$first" \
+            --setup-limit "${SETUP_LIMIT:-300}" --time-limit "${CLUSTER_TIME_LIMIT:-10m}"
+        # Three JVMs need minutes to compile their code while they share a few cores, but only once.
+        first=$(printf 1,%.0s "${brokers[@]}")
+        first=${first%,}
+    done
 }
 
 IFS=, read -ra tables <<<"${TABLES:-comparison,cluster,cluster-tls}"
@@ -78,7 +87,10 @@ for table in "${tables[@]}"; do
     *)
         echo "there is no table $table; use comparison, cluster or cluster-tls" >&2
         status=2
+        continue
         ;;
     esac
+    stop
+    wipe
 done
 exit "$status"

@@ -54,7 +54,7 @@ restore_once() {
 
 measure_restore() {
     local run store partitions interval
-    for run in ${RESTORES:-minio:1000:20 directory:1000:10 directory:10000:60}; do
+    for run in ${RESTORES:-minio:1000:10 directory:1000:10 directory:10000:30}; do
         IFS=: read -r store partitions interval <<<"$run"
         restore_once "$store" "$partitions" "$interval"
         clean_up
