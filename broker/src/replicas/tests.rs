@@ -138,7 +138,7 @@ async fn an_epoch_in_which_nothing_was_written_does_no_harm() {
 }
 
 /// librdkafka may send a batch to the new leader before it retries the one that the old leader has
-/// rejected. It would answer a gap with a new epoch, which duplicates records.
+/// rejected. After a gap it bumps its epoch, which duplicates records.
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_lets_a_producer_retry_its_first_gap() {
     let cluster = ReplicationCluster::new(&[]);

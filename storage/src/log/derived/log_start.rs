@@ -57,10 +57,7 @@ pub(crate) fn write_durably(
     topic_id: Uuid,
     start: Offset,
 ) -> Result<(), StorageError> {
-    let (path, text) = (directory.join(FILE_NAME), render(topic_id, start));
-    let (disk, durability) = (&*environment.disk, DurabilityLevel::PowerLoss);
-    let written = checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability);
-    environment.check_io("write a log start offset", written)
+    write_synced(environment, &directory.join(FILE_NAME), &render(topic_id, start))
 }
 
 /// Removes the copy, for a log that starts again at another offset.
@@ -86,11 +83,18 @@ pub(crate) fn write_tier_start(
     topic_id: Uuid,
     start: Offset,
 ) -> Result<(), StorageError> {
-    let (path, text) = (directory.join(TIER_FILE_NAME), render(topic_id, start));
+    write_synced(environment, &directory.join(TIER_FILE_NAME), &render(topic_id, start))
+}
+
+fn write_synced(
+    environment: &DirectoryEnvironment,
+    path: &Path,
+    text: &str,
+) -> Result<(), StorageError> {
     let durability = DurabilityLevel::PowerLoss;
-    match checkpoint::replace_atomically(&*environment.disk, &path, text.as_bytes(), durability) {
+    match checkpoint::replace_atomically(&*environment.disk, path, text.as_bytes(), durability) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StorageError::Deleted),
-        written => environment.check_io("write the start of a tiered log", written),
+        written => environment.check_io("write a log start offset", written),
     }
 }
 
