@@ -6,7 +6,7 @@
 //! | `.lock` | held with `flock` while the process lives |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
-//! | `loss-witness` | kernel boot id, mount id, directory id, broker epoch: see [`LossWitness`] |
+//! | `loss-witness` | the page cache, directory id, broker epoch: see [`LossWitness`] |
 //! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
 //! | `sync-journal` | the newest records of logs that are synced often |
 //! | `loss-witness-writes`, `loss-witness-syncs` | the ids of that buffer and that journal |
@@ -26,20 +26,20 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use milena_protocol::ids::{BrokerEpoch, NodeId, PartitionIndex, Uuid};
+use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use parking_lot::Mutex;
 
-use crate::directory::identity::{MetaProperties, lock, new_uuid};
+use crate::directory::identity::{MetaProperties, lock};
 use crate::directory::maintenance::LogRegistry;
 use crate::directory::names::{
     holds_only_files, is_deleted_name, parse_future_name, parse_log_name,
 };
-use crate::directory::previous_process::{LossWitness, kernel_of};
+use crate::directory::previous_process::LossWitness;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
-use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore, KernelIdentity};
+use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::failure::StorageFailure;
 use crate::environment::write_options::WriteOptions;
@@ -147,12 +147,12 @@ impl LogDirectory {
         let lock = lock(path)?;
         let meta =
             MetaProperties::open(path, options.node_id, options.cluster_id.as_deref(), &*disk)?;
-        let found_kernel = kernel_of(path);
-        let is_kernel_known = found_kernel.is_some();
-        // A new one each time, so that the next process does not rely on unsynced pages.
-        let unknown = || KernelIdentity { boot: format!("unknown-{}", new_uuid()), mount: 0 };
-        let kernel = found_kernel.unwrap_or_else(unknown);
+        let mount = disk.mount_identity(path);
+        let is_kernel_known =
+            mount.as_ref().is_some_and(|mount| mount.shares_page_cache_with(mount));
         let mut previous = LossWitness::read(&path.join(WITNESS));
+        let mut witness = LossWitness::new(mount, meta.directory_id, previous.as_ref());
+        let kernel = witness.kernel();
         // A checkpoint that cannot be read would count as empty: deleted records would return.
         for file in CheckpointFile::ALL.map(|file| path.join(file.name())) {
             match File::open(&file) {
@@ -172,17 +172,9 @@ impl LogDirectory {
             // Without the tail marks.
             ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
         }
-        let now = LossWitness {
-            boot_id: kernel.boot.clone(),
-            mount_id: kernel.mount,
-            directory_id: meta.directory_id,
-            broker_epoch: BrokerEpoch(-1),
-            incarnation_id: None,
-        };
-        // The witness of another kernel must not count for the next process, even if this process
-        // ends before the broker is registered.
-        let last = previous.as_ref().filter(|last| last.is_of_same_kernel(&now));
-        let witness = last.cloned().unwrap_or(now);
+        if let Some(previous) = &previous {
+            witness.inherit(previous);
+        }
         let space = disk.space(path).map_err(at(path))?;
         // Find the reserve before anything is written, because the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
@@ -468,7 +460,7 @@ fn assume_power_loss(
 ) -> io::Result<()> {
     disk.remove_if_present(&root.join(CheckpointFile::Tail.name()))?;
     let Some(witness) = witness else { return Ok(()) };
-    "lost-write-buffer".clone_into(&mut witness.boot_id);
+    witness.assume_power_loss();
     let (path, text) = (root.join(WITNESS), witness.render());
     checkpoint::replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
-use milena_storage::disk::{DirectoryEntry, Disk, DiskSpace, OpenMode};
+use milena_storage::disk::{DirectoryEntry, Disk, DiskSpace, MountIdentity, OpenMode};
 
 use super::thread_work::{self, Work, WorkKind};
 
@@ -87,6 +87,10 @@ impl<D: Disk> Disk for WatchedDisk<D> {
 
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         watched(Work::ChangeDirectory, None, || self.0.space(path))
+    }
+
+    fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
+        self.0.mount_identity(path)
     }
 
     fn admit_mapped_write(&self, bytes: usize) -> usize {

@@ -1,25 +1,25 @@
 //! The file `loss-witness`: whether pages of the previous process may be lost.
 
-use std::fs::File;
-use std::os::fd::AsRawFd;
+use std::fmt::Write as _;
 use std::path::Path;
 
 use milena_protocol::ids::{BrokerEpoch, Uuid};
-use rustix::fs::{AtFlags, CWD, StatxFlags};
 
+use super::identity::{new_uuid, random};
+use crate::disk::MountIdentity;
 use crate::environment::checkpoint_store::KernelIdentity;
 
 /// A record left by the previous process, from which this one determines whether pages were lost.
 ///
-/// The page cache survives a process restart but not a reboot. If the boot id and mount id are
-/// unchanged, everything written is still there, synced or not. Otherwise unsynced data may be
-/// lost.
+/// The page cache survives a process restart, but not a reboot or the end of the file system's last
+/// mount. While it survives, everything written is still there, synced or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LossWitness {
-    /// Boot id of the kernel.
-    pub boot_id: String,
-    /// The mount id, which changes on every mount.
-    pub mount_id: u64,
+    /// Where the directory was mounted.
+    pub(crate) mount: MountIdentity,
+    /// Names the page cache in other files, in every mount that shares it.
+    cache_id: u64,
+    is_of_earlier_release: bool,
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,
@@ -28,25 +28,83 @@ pub struct LossWitness {
 }
 
 impl LossWitness {
-    /// Returns whether both have the same boot id, mount and directory.
-    pub(crate) fn is_of_same_kernel(&self, other: &Self) -> bool {
-        self.boot_id == other.boot_id
-            && self.mount_id == other.mount_id
-            && self.directory_id == other.directory_id
+    /// Returns the witness of a process that starts in `mount`.
+    pub(super) fn new(
+        mount: Option<MountIdentity>,
+        directory_id: Uuid,
+        previous: Option<&Self>,
+    ) -> Self {
+        // A new one each time, so that the next process does not rely on unsynced pages.
+        let mount = mount.unwrap_or_else(|| MountIdentity {
+            boot_id: format!("unknown-{}", new_uuid()),
+            mount_id: None,
+            file_system_id: None,
+        });
+        let same_cache = previous.filter(|it| it.mount.shares_page_cache_with(&mount));
+        let cache_id = same_cache.map(|it| it.cache_id).or(mount.mount_id);
+        Self {
+            mount,
+            cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
+            is_of_earlier_release: false,
+            directory_id,
+            broker_epoch: BrokerEpoch(-1),
+            incarnation_id: None,
+        }
     }
 
-    /// Returns whether it was written under this kernel and mount.
+    /// Takes over the registration of the previous process, unless records of it may be lost. That
+    /// must stay known even if this process ends before the broker is registered.
+    pub(super) fn inherit(&mut self, previous: &Self) {
+        if previous.is_of_same_kernel(self) {
+            self.broker_epoch = previous.broker_epoch;
+            self.incarnation_id = previous.incarnation_id;
+        }
+    }
+
+    /// Withdraws the promise that the records of its process are all there.
+    pub(super) fn assume_power_loss(&mut self) {
+        "lost-write-buffer".clone_into(&mut self.mount.boot_id);
+    }
+
+    /// Returns the name of the page cache of its process.
+    pub(crate) fn kernel(&self) -> KernelIdentity {
+        KernelIdentity { boot: self.mount.boot_id.clone(), mount: self.cache_id }
+    }
+
+    /// Returns whether both have the same page cache and directory.
+    pub(crate) fn is_of_same_kernel(&self, other: &Self) -> bool {
+        self.is_of(&other.kernel()) && self.directory_id == other.directory_id
+    }
+
+    /// Returns whether the page cache of its process has survived, as that of `kernel`.
     pub(crate) fn is_of(&self, kernel: &KernelIdentity) -> bool {
-        self.boot_id == kernel.boot && self.mount_id == kernel.mount
+        self.mount.boot_id == kernel.boot && self.cache_id == kernel.mount
+    }
+
+    /// Returns whether an earlier release has opened the directory since this one did. Files that
+    /// it does not know may then be outdated: discard them before the witness is replaced.
+    #[must_use]
+    pub fn is_of_earlier_release(&self) -> bool {
+        self.is_of_earlier_release
     }
 
     pub(crate) fn render(&self) -> String {
+        // No mount has the id 0, so an earlier release replaces the file before it opens a log.
+        let mount_id = if self.is_of_earlier_release { self.cache_id } else { 0 };
         let mut body = format!(
-            "boot.id={}\nmount.id={}\ndirectory.id={}\nbroker.epoch={}\n",
-            self.boot_id, self.mount_id, self.directory_id, self.broker_epoch,
+            "boot.id={}\nmount.id={mount_id}\ndirectory.id={}\nbroker.epoch={}\n",
+            self.mount.boot_id, self.directory_id, self.broker_epoch,
         );
-        if let Some(incarnation_id) = self.incarnation_id {
-            body.push_str(&format!("incarnation.id={incarnation_id}\n"));
+        let optional = [
+            ("incarnation.id", self.incarnation_id.map(|id| id.to_string())),
+            ("cache.id", (!self.is_of_earlier_release).then(|| self.cache_id.to_string())),
+            ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
+            ("cache.file.system", self.mount.file_system_id.clone()),
+        ];
+        for (name, value) in optional {
+            if let Some(value) = value {
+                let _ = writeln!(body, "{name}={value}");
+            }
         }
         format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))
     }
@@ -61,34 +119,19 @@ impl LossWitness {
         }
         let field =
             |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let is_of_earlier_release = field("cache.id").is_none();
+        let mount_id = field(if is_of_earlier_release { "mount.id" } else { "cache.mount" });
         Some(Self {
-            boot_id: field("boot.id")?.to_owned(),
-            mount_id: field("mount.id")?.parse().ok()?,
+            mount: MountIdentity {
+                boot_id: field("boot.id")?.to_owned(),
+                mount_id: mount_id.and_then(|id| id.parse().ok()),
+                file_system_id: field("cache.file.system").map(str::to_owned),
+            },
+            cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
+            is_of_earlier_release,
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),
             incarnation_id: field("incarnation.id").and_then(Uuid::parse),
         })
     }
-}
-
-/// Identifies the kernel and mount that hold a path, or returns `None` if the system hides either.
-pub(crate) fn kernel_of(path: &Path) -> Option<KernelIdentity> {
-    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(KernelIdentity { boot: boot.trim().to_owned(), mount: mount_of(path)? })
-}
-
-fn mount_of(path: &Path) -> Option<u64> {
-    /// `STATX_MNT_ID_UNIQUE`: an id that is never reused, since Linux 6.8.
-    const UNIQUE: u32 = 0x4000;
-    let mask = StatxFlags::MNT_ID | StatxFlags::from_bits_retain(UNIQUE);
-    if let Ok(stat) = rustix::fs::statx(CWD, path, AtFlags::empty(), mask)
-        && stat.stx_mask & mask.bits() != 0
-    {
-        return Some(stat.stx_mnt_id);
-    }
-    // Linux before 5.8 does not support the flag, and some sandboxes deny the call.
-    let directory = File::open(path).ok()?;
-    let of_file = format!("/proc/self/fdinfo/{}", directory.as_raw_fd());
-    let text = std::fs::read_to_string(of_file).ok()?;
-    text.lines().find_map(|line| line.strip_prefix("mnt_id:")?.trim().parse().ok())
 }

@@ -51,7 +51,7 @@ pub(super) fn replay(
         journal::remove(disk, root)?;
     }
     if buffer::exists(root) {
-        let was_rebooted = previous.is_some_and(|it| it.boot_id != kernel.boot);
+        let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
         replayed.has_lost_buffer = replay_buffer(disk, root, checkpoints, was_rebooted)?;
         if replayed.has_lost_buffer {
             distrust_page_cache()?;

@@ -6,14 +6,17 @@ pub mod checkpoint;
 pub(crate) mod descriptors;
 mod fault;
 pub(crate) mod file_window;
+mod kernel_version;
 #[allow(unsafe_code, reason = "mapping files is unsafe; the module's head says why it holds")]
 pub(crate) mod map;
+mod mount_identity;
 mod operations;
 pub(crate) mod paths;
 mod real;
 mod unsupported;
 
 pub use fault::{FaultDisk, InjectedFault};
+pub use mount_identity::MountIdentity;
 pub use operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 pub use real::{RealDisk, create_data_directory};
 pub(crate) use unsupported::is_unsupported;

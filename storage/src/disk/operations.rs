@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use super::mount_identity::MountIdentity;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -123,6 +125,10 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Returns the space of the file system that holds `path`, or `None` if it is unlimited or not
     /// reported.
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>>;
+    /// Returns the kernel, mount and file system that hold `path`, or `None` if they are hidden.
+    fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
+        MountIdentity::of(path)
+    }
     /// Called before `bytes` are copied into a mapping. Returns how many may be copied; fewer than
     /// all simulates a crash in the middle of the copy.
     fn admit_mapped_write(&self, bytes: usize) -> usize {

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
+use super::kernel_version;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 use super::unsupported::is_unsupported;
 
@@ -199,38 +200,12 @@ fn sync_data(file: &File) -> io::Result<()> {
 }
 
 /// Whether `syncfs` reports writeback errors, which it does since Linux 5.8.
-static SYNCFS_REPORTS_ERRORS: LazyLock<bool> = LazyLock::new(|| {
-    let system = rustix::system::uname();
-    is_since(&system.release().to_string_lossy(), (5, 8))
-});
-
-/// Returns whether a kernel release is at least this version, or true if it cannot be parsed.
-fn is_since(release: &str, version: (u32, u32)) -> bool {
-    let mut numbers = release.split(|letter: char| !letter.is_ascii_digit()).map(str::parse);
-    match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= version,
-        _ => true,
-    }
-}
+static SYNCFS_REPORTS_ERRORS: LazyLock<bool> =
+    LazyLock::new(|| kernel_version::is_at_least((5, 8)));
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Old kernels do not report lost pages, which would then count as durable.
-    #[test]
-    fn kernel_versions_are_compared() {
-        for (release, expected) in [
-            ("4.18.0-553.el8_10.x86_64", false),
-            ("5.4.0-150-generic", false),
-            ("5.8.0", true),
-            ("5.10.0-28-amd64", true),
-            ("6.1", true),
-            ("custom", true),
-        ] {
-            assert_eq!(is_since(release, (5, 8)), expected, "{release}");
-        }
-    }
 
     /// Files contain records and password hashes.
     #[test]

@@ -1,0 +1,93 @@
+//! Identifies the page cache that holds a directory.
+//!
+//! Dirty pages belong to the file system's superblock, not to a mount. A container restart makes a
+//! new mount of a superblock that the host keeps, and loses nothing. Once the last mount is gone,
+//! so is the superblock, with every page that a failed device did not take.
+//!
+//! | file system | its superblock is known by |
+//! |---|---|
+//! | ext4, XFS | the inode number of `/sys/fs/TYPE/DEVICE` |
+//! | Btrfs | those of `/sys/fs/btrfs/*/allocation` |
+//! | tmpfs | its device: the files do not outlive it |
+//!
+//! The kernel creates those directories with the superblock, and numbers them from a counter.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, CWD, StatxFlags};
+
+use super::kernel_version;
+
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const BTRFS: u32 = 0x9123_683e;
+const TMPFS: u32 = 0x0102_1994;
+
+/// The kernel, the mount and the mounted file system that hold a directory. Within one boot, an id
+/// never names two different things.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountIdentity {
+    /// Changes with every boot. It has no white space.
+    pub boot_id: String,
+    /// Changes with every mount. `None` if the kernel reuses these ids, as it does before Linux 6.8.
+    pub mount_id: Option<u64>,
+    /// The same for all mounts of a file system, until the last one is gone. It has no white space.
+    pub file_system_id: Option<String>,
+}
+
+impl MountIdentity {
+    /// Queries the system. Returns `None` if it hides the boot id.
+    pub(super) fn of(path: &Path) -> Option<Self> {
+        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        Some(Self {
+            boot_id: boot_id.trim().to_owned(),
+            mount_id: unique_mount_id(path),
+            file_system_id: file_system_id(path),
+        })
+    }
+
+    /// Returns whether both are known to have the same page cache.
+    pub(crate) fn shares_page_cache_with(&self, other: &Self) -> bool {
+        self.boot_id == other.boot_id
+            && (self.mount_id.is_some() && self.mount_id == other.mount_id
+                || self.file_system_id.is_some() && self.file_system_id == other.file_system_id)
+    }
+}
+
+fn unique_mount_id(path: &Path) -> Option<u64> {
+    /// `STATX_MNT_ID_UNIQUE`.
+    const UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
+    let stat = rustix::fs::statx(CWD, path, AtFlags::empty(), UNIQUE).ok()?;
+    (stat.stx_mask & UNIQUE.bits() != 0).then_some(stat.stx_mnt_id)
+}
+
+fn file_system_id(path: &Path) -> Option<String> {
+    let device = std::fs::metadata(path).ok()?.dev();
+    let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    // The type of the field differs between targets, and the values have 32 bits.
+    let (name, superblock) = match rustix::fs::statfs(path).ok()?.f_type as u32 {
+        TMPFS => ("tmpfs", 0),
+        // Until then, a new entry of sysfs got the lowest free number.
+        _ if !kernel_version::is_at_least((4, 14)) => return None,
+        EXT4 => ("ext4", block_superblock("ext4", &device)?),
+        XFS => ("xfs", block_superblock("xfs", &device)?),
+        BTRFS => ("btrfs", newest_btrfs_superblock()?),
+        _ => return None,
+    };
+    Some(format!("{name}/{device}/{superblock}"))
+}
+
+fn block_superblock(file_system: &str, device: &str) -> Option<u64> {
+    let link = std::fs::read_link(Path::new("/sys/dev/block").join(device)).ok()?;
+    let entry = Path::new("/sys/fs").join(file_system).join(link.file_name()?);
+    Some(std::fs::metadata(entry).ok()?.ino())
+}
+
+/// Btrfs does not report the device of a file. If any of its file systems is mounted again, the
+/// highest number is a new one.
+fn newest_btrfs_superblock() -> Option<u64> {
+    let entries = std::fs::read_dir("/sys/fs/btrfs").ok()?.flatten();
+    let superblocks = entries.flat_map(|entry| std::fs::metadata(entry.path().join("allocation")));
+    superblocks.map(|superblock| superblock.ino()).max()
+}
