@@ -1,11 +1,24 @@
 //! A disk with fault injection.
 //!
-//! It uses real files, because they are mapped, and separately tracks what a power loss would
-//! leave: the contents of each file and the entries of each directory as of their last sync. Every
-//! mutating call is one *step*. A fault can be scheduled for the n-th step from now: an error code,
-//! or a process crash, after which every mutating call fails.
+//! It uses real files, because they are mapped, and tracks separately what is on the medium. Every
+//! mutating call is one *step*, and a fault can be scheduled for the n-th step from now. Between
+//! two processes, these can happen:
+//!
+//! | event | unsynced writes | what changes in the [`MountIdentity`] |
+//! |---|---|---|
+//! | [`FaultDisk::new_mount`] | stay in the page cache | the mount |
+//! | [`FaultDisk::remount`] | are written | the mount and the file system |
+//! | [`FaultDisk::reboot`] | are written | everything |
+//! | [`FaultDisk::cut_power`] | are lost | everything |
+//! | [`FaultDisk::cut_power_torn`] | are lost in part | everything |
+//!
+//! Reads always see the page cache, direct ones too.
 
-use std::collections::HashMap;
+mod medium;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -15,8 +28,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use super::mount_identity::MountIdentity;
 use super::operations::{DirectoryEntry, Disk, DiskSpace, OpenMode};
 use super::real::RealDisk;
+use medium::{Medium, Survivors};
 
 /// The fault to inject at a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +44,10 @@ pub enum InjectedFault {
     Torn,
     /// Only the first half of a write is applied, but the call reports success. Other calls work.
     Short,
+    /// From this step on, the first sync of a file with dirty pages fails, and leaves them clean as
+    /// Linux does. They stay readable, but reach the medium only if they are written again. A write
+    /// through a memory map counts only if it changes a byte of the page.
+    FailedSync,
 }
 
 /// A [`Disk`] with faults. Clones share their state.
@@ -43,35 +62,44 @@ struct FaultState {
     fault: Option<(u64, InjectedFault)>,
     crashed: bool,
     usable_bytes: Option<u64>,
-    /// Bytes as of the last sync.
-    synced: HashMap<FileNumber, Vec<u8>>,
-    /// Names by directory as of the last sync.
-    names: HashMap<FileNumber, Vec<DurableName>>,
-    /// Inode numbers are reused, so each new file and directory gets a unique number.
-    numbers: HashMap<u64, FileNumber>,
-    next_number: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct FileNumber(u64);
-
-/// A name in a directory, as of its last sync.
-#[derive(Clone, Debug)]
-struct DurableName {
-    name: String,
-    number: FileNumber,
-    is_directory: bool,
+    medium: Medium,
+    /// The inodes whose next sync reports a failed write-back.
+    unreported_failures: HashSet<u64>,
+    /// `None` while it is that of the real file system.
+    identity: Option<MountIdentity>,
+    mounts: u64,
 }
 
 impl FaultState {
-    fn new_file(&mut self, inode: u64) -> FileNumber {
-        self.next_number += 1;
-        self.numbers.insert(inode, FileNumber(self.next_number));
-        FileNumber(self.next_number)
+    fn identity(&self, path: &Path) -> MountIdentity {
+        self.identity.clone().unwrap_or_else(|| {
+            let real = RealDisk.mount_identity(path);
+            let mut real = real.unwrap_or_else(|| simulated_identity(0));
+            real.file_system_id = real.file_system_id.or(simulated_identity(0).file_system_id);
+            real
+        })
     }
 
-    fn number_of(&mut self, inode: u64) -> FileNumber {
-        self.numbers.get(&inode).copied().unwrap_or_else(|| self.new_file(inode))
+    /// Returns an identity that shares nothing with an earlier one.
+    fn next_identity(&mut self) -> MountIdentity {
+        self.mounts += 1;
+        simulated_identity(self.mounts)
+    }
+
+    /// Loses the page cache, and with it the faults of the previous process.
+    fn restart_machine(&mut self, root: &Path, survivors: Survivors<'_>) -> io::Result<()> {
+        self.medium.drop_page_cache(root, survivors)?;
+        let (identity, medium) = (Some(self.next_identity()), std::mem::take(&mut self.medium));
+        *self = Self { medium, identity, mounts: self.mounts, ..Self::default() };
+        Ok(())
+    }
+}
+
+fn simulated_identity(number: u64) -> MountIdentity {
+    MountIdentity {
+        boot_id: format!("simulated-boot-{number}"),
+        mount_id: Some(number),
+        file_system_id: Some(format!("simulated/{number}")),
     }
 }
 
@@ -126,17 +154,60 @@ impl FaultDisk {
         self.state.lock().usable_bytes = usable_bytes;
     }
 
+    /// Fails the kernel's own write-back of a file now. Its dirty pages become clean as in
+    /// [`InjectedFault::FailedSync`], and its next sync reports the error, once.
+    pub fn fail_write_back(&self, path: &Path) -> io::Result<()> {
+        let (inode, cache) = read_cache(&File::open(path)?)?;
+        let mut state = self.state.lock();
+        if state.medium.fail_sync(inode, &cache) {
+            state.unreported_failures.insert(inode);
+        }
+        Ok(())
+    }
+
+    /// Makes the drive keep its last `count` syncs of files and directories in a volatile cache.
+    pub fn cache_syncs(&self, count: usize) {
+        self.state.lock().medium.drive_cache_syncs = count;
+    }
+
+    /// Undoes the syncs that the drive [has cached](Self::cache_syncs). Call it before a power cut.
+    pub fn lose_drive_cache(&self) {
+        self.state.lock().medium.lose_drive_cache();
+    }
+
     /// Discards everything under `root` that was not synced, like a worst-case power loss. No file
     /// may still be open. What remains also survives the next power loss.
     pub fn cut_power(&self, root: &Path) -> io::Result<()> {
+        self.state.lock().restart_machine(root, Survivors::None)
+    }
+
+    /// As [`Self::cut_power`], but the random numbers of `draw` choose what survives of the
+    /// unsynced changes: any subset of a file's sectors of 512 bytes, its old or new length, and
+    /// the old or new entries of each directory.
+    pub fn cut_power_torn(&self, root: &Path, mut draw: impl FnMut() -> u64) -> io::Result<()> {
+        self.state.lock().restart_machine(root, Survivors::Random(&mut draw))
+    }
+
+    /// Restarts the machine in an orderly way, which loses only the pages of failed syncs. No file
+    /// may still be open.
+    pub fn reboot(&self, root: &Path) -> io::Result<()> {
+        self.state.lock().restart_machine(root, Survivors::All)
+    }
+
+    /// As [`Self::reboot`], but only unmounts the file system and mounts it again.
+    pub fn remount(&self, root: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        let number = state.number_of(std::fs::metadata(root)?.ino());
-        std::fs::remove_dir_all(root)?;
-        std::fs::create_dir_all(root)?;
-        let mut left = FaultState { next_number: state.next_number, ..FaultState::default() };
-        restore((root, number), &state, &mut left)?;
-        *state = left;
+        let boot_id = state.identity(root).boot_id;
+        state.restart_machine(root, Survivors::All)?;
+        state.identity = Some(MountIdentity { boot_id, ..state.identity(root) });
         Ok(())
+    }
+
+    /// Makes another mount of a file system that stays mounted, as a container restart does.
+    pub fn new_mount(&self, root: &Path) {
+        let mut state = self.state.lock();
+        let mount_id = state.next_identity().mount_id;
+        state.identity = Some(MountIdentity { mount_id, ..state.identity(root) });
     }
 
     fn step(&self) -> io::Result<StepAdmission> {
@@ -147,7 +218,7 @@ impl FaultDisk {
         state.steps += 1;
         match state.fault {
             Some((at, fault)) if at == state.steps => {
-                state.fault = None;
+                state.fault.take_if(|_| fault != InjectedFault::FailedSync);
                 match fault {
                     InjectedFault::Error(code) => Err(code.into()),
                     InjectedFault::Crash => {
@@ -159,6 +230,7 @@ impl FaultDisk {
                         Ok(StepAdmission::Partial)
                     }
                     InjectedFault::Short => Ok(StepAdmission::Short),
+                    InjectedFault::FailedSync => Ok(StepAdmission::Complete),
                 }
             }
             _ => Ok(StepAdmission::Complete),
@@ -174,28 +246,14 @@ impl FaultDisk {
     }
 }
 
-/// Restores a directory as of its last sync, and notes in `left` what survived.
-fn restore(
-    (directory, number): (&Path, FileNumber),
-    synced: &FaultState,
-    left: &mut FaultState,
-) -> io::Result<()> {
-    left.numbers.insert(std::fs::metadata(directory)?.ino(), number);
-    let Some(names) = synced.names.get(&number) else { return Ok(()) };
-    left.names.insert(number, names.clone());
-    for DurableName { name, number, is_directory } in names {
-        let path = directory.join(name);
-        if *is_directory {
-            std::fs::create_dir_all(&path)?;
-            restore((&path, *number), synced, left)?;
-        } else {
-            let bytes = synced.synced.get(number).cloned().unwrap_or_default();
-            std::fs::write(&path, &bytes)?;
-            left.numbers.insert(std::fs::metadata(&path)?.ino(), *number);
-            left.synced.insert(*number, bytes);
-        }
-    }
-    Ok(())
+/// Returns a file's inode, and its bytes in the page cache.
+fn read_cache(file: &File) -> io::Result<(u64, Vec<u8>)> {
+    let metadata = file.metadata()?;
+    let mut bytes = vec![0; metadata.len() as usize];
+    // Another thread may truncate the file meanwhile.
+    let len = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(len);
+    Ok((metadata.ino(), bytes))
 }
 
 impl Disk for FaultDisk {
@@ -206,8 +264,12 @@ impl Disk for FaultDisk {
         self.whole_step()?;
         let is_new = !path.exists();
         let file = RealDisk.open(path, mode)?;
+        let (inode, mut state) = (file.metadata()?.ino(), self.state.lock());
         if is_new {
-            self.state.lock().new_file(file.metadata()?.ino());
+            state.medium.create(inode);
+            state.unreported_failures.remove(&inode);
+        } else {
+            state.medium.truncate(inode, 0);
         }
         Ok(file)
     }
@@ -217,15 +279,16 @@ impl Disk for FaultDisk {
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
-        match self.step()? {
-            StepAdmission::Complete => RealDisk.write_at(file, bytes, position),
-            StepAdmission::Partial => {
-                RealDisk.write_at(file, bytes.split_at(bytes.len() / 2).0, position)?;
-                Err(Errno::IO.into())
-            }
-            StepAdmission::Short => {
-                RealDisk.write_at(file, bytes.split_at(bytes.len() / 2).0, position)
-            }
+        let admission = self.step()?;
+        let written = match admission {
+            StepAdmission::Complete => bytes,
+            StepAdmission::Partial | StepAdmission::Short => bytes.split_at(bytes.len() / 2).0,
+        };
+        RealDisk.write_at(file, written, position)?;
+        self.state.lock().medium.write(file.metadata()?.ino(), position as usize, written.len());
+        match admission {
+            StepAdmission::Partial => Err(Errno::IO.into()),
+            StepAdmission::Complete | StepAdmission::Short => Ok(()),
         }
     }
 
@@ -246,39 +309,34 @@ impl Disk for FaultDisk {
 
     fn set_len(&self, file: &File, len: u64) -> io::Result<()> {
         self.whole_step()?;
-        RealDisk.set_len(file, len)
+        RealDisk.set_len(file, len)?;
+        self.state.lock().medium.truncate(file.metadata()?.ino(), len as usize);
+        Ok(())
     }
 
     fn sync_data(&self, file: &File) -> io::Result<()> {
         self.whole_step()?;
-        let metadata = file.metadata()?;
-        let mut bytes = vec![0; usize::try_from(metadata.len()).unwrap_or(usize::MAX)];
-        file.read_exact_at(&mut bytes, 0)?;
         let mut state = self.state.lock();
-        let number = state.number_of(metadata.ino());
-        state.synced.insert(number, bytes);
-        Ok(())
+        let (inode, cache) = read_cache(file)?;
+        let is_due =
+            matches!(state.fault, Some((at, InjectedFault::FailedSync)) if at <= state.steps);
+        if is_due && state.medium.fail_sync(inode, &cache) {
+            state.fault = None;
+            return Err(Errno::IO.into());
+        }
+        state.medium.sync_file(inode, cache);
+        if state.unreported_failures.remove(&inode) { Err(Errno::IO.into()) } else { Ok(()) }
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
         self.whole_step()?;
-        let mut names = Vec::new();
-        let mut state = self.state.lock();
-        for entry in std::fs::read_dir(path)? {
-            let entry = entry?;
-            if let Ok(name) = entry.file_name().into_string() {
-                let metadata = entry.metadata()?;
-                let number = state.number_of(metadata.ino());
-                names.push(DurableName { name, number, is_directory: metadata.is_dir() });
-            }
-        }
-        let number = state.number_of(std::fs::metadata(path)?.ino());
-        state.names.insert(number, names);
-        Ok(())
+        self.state.lock().medium.sync_directory(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        for entry in self.list(path)? {
+        let mut entries = self.list(path)?;
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        for entry in entries {
             let child = path.join(&entry.name);
             if entry.is_directory {
                 self.sync_all(&child)?;
@@ -302,7 +360,7 @@ impl Disk for FaultDisk {
     fn create_directory(&self, path: &Path) -> io::Result<()> {
         self.whole_step()?;
         RealDisk.create_directory(path)?;
-        self.state.lock().new_file(std::fs::metadata(path)?.ino());
+        self.state.lock().medium.create(std::fs::metadata(path)?.ino());
         Ok(())
     }
 
@@ -319,6 +377,10 @@ impl Disk for FaultDisk {
         let limit = self.state.lock().usable_bytes.unwrap_or(u64::MAX);
         let space = RealDisk.space(path)?;
         Ok(space.map(|space| DiskSpace { usable_bytes: space.usable_bytes.min(limit), ..space }))
+    }
+
+    fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
+        Some(self.state.lock().identity(path))
     }
 
     fn admit_mapped_write(&self, bytes: usize) -> usize {
