@@ -55,6 +55,7 @@ mod names;
 pub(crate) mod previous_process;
 mod replay;
 mod restart;
+mod stop;
 #[cfg(test)]
 mod tests;
 

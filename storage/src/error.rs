@@ -32,6 +32,9 @@ pub enum StorageError {
     /// The log was deleted.
     #[error("the log was deleted")]
     Deleted,
+    /// The node is stopping, and accepts no more records. Nothing was changed.
+    #[error("the broker is stopping")]
+    Stopping,
 }
 
 impl StorageError {

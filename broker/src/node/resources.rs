@@ -208,9 +208,9 @@ fn open_directory(
     if !directory.is_kernel_known() {
         tracing::warn!(
             path = %path.display(),
-            "cannot distinguish a node restart from a reboot, because /proc/sys or the mount is \
-             hidden: each start verifies all unsynced records, as after a power failure; let the \
-             node read /proc/sys (systemd: ProcSubset=all)"
+            "cannot distinguish a kill from a reboot, so a start after a kill counts as one after \
+             a power failure; let the node read /proc/sys and /sys (systemd: ProcSubset=all), and \
+             before Linux 6.8 keep its data on ext4, XFS or Btrfs"
         );
     }
     Ok(Arc::new(directory))
@@ -229,7 +229,7 @@ fn unconfirmed_incarnation(directories: &[Arc<LogDirectory>]) -> Option<Uuid> {
 /// that lost records, or comes from another node, is enough to return none.
 fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
     let witnessed = directories.iter().map(|directory| {
-        let witness = directory.previous_witness().filter(|_| directory.is_same_kernel())?;
+        let witness = directory.previous_witness().filter(|_| directory.has_kept_records())?;
         Some(witness.broker_epoch)
     });
     witnessed.min().flatten()

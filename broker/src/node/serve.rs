@@ -9,6 +9,7 @@ use std::time::Duration;
 use milena_cluster::configs::broker_keys;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::BrokerEpoch;
+use milena_storage::LogDirectory;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -42,7 +43,7 @@ use crate::replicas::isr_changes;
 use crate::replicas::maintenance::{self, MaintenanceContext, scrubber};
 use crate::request::ListenerScope;
 use crate::status;
-use crate::system::tasks;
+use crate::system::{blocking, tasks};
 
 /// How long a broker that stops may take to hand over the partitions that it leads.
 const BROKER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,7 +54,7 @@ const CONTROLLER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Joins the cluster and serves until a future from `stop` completes. The node then hands over
-    /// its work; a second such future aborts the handover. `on_ready` is called once clients are
+    /// its work and syncs its logs; a second such future aborts that. `on_ready` is called once clients are
     /// served.
     ///
     /// # Errors
@@ -179,8 +180,12 @@ impl Node {
             end = outcome_of(heartbeats) => return Err(end.into()),
             error = outcome_of(candidacy) => return Err(ServeError::Quorum(error)),
         }
+        let orderly_stop = async {
+            hand_over_with_notice(&broker, registration).await;
+            stop_directories(&broker).await;
+        };
         tokio::select! {
-            () = hand_over_with_notice(&broker, registration) => Ok(()),
+            () = orderly_stop => Ok(()),
             again = stop() => again.map_err(ServeError::System),
         }
     }
@@ -367,21 +372,32 @@ async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, 
     {
         lifecycle.controlled_shutdown(epoch, BROKER_HAND_OVER_TIMEOUT).await;
     }
-    for directory in broker.replicas.directories() {
-        if let Err(error) = directory.end_fast_writes() {
-            tracing::warn!(
-                %error,
-                "cannot move the newest records to their segments; the next start does that"
-            );
-        }
-        if let Err(error) = directory.checkpoint_high_watermarks() {
-            tracing::debug!(
-                %error,
-                "cannot checkpoint the high watermarks; the previous checkpoint stays"
-            );
-        }
-    }
     if broker.controllers.local.quorum().members.len() > 1 {
         broker.controllers.local.resign(CONTROLLER_HAND_OVER_TIMEOUT).await;
+    }
+}
+
+/// Syncs all data directories at the same time, so that the next start is lossless on any machine.
+async fn stop_directories(broker: &Broker) {
+    let stop = |directory: &Arc<LogDirectory>| {
+        let directory = Arc::clone(directory);
+        blocking::spawn(move || {
+            let path = directory.path().display();
+            match directory.stop() {
+                Ok(true) => {}
+                Ok(false) => tracing::info!(
+                    %path,
+                    "a log is offline, not open yet or being moved, so this stop counts as a kill"
+                ),
+                Err(error) => tracing::warn!(
+                    %path, %error, "cannot sync the logs, so this stop counts as a kill"
+                ),
+            }
+        })
+    };
+    let stops: Vec<_> = broker.replicas.directories().iter().map(stop).collect();
+    for stopped in stops {
+        // A panic has ended the process.
+        let _ = stopped.await;
     }
 }

@@ -126,8 +126,7 @@ impl DataDirectories {
                  move, which may lack the newest records"
             );
         }
-        let is_after_power_loss =
-            is_expected && (directory.previous_witness().is_none() || !directory.is_same_kernel());
+        let is_after_power_loss = is_expected && !directory.has_kept_records();
         Ok(OpenedLog { log, directory_id: directory.id(), is_orphan, is_after_power_loss })
     }
 

@@ -100,5 +100,6 @@ pub fn storage_code(error: &StorageError) -> ErrorCode {
             ErrorCode::KAFKA_STORAGE_ERROR
         }
         StorageError::Deleted => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        StorageError::Stopping => ErrorCode::NOT_LEADER_OR_FOLLOWER,
     }
 }

@@ -313,7 +313,7 @@ impl<'a> FollowerStep<'a> {
     /// Handles a disk error. A full disk is retried, since space may be freed and nothing was
     /// changed.
     fn storage_failed(&mut self, error: &StorageError) -> StepEnd {
-        if error.is_offline() {
+        if error.is_offline() || *error == StorageError::Stopping {
             return StepEnd::Failed(ErrorCode::KAFKA_STORAGE_ERROR);
         }
         if !error.is_transient() {

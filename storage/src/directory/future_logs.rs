@@ -161,6 +161,7 @@ impl LogDirectory {
     ) -> Result<PathBuf, StorageError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
+        environment.health.ensure_running()?;
         debug_assert!(is_valid_name(topic), "{topic} already has a log");
         self.forget_checkpoints(topic, partition)?;
         let path = self.new_future_path(topic, partition);
@@ -179,6 +180,7 @@ impl LogDirectory {
         config: LogConfig,
     ) -> Result<Log, OpenLogError> {
         let environment = &self.registry.environment;
+        self.prepare_appends(like.topic_id)?;
         let (topic, partition) = (Arc::clone(&like.topic), like.partition);
         environment.checkpoints.update(&topic, partition, |known| *known = marks);
         let target = RecoveryTarget {

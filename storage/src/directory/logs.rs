@@ -86,6 +86,7 @@ impl LogDirectory {
         if !is_valid_name(topic) || partition.0 < 0 {
             return Err(OpenLogError::InvalidName);
         }
+        self.prepare_appends(topic_id)?;
         let topic: Arc<str> = Arc::from(topic);
         let key = TopicPartition::new(&*topic, partition);
         if self.registry.find(&key).is_some_and(|state| !state.is_deleted()) {

@@ -113,13 +113,4 @@ impl LogDirectory {
         // A failure is retried with the regular checkpoints, or has taken the directory offline.
         let _ = self.registry.write_outdated_checkpoints();
     }
-
-    /// Writes the current high watermarks, so that the next process knows exactly what was
-    /// committed. This is optional; otherwise they are up to five seconds old.
-    ///
-    /// # Errors
-    /// When the disk fails or is full.
-    pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
-        self.registry.checkpoint_high_watermarks()
-    }
 }

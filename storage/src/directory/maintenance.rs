@@ -76,6 +76,18 @@ impl LogRegistry {
         self.logs.lock().by_key.get(key)?.upgrade()
     }
 
+    /// Whether a log has been open in this process, and was not deleted or moved.
+    pub(crate) fn was_opened(&self, key: &TopicPartition) -> bool {
+        self.logs.lock().by_key.contains_key(key)
+    }
+
+    /// Returns the open logs that are usable, in the order in which they were opened.
+    pub(crate) fn open_logs(&self) -> Vec<Arc<LogState>> {
+        let mut numbers: Vec<LogNumber> = self.logs.lock().by_number.keys().copied().collect();
+        numbers.sort_unstable();
+        self.by_numbers(&numbers)
+    }
+
     pub(crate) fn add(&self, state: &Arc<LogState>) {
         let mut logs = self.logs.lock();
         let key = TopicPartition::new(&*state.topic, state.partition);
@@ -175,12 +187,6 @@ impl LogRegistry {
             .into_iter()
             .try_for_each(write)
             .inspect_err(|_| checkpoints.mark_outdated())
-    }
-
-    /// Writes the current high watermarks.
-    pub(crate) fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
-        self.active_logs().iter().for_each(|state| state.record_checkpoints());
-        self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)
     }
 
     /// Syncs the logs that requested a sync before the next tick.

@@ -7,6 +7,8 @@ use milena_protocol::ids::PartitionIndex;
 
 use crate::disk::Disk;
 
+/// The topic of the metadata log.
+pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The name suffix of a future log, as in Kafka.
 pub(super) const FUTURE_SUFFIX: &str = "-future";
 

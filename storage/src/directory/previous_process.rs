@@ -20,6 +20,8 @@ pub struct LossWitness {
     /// Names the page cache in other files, in every mount that shares it.
     cache_id: u64,
     is_of_earlier_release: bool,
+    /// Whether all records of topics are durable, and no log of one has been opened since.
+    pub(super) is_synced: bool,
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,
@@ -46,6 +48,7 @@ impl LossWitness {
             mount,
             cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
             is_of_earlier_release: false,
+            is_synced: false,
             directory_id,
             broker_epoch: BrokerEpoch(-1),
             incarnation_id: None,
@@ -55,7 +58,8 @@ impl LossWitness {
     /// Takes over the registration of the previous process, unless records of it may be lost. That
     /// must stay known even if this process ends before the broker is registered.
     pub(super) fn inherit(&mut self, previous: &Self) {
-        if previous.is_of_same_kernel(self) {
+        if previous.has_kept_records_for(self) {
+            self.is_synced = previous.is_synced;
             self.broker_epoch = previous.broker_epoch;
             self.incarnation_id = previous.incarnation_id;
         }
@@ -64,6 +68,7 @@ impl LossWitness {
     /// Withdraws the promise that the records of its process are all there.
     pub(super) fn assume_power_loss(&mut self) {
         "lost-write-buffer".clone_into(&mut self.mount.boot_id);
+        self.is_synced = false;
     }
 
     /// Returns the name of the page cache of its process.
@@ -74,6 +79,11 @@ impl LossWitness {
     /// Returns whether both have the same page cache and directory.
     pub(crate) fn is_of_same_kernel(&self, other: &Self) -> bool {
         self.is_of(&other.kernel()) && self.directory_id == other.directory_id
+    }
+
+    /// Returns whether the process of `next` finds all records of this one's.
+    pub(super) fn has_kept_records_for(&self, next: &Self) -> bool {
+        self.is_of_same_kernel(next) || self.is_synced && self.directory_id == next.directory_id
     }
 
     /// Returns whether the page cache of its process has survived, as that of `kernel`.
@@ -100,6 +110,7 @@ impl LossWitness {
             ("cache.id", (!self.is_of_earlier_release).then(|| self.cache_id.to_string())),
             ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
             ("cache.file.system", self.mount.file_system_id.clone()),
+            ("synced", self.is_synced.then(|| true.to_string())),
         ];
         for (name, value) in optional {
             if let Some(value) = value {
@@ -129,6 +140,7 @@ impl LossWitness {
             },
             cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
             is_of_earlier_release,
+            is_synced: field("synced") == Some("true"),
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),
             incarnation_id: field("incarnation.id").and_then(Uuid::parse),

@@ -16,7 +16,7 @@ impl LogDirectory {
         self.previous.as_ref()
     }
 
-    /// Returns whether the kernel that held the previous process's unsynced pages is still running.
+    /// Returns whether the page cache that held the previous process's unsynced pages has survived.
     /// Also true for a directory that Milena has not used before, which has lost nothing either.
     #[must_use]
     pub fn is_same_kernel(&self) -> bool {
@@ -24,8 +24,16 @@ impl LogDirectory {
         self.previous.as_ref().is_none_or(|previous| previous.is_of_same_kernel(&witness))
     }
 
-    /// Returns whether the system reports which kernel and mount hold the directory. If not, a
-    /// process restart is treated as a machine restart, and unsynced data may be lost.
+    /// Returns whether the previous process has left a witness, and either synced all its records
+    /// or left them in a page cache that has survived.
+    #[must_use]
+    pub fn has_kept_records(&self) -> bool {
+        let witness = self.witness.lock();
+        self.previous.as_ref().is_some_and(|previous| previous.has_kept_records_for(&witness))
+    }
+
+    /// Returns whether the system reports which page cache holds the directory. If not, a kill is
+    /// treated as a machine restart, and unsynced data may be lost.
     #[must_use]
     pub fn is_kernel_known(&self) -> bool {
         self.is_kernel_known
@@ -34,13 +42,12 @@ impl LogDirectory {
     /// Returns whether everything that the previous process wrote is still there, synced or not.
     /// Call it once the logs are open. Blocks.
     ///
-    /// The same kernel and mount are not enough: the kernel may have failed to write a page, which
-    /// it reports at the next sync of the file. So logs that end in unsynced records are synced
-    /// first, and a failure takes the directory offline.
+    /// The same page cache is not enough: the kernel may have failed to write a page, which it
+    /// reports at the next sync of the file. So logs that end in unsynced records are synced first,
+    /// and a failure takes the directory offline.
     #[must_use]
     pub fn is_lossless_restart(&self) -> bool {
-        let is_known = self.previous.is_some() && self.is_same_kernel();
-        is_known && self.registry.sync(false).is_ok() && !self.is_offline()
+        self.has_kept_records() && self.registry.sync(false).is_ok() && !self.is_offline()
     }
 
     /// Persists the broker epoch for the next process. Call it after registration and before any
@@ -49,16 +56,10 @@ impl LogDirectory {
     /// # Errors
     /// Fails if the epoch cannot be made durable.
     pub fn persist_broker_epoch(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
-        let mut witness = self.witness.lock();
-        // A failure has permanently removed the witness.
-        self.registry.environment.health.ensure_online()?;
-        if witness.broker_epoch == broker_epoch && witness.incarnation_id.is_none() {
-            return Ok(());
-        }
-        witness.broker_epoch = broker_epoch;
-        witness.incarnation_id = None;
-        let written = self.write_witness(&witness);
-        self.registry.environment.check_io("write the loss witness", written)
+        self.update_witness(|witness| {
+            witness.broker_epoch = broker_epoch;
+            witness.incarnation_id = None;
+        })
     }
 
     /// Returns the incarnation id that the previous process was about to register with, if it
@@ -74,24 +75,37 @@ impl LogDirectory {
     /// # Errors
     /// Fails if the id cannot be made durable.
     pub fn persist_incarnation(&self, incarnation_id: Uuid) -> Result<(), StorageError> {
+        self.update_witness(|witness| witness.incarnation_id = Some(incarnation_id))
+    }
+
+    /// Changes the witness durably. After an error the next call writes it again.
+    pub(super) fn update_witness(
+        &self,
+        change: impl FnOnce(&mut LossWitness),
+    ) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
         let mut witness = self.witness.lock();
-        self.registry.environment.health.ensure_online()?;
-        if witness.incarnation_id == Some(incarnation_id) {
-            return Ok(());
+        // A failure has permanently removed the witness.
+        environment.health.ensure_online()?;
+        let mut changed = witness.clone();
+        change(&mut changed);
+        if changed != *witness {
+            let write = || self.write_witness(&changed);
+            environment.with_reserve(|| environment.check_io("write the loss witness", write()))?;
+            *witness = changed;
         }
-        witness.incarnation_id = Some(incarnation_id);
-        let written = self.write_witness(&witness);
-        self.registry.environment.check_io("write the loss witness", written)
+        Ok(())
     }
 
     pub(super) fn write_witness(&self, witness: &LossWitness) -> io::Result<()> {
         let environment = &self.registry.environment;
-        let path = environment.root.join(WITNESS);
-        checkpoint::replace_atomically(
+        let written = checkpoint::replace_atomically(
             &*environment.disk,
-            &path,
+            &environment.root.join(WITNESS),
             witness.render().as_bytes(),
             DurabilityLevel::PowerLoss,
-        )
+        );
+        environment.health.remove_vouchers_after_failure();
+        written
     }
 }

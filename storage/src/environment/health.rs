@@ -39,6 +39,10 @@ pub(crate) struct DirectoryHealth {
     /// Logs that are individually offline, by log number.
     offline_logs: RwLock<BTreeMap<u64, StorageFailure>>,
     has_offline_logs: AtomicBool,
+    has_had_offline_log: AtomicBool,
+    is_stopping: AtomicBool,
+    /// Set before the vouchers are removed, and so before `offline`.
+    has_failed: AtomicBool,
     listener: OnceLock<FailureListener>,
     disk: Arc<dyn Disk>,
     /// Files that vouch for the page cache. A failure invalidates them.
@@ -53,6 +57,9 @@ impl DirectoryHealth {
             offline: OnceLock::new(),
             offline_logs: RwLock::default(),
             has_offline_logs: AtomicBool::new(false),
+            has_had_offline_log: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
             listener: OnceLock::new(),
             disk,
             vouchers,
@@ -107,6 +114,22 @@ impl DirectoryHealth {
         reason.map_or(Ok(()), |reason| Err(StorageError::Offline { reason }))
     }
 
+    /// Makes [`Self::ensure_running`] fail from now on.
+    pub(crate) fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+    }
+
+    /// Fails once the directory accepts no more records.
+    #[inline]
+    pub(crate) fn ensure_running(&self) -> Result<(), StorageError> {
+        if self.is_stopping.load(Ordering::SeqCst) { Err(StorageError::Stopping) } else { Ok(()) }
+    }
+
+    /// Whether a log has gone offline in this process, even if it has been closed since.
+    pub(crate) fn has_had_offline_log(&self) -> bool {
+        self.has_had_offline_log.load(Ordering::Acquire)
+    }
+
     /// Takes one log offline. The first failure of a log is the one that is kept.
     pub(crate) fn take_log_offline(
         &self,
@@ -119,6 +142,7 @@ impl DirectoryHealth {
         let is_first = !logs.contains_key(&log);
         let failure = StorageFailure { scope: FailureScope::Log, path, operation, cause };
         let failure = logs.entry(log).or_insert(failure).clone();
+        self.has_had_offline_log.store(true, Ordering::Release);
         self.has_offline_logs.store(true, Ordering::Release);
         drop(logs);
         if is_first {
@@ -158,15 +182,24 @@ impl DirectoryHealth {
         }
     }
 
-    /// Takes the directory offline, regardless of the error code.
-    pub(crate) fn take_offline(&self, operation: &'static str, error: &io::Error) -> StorageError {
-        let mut is_first = false;
-        let first = self.offline.get_or_init(|| {
+    /// Removes the vouchers if the directory has failed. Call it after writing one, because another
+    /// thread may have met a failure meanwhile.
+    pub(crate) fn remove_vouchers_after_failure(&self) {
+        if self.has_failed.load(Ordering::SeqCst) {
             for voucher in &self.vouchers {
                 // The disk is failing: if the file cannot be removed either, nothing more can be
                 // done.
                 let _ = self.disk.remove_file(voucher);
             }
+        }
+    }
+
+    /// Takes the directory offline, regardless of the error code.
+    pub(crate) fn take_offline(&self, operation: &'static str, error: &io::Error) -> StorageError {
+        let mut is_first = false;
+        let first = self.offline.get_or_init(|| {
+            self.has_failed.store(true, Ordering::SeqCst);
+            self.remove_vouchers_after_failure();
             is_first = true;
             let (path, cause) = (self.root.clone(), describe_cause(&self.root, error));
             StorageFailure { scope: FailureScope::Directory, path, operation, cause }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::{fmt, io};
 
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp, Uuid};
 use milena_protocol::record::batch::{Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
 use crate::disk::map::{MapError, MapWriter};
@@ -97,6 +97,9 @@ impl LogState {
         now: Timestamp,
     ) -> Result<(), StorageError> {
         self.ensure_available()?;
+        if self.topic_id != Uuid::METADATA_TOPIC {
+            self.environment.health.ensure_running()?;
+        }
         let log_end = self.log_end();
         if let Some(why) = incoming.contradiction(log_end) {
             let IncomingBatch { base_offset, last_offset, .. } = incoming;

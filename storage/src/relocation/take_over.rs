@@ -79,6 +79,7 @@ impl LogRelocation {
         let taken = move_progress::make_successor(disk, &new.directory);
         environment.check_io("take over a log", taken).map_err(MoveError::Target)?;
         // The copy is now the log, irrevocably.
+        new.mark_names_dirty();
         self.target.adopt(&new);
         log.place.move_to(Arc::clone(&new));
         log.state = Arc::clone(&new);

@@ -23,6 +23,7 @@ mod relocation_model;
 mod repair_sim;
 mod segment_repair;
 mod start;
+mod stop;
 #[path = "../support/mod.rs"]
 mod support;
 mod tiered;

@@ -20,6 +20,7 @@ pub mod consensus;
 pub mod election;
 pub mod log;
 pub mod replication;
+pub mod restart;
 pub mod runs;
 pub mod tier;
 pub mod transaction;

@@ -9,6 +9,7 @@ use crate::election::{
     ElectionAction, ElectionDesign, ElectionModel, ElectionScope, QuorumMessage,
 };
 use crate::replication::{self, ReplicationModel};
+use crate::restart::{RestartDesign, RestartModel, RestartScope};
 use crate::tier::{TierDesign, TierModel, TierScope};
 use crate::transaction::{self, TransactionModel};
 
@@ -35,6 +36,7 @@ pub fn run(
     explore(right.into_iter().chain(wrong), threads, only, &mut each);
     let (right, wrong) = (replications(size), wrong_replications());
     explore(right.into_iter().chain(wrong), threads, only, &mut each);
+    explore(restarts(size).into_iter().chain(wrong_restarts()), threads, only, &mut each);
     let (right, wrong) = (consensuses(size), wrong_consensuses());
     explore(right.into_iter().chain(wrong), threads, only, &mut each);
     let (right, wrong) = (transactions(size), wrong_transactions());
@@ -336,6 +338,38 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
         wrong(TransactionDesign::OlderMarkerAccepted, (1, 2, 0)),
         wrong(TransactionDesign::MarkersNotResumed, (1, 1, 1)),
     ]
+}
+
+/// Returns the models of the loss witness with the correct rules, for each kind of system.
+#[must_use]
+pub fn restarts(size: ExplorationSize) -> Vec<RestartModel> {
+    let changes = if size == ExplorationSize::Quick { 2 } else { 5 };
+    [(true, true), (true, false), (false, true), (false, false)]
+        .map(|(has_unique_mounts, has_file_system_id)| RestartModel {
+            design: RestartDesign::Correct,
+            scope: RestartScope { has_unique_mounts, has_file_system_id, changes },
+        })
+        .to_vec()
+}
+
+/// Returns the faulty models of the loss witness.
+#[must_use]
+pub fn wrong_restarts() -> Vec<RestartModel> {
+    let scope = RestartScope { has_unique_mounts: false, has_file_system_id: true, changes: 1 };
+    [
+        RestartDesign::BootIdSuffices,
+        RestartDesign::BootIdIgnored,
+        RestartDesign::ReusedMountIdCounts,
+        RestartDesign::LossForgotten,
+        RestartDesign::AppendsDuringStop,
+        RestartDesign::RecordedBeforeSync,
+        RestartDesign::ClosedLogsVouched,
+        RestartDesign::FailedSyncVouched,
+        RestartDesign::NotWithdrawn,
+        RestartDesign::WithdrawalUnsynced,
+    ]
+    .map(|design| RestartModel { design, scope })
+    .to_vec()
 }
 
 /// Returns the models of Ben-Or's consensus with the correct rules.

@@ -1,6 +1,7 @@
 //! Replicas and voters that are missing data on startup, and logs behind symbolic links.
 
 mod links;
+mod new_mounts;
 mod partitions;
 mod support;
 mod voters;

@@ -13,6 +13,7 @@ use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, Meta
 use milena_protocol::ids::{NodeId, PartitionIndex};
 
 use super::broker::until;
+use super::new_mount::in_new_mount;
 use super::{Connection, Process, moment};
 use crate::binary::milena;
 
@@ -74,8 +75,16 @@ impl Node {
 
     /// Starts the node on its existing directory.
     pub fn start(&mut self) {
+        self.launch(Command::new(milena()));
+    }
+
+    /// Starts the node in a new mount of its directory, as a container restart does.
+    pub fn start_in_new_mount(&mut self) {
+        self.launch(in_new_mount(milena()));
+    }
+
+    fn launch(&mut self, mut command: Command) {
         let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        let mut command = Command::new(milena());
         if let Some(server) = &self.join {
             command.env("MILENA_JOIN", server);
         }
@@ -284,6 +293,15 @@ impl Cluster {
         std::thread::scope(|scope| {
             for node in self.nodes.iter_mut().filter(|node| !node.is_up()) {
                 scope.spawn(|| node.start());
+            }
+        });
+    }
+
+    /// Starts these nodes at the same time, each in a new mount.
+    pub fn start_in_new_mounts(&mut self, ids: &[i32]) {
+        std::thread::scope(|scope| {
+            for node in self.nodes.iter_mut().filter(|node| ids.contains(&node.id)) {
+                scope.spawn(|| node.start_in_new_mount());
             }
         });
     }

@@ -2,6 +2,7 @@
 
 pub mod broker;
 pub mod cluster;
+pub mod new_mount;
 pub mod small_disk;
 
 use std::collections::BTreeMap;

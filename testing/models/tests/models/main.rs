@@ -3,5 +3,6 @@
 mod consensus;
 mod election;
 mod replication;
+mod restart;
 mod tier;
 mod transaction;
