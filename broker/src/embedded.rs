@@ -162,7 +162,7 @@ fn serve(
     let node = runtime.block_on(Node::start_on(environment, config, Instant::now()));
     let node = node.map_err(EmbeddedError::Start)?;
     let controller = node.broker().controllers.local.clone();
-    locks.extend(node.broker().replicas.directories().iter().map(|directory| directory.lock()));
+    locks.extend(node.broker().replicas.all_directories().map(|directory| directory.lock()));
     let stopped = || async {
         stop.notified().await;
         Ok(())

@@ -105,6 +105,8 @@ pub struct Config {
     pub log_dirs: Vec<PathBuf>,
     /// The directory of the metadata log: `metadata.log.dir`, else the first of `log_dirs`.
     pub metadata_log_dir: PathBuf,
+    /// Where the metadata log is: in `metadata_log_dir`, unless the start finds it in `log_dirs`.
+    pub(crate) metadata_location: PathBuf,
     /// How to find the metadata quorum.
     pub quorum: QuorumConfig,
 
@@ -256,6 +258,7 @@ impl Config {
             process_roles: process_roles(reading),
             http_listeners: reading.parsed(broker_keys::HTTP_LISTENERS, listeners::http_listeners),
             secure: Some(SecureFiles::of(&metadata_log_dir)).filter(SecureFiles::exist),
+            metadata_location: metadata_log_dir.clone(),
             metadata_log_dir,
             log_dirs,
             quorum: QuorumConfig {

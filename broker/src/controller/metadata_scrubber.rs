@@ -36,7 +36,7 @@ pub async fn scrub_metadata(context: Arc<MaintenanceContext>, controller: Contro
     for attempt in 0..METADATA_ATTEMPTS {
         let mut damage = scrub_log(&context, log).await.unwrap_or_default();
         damage.retain(|range| range.offsets.end > log.offsets().log_start_offset);
-        let directory = context.config.metadata_log_dir.join(metadata_log::DIRECTORY);
+        let directory = context.config.metadata_location.join(metadata_log::DIRECTORY);
         match blocking::spawn(move || verify_snapshots(&directory)).await {
             Ok(Ok((bytes, mut found))) => {
                 damage.append(&mut found);

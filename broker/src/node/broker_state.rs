@@ -53,7 +53,8 @@ pub(super) fn publish_targets(config: &Config, resources: &NodeResources) -> Pub
         record_validation(config),
         resources.directories.clone(),
     )
-    .with_unusable_directories(resources.unusable_directories.clone());
+    .with_unusable_directories(resources.unusable_directories.clone())
+    .with_metadata_directory(resources.separate_metadata_directory().cloned());
     PublishTargets {
         replicas: Arc::new(replicas),
         metadata: Arc::new(MetadataCache::new(image)),

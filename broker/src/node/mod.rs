@@ -7,6 +7,7 @@ pub mod debug;
 mod directory_check;
 mod error;
 mod join;
+mod metadata_location;
 mod orphaned_tokens;
 mod own_topic;
 mod ports;

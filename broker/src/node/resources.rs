@@ -2,6 +2,7 @@
 //! by the previous run.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ use crate::system::memory;
 
 /// The id of a new node for which none is configured.
 const DEFAULT_NODE_ID: NodeId = NodeId(1);
+/// The files that the metadata log may keep open in a directory of its own.
+const METADATA_DESCRIPTORS: usize = 8;
 
 /// The resources that a node is built from.
 pub(super) struct NodeResources {
@@ -36,7 +39,7 @@ pub(super) struct NodeResources {
     pub(super) directories: Vec<Arc<LogDirectory>>,
     /// The directories of `log.dirs` that could not be opened. The node runs without them.
     pub(super) unusable_directories: Vec<StorageFailure>,
-    /// The one of `directories` that holds the metadata log.
+    /// The directory of the metadata log, which need not be one of `directories`.
     pub(super) metadata_directory: Arc<LogDirectory>,
 }
 
@@ -55,12 +58,16 @@ impl NodeResources {
         config.cluster_id = Some(cluster_id.clone());
         let (directories, unusable_directories) =
             open_directories(config, node_id, &cluster_id, environment)?;
-        let metadata_directory = directories
-            .iter()
-            .find(|directory| directory.path() == config.metadata_log_dir)
-            .or(directories.first())
-            .cloned()
-            .ok_or_else(|| StartError::Unsupported("log.dirs is empty".into()))?;
+        let shared = directories.iter().find(|it| it.path() == config.metadata_location);
+        let metadata_directory = match shared {
+            Some(shared) => Arc::clone(shared),
+            None => {
+                let mut options = directory_options(node_id, &cluster_id, environment);
+                options.descriptor_budget = METADATA_DESCRIPTORS;
+                open_directory(&config.metadata_location, options, environment)
+                    .map_err(StartError::Directory)?
+            }
+        };
         Ok(Self {
             node_id,
             cluster_id,
@@ -69,6 +76,22 @@ impl NodeResources {
             directories,
             unusable_directories,
             metadata_directory,
+        })
+    }
+
+    /// Returns the directory of the metadata log if it holds nothing else.
+    pub(super) fn separate_metadata_directory(&self) -> Option<&Arc<LogDirectory>> {
+        let is_shared = self.directories.iter().any(|it| Arc::ptr_eq(it, &self.metadata_directory));
+        (!is_shared).then_some(&self.metadata_directory)
+    }
+
+    /// Records in a separate directory that it has a metadata log, so that its loss is noticed. In
+    /// a data directory, the broker's epoch shows that.
+    pub(super) fn note_metadata(&self) -> Result<(), StartError> {
+        let Some(directory) = self.separate_metadata_directory() else { return Ok(()) };
+        directory.persist_broker_epoch(BrokerEpoch(0)).map_err(|error| {
+            let (path, error) = (directory.path().to_owned(), io::Error::other(error));
+            StartError::Directory(OpenDirectoryError::Io { path, error })
         })
     }
 
@@ -91,22 +114,11 @@ impl NodeResources {
     }
 }
 
-/// The directory of `log.dirs` that holds the metadata log. The node cannot run without it.
-fn essential_directory(config: &Config) -> &Path {
-    let named = config.log_dirs.iter().find(|path| **path == config.metadata_log_dir);
-    named.or(config.log_dirs.first()).unwrap_or(&config.metadata_log_dir)
-}
-
-/// Checks the directory in which the node keeps its identity and the metadata log.
-pub(super) fn check_metadata_directory(config: &Config) -> Result<(), StartError> {
-    check_directory(essential_directory(config)).map_err(StartError::Directory)
-}
-
 /// A value in `meta.properties` beside the metadata log. After that disk was replaced, the other
 /// directories still have the node id; the node has to find its cluster again.
 pub(super) fn known_property(config: &Config, key: &str) -> Option<String> {
     let mut others = config.log_dirs.iter().filter(|_| key == "node.id");
-    read_property(essential_directory(config), key)
+    read_property(&config.metadata_location, key)
         .or_else(|| others.find_map(|directory| read_property(directory, key)))
 }
 
@@ -144,21 +156,20 @@ fn open_directories(
 ) -> Result<(Vec<Arc<LogDirectory>>, Vec<StorageFailure>), StartError> {
     let count = config.log_dirs.len().max(1);
     let open = |path: &std::path::PathBuf| {
-        let mut options = DirectoryOptions::new(node_id);
-        options.cluster_id = Some(cluster_id.to_owned());
+        let mut options = directory_options(node_id, cluster_id, environment);
         // The number of logs is not known yet, so logs get the most that they may ever have.
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
         options.writes.buffer_bytes = write_buffer_bytes(config) / count;
-        options.runs_threads = environment.threads == ThreadingMode::Own;
         open_directory(path, options, environment)
     };
     let (mut directories, mut unusable) = (Vec::new(), Vec::new());
     for path in &config.log_dirs {
+        let is_last_chance = directories.is_empty() && config.log_dirs.last() == Some(path);
         match open(path) {
             Ok(directory) => directories.push(directory),
             // A directory that is in use or belongs to another node is a mistake in the settings.
             Err(error @ (OpenDirectoryError::Io { .. } | OpenDirectoryError::Malformed { .. }))
-                if path != essential_directory(config) =>
+                if *path != config.metadata_location && !is_last_chance =>
             {
                 unusable.push(StorageFailure {
                     scope: FailureScope::Directory,
@@ -171,6 +182,18 @@ fn open_directories(
         }
     }
     Ok((directories, unusable))
+}
+
+fn directory_options(
+    node_id: NodeId,
+    cluster_id: &str,
+    environment: &NodeEnvironment,
+) -> DirectoryOptions {
+    DirectoryOptions {
+        cluster_id: Some(cluster_id.to_owned()),
+        runs_threads: environment.threads == ThreadingMode::Own,
+        ..DirectoryOptions::new(node_id)
+    }
 }
 
 /// The size of all write buffers together. Their pages are always dirty, so they must stay well

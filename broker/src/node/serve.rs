@@ -395,7 +395,7 @@ async fn stop_directories(broker: &Broker) {
             }
         })
     };
-    let stops: Vec<_> = broker.replicas.directories().iter().map(stop).collect();
+    let stops: Vec<_> = broker.replicas.all_directories().map(stop).collect();
     for stopped in stops {
         // A panic has ended the process.
         let _ = stopped.await;

@@ -24,9 +24,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
 use super::join::{check_not_removed, check_roles, join_cluster};
+use super::metadata_location::locate_metadata;
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
-use super::resources::{NodeResources, check_metadata_directory};
+use super::resources::NodeResources;
 use super::secure;
 use crate::broker::Broker;
 use crate::ca::certificates::begin_with_valid_certificates;
@@ -81,7 +82,7 @@ impl Node {
         began: Instant,
         while_starting: impl FnOnce(&Config, &[BoundHttpListener]) -> G,
     ) -> Result<Self, StartError> {
-        check_metadata_directory(&config)?;
+        locate_metadata(&mut config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
@@ -100,7 +101,7 @@ impl Node {
         mut config: Config,
         began: Instant,
     ) -> Result<Self, StartError> {
-        check_metadata_directory(&config)?;
+        locate_metadata(&mut config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
         begin_with_valid_certificates(&config);
@@ -121,6 +122,7 @@ impl Node {
         let NodePorts { bound, http: http_listeners, zookeeper: zookeeper_listeners } = ports;
         let resources = NodeResources::open(&mut config, bound, environment)?;
         let mut driver = restore(&config, &resources, environment)?;
+        resources.note_metadata()?;
         warn_of_open_metadata(&resources, driver.controller().image());
         let is_new = driver.controller().image().offset() == Offset::NONE;
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
@@ -165,7 +167,9 @@ impl Node {
         });
         let broker = new_broker(&config, &resources, targets, &controller, &link, tiering);
         if environment.threads == ThreadingMode::None {
-            tasks::spawn(maintain_directories(resources.directories));
+            tasks::spawn(maintain_directories(
+                broker.replicas.all_directories().cloned().collect(),
+            ));
         }
         Ok(Self {
             broker,

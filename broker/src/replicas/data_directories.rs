@@ -29,12 +29,15 @@ pub(super) struct DataDirectories {
     all: Vec<Arc<LogDirectory>>,
     full_disks: Arc<FullDisks>,
     pub(super) failures: DiskFailures,
+    /// The directory of the metadata log, if it is not one of `all`. It gets no partitions.
+    pub(super) of_metadata: Option<Arc<LogDirectory>>,
 }
 
 impl DataDirectories {
     /// Wraps directories that are already open.
     pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
-        Self { failures: DiskFailures::watch(&all), all, full_disks: Arc::default() }
+        let failures = DiskFailures::watch(&all);
+        Self { failures, all, full_disks: Arc::default(), of_metadata: None }
     }
 
     pub(super) fn all(&self) -> &[Arc<LogDirectory>] {

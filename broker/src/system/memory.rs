@@ -1,14 +1,67 @@
 //! How much memory this process may use.
 
-/// The limits of the process's own cgroup, as a container shows them: version 2, then version 1.
-const CGROUP_LIMITS: [&str; 2] =
-    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+use std::path::Path;
 
-/// Returns the machine's memory or the container's limit, whichever is less, in bytes.
+/// Returns the machine's memory or the lowest limit of the process's cgroups, in bytes.
 #[must_use]
 pub fn usable_bytes() -> usize {
     let machine = rustix::system::sysinfo();
     let total = (machine.totalram as usize).saturating_mul(machine.mem_unit as usize);
-    let limit_of = |path: &&str| std::fs::read_to_string(path).ok()?.trim().parse::<usize>().ok();
-    CGROUP_LIMITS.iter().filter_map(limit_of).fold(total, usize::min)
+    let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &own).map_or(total, |limit| limit.min(total))
+}
+
+/// Returns the lowest limit of the cgroups in `own`, the text of `/proc/self/cgroup`, and of their
+/// parents. systemd limits a service or its slice; a container sees its own cgroup as the root.
+fn cgroup_limit(root: &Path, own: &str) -> Option<usize> {
+    let cgroup_of = |controller: &str| {
+        let found = own.lines().find_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            controllers.split(',').any(|name| name == controller).then_some(path)
+        });
+        Path::new(found.unwrap_or_default().trim_start_matches('/'))
+    };
+    // The line of version 2 names no controller.
+    let limits = [("", "memory.max"), ("", "memory.high"), ("memory", "memory.limit_in_bytes")];
+    let files = limits.into_iter().flat_map(|(controller, file)| {
+        let cgroups = cgroup_of(controller).ancestors();
+        cgroups.map(move |cgroup| root.join(controller).join(cgroup).join(file))
+    });
+    files.filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit_with(own: &str, files: &[(&str, &str)]) -> Option<usize> {
+        let root = tempfile::tempdir().unwrap();
+        for (name, limit) in files {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, format!("{limit}\n")).unwrap();
+        }
+        cgroup_limit(root.path(), own)
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_service_and_its_slices_counts() {
+        let own = "0::/a.slice/milena.service\n";
+        let (service, slice) = ("a.slice/milena.service/memory.max", "a.slice/memory.max");
+        let other = ("a.slice/other.service/memory.max", "1");
+        assert_eq!(limit_with(own, &[(service, "500"), (slice, "max"), other]), Some(500));
+        assert_eq!(limit_with(own, &[(service, "500"), (slice, "400")]), Some(400));
+        assert_eq!(limit_with(own, &[(service, "max")]), None);
+        let version_1 = "5:cpu,cpuacct:/x\n4:memory:/a.slice/milena.service\n0::/\n";
+        let files = [("memory/a.slice/memory.limit_in_bytes", "300")];
+        assert_eq!(limit_with(version_1, &files), Some(300));
+    }
+
+    #[test]
+    fn the_limit_of_a_container_is_at_the_root() {
+        assert_eq!(limit_with("0::/\n", &[("memory.max", "500")]), Some(500));
+        assert_eq!(limit_with("", &[("memory.max", "500")]), Some(500));
+        let files = [("memory/memory.limit_in_bytes", "300")];
+        assert_eq!(limit_with("4:memory:/docker/1234\n", &files), Some(300));
+    }
 }

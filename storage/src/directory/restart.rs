@@ -57,6 +57,8 @@ impl LogDirectory {
     /// Fails if the epoch cannot be made durable.
     pub fn persist_broker_epoch(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         self.update_witness(|witness| {
+            // Logs are opened next, which would write the file again.
+            witness.is_synced &= witness.broker_epoch == broker_epoch;
             witness.broker_epoch = broker_epoch;
             witness.incarnation_id = None;
         })

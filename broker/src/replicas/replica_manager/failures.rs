@@ -2,11 +2,12 @@
 //! reach the controller with the broker's heartbeats.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::{FailureScope, OpenLogError, StorageFailure};
+use milena_storage::{FailureScope, LogDirectory, OpenLogError, StorageFailure};
 
 use super::super::disk_failures::log_failure;
 use super::ReplicaManager;
@@ -21,6 +22,19 @@ impl ReplicaManager {
         self
     }
 
+    /// Adds the directory of the metadata log if it is not a data directory, and logs its failures.
+    #[must_use]
+    pub fn with_metadata_directory(mut self, directory: Option<Arc<LogDirectory>>) -> Self {
+        directory.iter().for_each(|directory| directory.on_failure(log_failure));
+        self.directories.of_metadata = directory;
+        self
+    }
+
+    /// The data directories, and that of the metadata log if it is another.
+    pub fn all_directories(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
+        self.directories().iter().chain(&self.directories.of_metadata)
+    }
+
     /// The data directories that could not be opened at start.
     #[must_use]
     pub fn unusable_directories(&self) -> &[StorageFailure] {
@@ -31,7 +45,7 @@ impl ReplicaManager {
     #[must_use]
     pub fn storage_failures(&self) -> Vec<StorageFailure> {
         let mut failures = self.unusable_directories().to_vec();
-        failures.extend(self.directories().iter().flat_map(|directory| directory.failures()));
+        failures.extend(self.all_directories().flat_map(|directory| directory.failures()));
         let failed = self.failed.read();
         let unopened = self.directories.failures.unopened_logs.lock();
         let current = unopened.iter().filter(|(replica, _)| failed.contains(replica));

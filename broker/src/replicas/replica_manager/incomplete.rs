@@ -147,7 +147,7 @@ impl ReplicaManager {
             Some(PartitionName(image.topic_by_id(key.topic_id)?.name(), key.partition).to_string())
         };
         let mut losses = ReplicaLosses::default();
-        for report in self.directories().iter().flat_map(|directory| directory.loss_reports()) {
+        for report in self.all_directories().flat_map(|directory| directory.loss_reports()) {
             let partition = PartitionName(&report.topic, report.partition).to_string();
             let path = report.path.display();
             losses.lost.insert(partition, format!("{} ({path})", report.description));

@@ -1,0 +1,75 @@
+//! Nodes whose `metadata.log.dir` is not one of their `log.dirs`.
+
+use std::fs;
+use std::path::Path;
+
+use milena_harness::process::Process;
+use milena_harness::process::broker::{Broker, batch, until};
+use milena_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
+use milena_protocol::ids::Offset;
+
+const METADATA_LOG: &str = "__cluster_metadata-0";
+
+fn setting(metadata: &Path) -> String {
+    format!("metadata.log.dir={}", metadata.display())
+}
+
+fn start_with_record(settings: &[&str]) -> Broker {
+    let mut broker = Broker::start(settings);
+    assert!(broker.create("orders", &[]).is_none());
+    assert!(broker.produce("orders", batch(&[1])).error_code.is_none());
+    broker
+}
+
+/// Returns the error message of a start that must fail.
+fn failed_start(data: &Path, settings: &[&str]) -> String {
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let mut node = Process::attempted(data, settings, output.reopen().unwrap());
+    until("the node exits", || node.try_wait().unwrap().is_some());
+    assert!(!node.wait().unwrap().success());
+    fs::read_to_string(output.path()).unwrap()
+}
+
+#[test]
+fn the_directory_holds_the_metadata_and_no_partition() {
+    let metadata = tempfile::tempdir().unwrap();
+    let settings = [&*setting(metadata.path())];
+    let mut broker = start_with_record(&settings).restart(&settings);
+    assert_eq!(broker.fetch("orders", 0).high_watermark, Offset(1));
+    let has = |directory: &Path| [METADATA_LOG, "orders-0"].map(|log| directory.join(log).exists());
+    assert_eq!(has(metadata.path()), [true, false]);
+    assert_eq!(has(broker.directory.path()), [false, true]);
+    let described = broker.connection.ask(&DescribeLogDirsRequest::default(), 4);
+    assert_eq!(described.results.len(), 1);
+}
+
+#[test]
+fn metadata_that_was_created_in_a_data_directory_stays_there() {
+    let metadata = tempfile::tempdir().unwrap();
+    let settings = [&*setting(metadata.path())];
+    let mut broker = start_with_record(&[]).restart(&settings).restart(&settings);
+    assert_eq!(broker.fetch("orders", 0).high_watermark, Offset(1));
+    assert!(!metadata.path().join(METADATA_LOG).exists());
+}
+
+#[test]
+fn a_new_metadata_log_is_not_created_while_a_data_directory_is_missing() {
+    let (metadata, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (first, second) = (root.path().join("first"), root.path().join("second"));
+    std::os::unix::fs::symlink(root.path().join("unmounted/data"), &first).unwrap();
+    let log_dirs = format!("log.dirs={},{}", first.display(), second.display());
+    let error = failed_start(&second, &[&setting(metadata.path()), &log_dirs]);
+    assert!(error.contains("which is missing"), "{error}");
+    assert!(!metadata.path().join(METADATA_LOG).exists());
+}
+
+#[test]
+fn a_node_does_not_choose_between_two_metadata_logs() {
+    let metadata = tempfile::tempdir().unwrap();
+    let settings = [&*setting(metadata.path())];
+    let Broker { directory, process, .. } = start_with_record(&settings);
+    process.kill();
+    fs::create_dir_all(directory.path().join(METADATA_LOG)).unwrap();
+    let error = failed_start(directory.path(), &settings);
+    assert!(error.contains("hold a metadata log"), "{error}");
+}
