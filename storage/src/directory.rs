@@ -7,6 +7,7 @@
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
 //! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
 //! | `loss-witness` | the page cache, directory id, broker epoch: see [`LossWitness`] |
+//! | `milena-written-marks`, `milena-durable-marks` | where each log ended: see `environment/marks` |
 //! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
 //! | `sync-journal` | the newest records of logs that are synced often |
 //! | `loss-witness-writes`, `loss-witness-syncs` | the ids of that buffer and that journal |
@@ -50,6 +51,7 @@ mod identity;
 mod logs;
 pub mod losses;
 pub(crate) mod maintenance;
+mod marks;
 pub(crate) mod move_progress;
 mod names;
 pub(crate) mod previous_process;
@@ -179,13 +181,14 @@ impl LogDirectory {
         let space = disk.space(path).map_err(at(path))?;
         // Find the reserve before anything is written, because the disk may be full.
         let reserve = EmergencyReserve::find(path, space, &*disk);
+        let marks = marks::open_marks(&*disk, path, (previous.as_ref(), &witness), &ledger);
         let environment = Arc::new(DirectoryEnvironment::new(
             disk,
             path.to_owned(),
             (options.descriptor_budget, options.writes),
             space.map_or(0, |space| space.reserved_bytes()),
             reserve,
-            ledger,
+            (ledger, marks.map_err(at(path))?),
             vec![path.join(WITNESS), path.join(CheckpointFile::Tail.name())],
         ));
         let registry = Arc::new(LogRegistry::new(Arc::clone(&environment)));

@@ -18,6 +18,7 @@ use crate::disk::map::SegmentMap;
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::health::DirectoryHealth;
+use crate::environment::marks::MarkStore;
 use crate::environment::suspected_logs::SuspectedLogs;
 use crate::environment::sync_journal::SyncJournal;
 use crate::environment::write_buffer::WriteBuffer;
@@ -29,6 +30,7 @@ pub(crate) mod emergency_reserve;
 pub(crate) mod failure;
 pub(crate) mod file_witness;
 pub(crate) mod health;
+pub(crate) mod marks;
 pub(crate) mod segment_address;
 pub(crate) mod suspected_logs;
 pub(crate) mod sync_journal;
@@ -56,6 +58,7 @@ pub(crate) struct DirectoryEnvironment {
     pub(crate) reserve_bytes: u64,
     pub(crate) reserve: EmergencyReserve,
     pub(crate) checkpoints: CheckpointStore,
+    pub(crate) marks: MarkStore,
     /// The logs that have a file `lost-records`.
     pub(crate) loss_reports: Mutex<BTreeSet<TopicPartition>>,
     pub(crate) suspected_logs: SuspectedLogs,
@@ -70,7 +73,7 @@ impl DirectoryEnvironment {
         (descriptors, writes): (usize, WriteOptions),
         reserve_bytes: u64,
         reserve: EmergencyReserve,
-        ledger: CheckpointStore,
+        (ledger, marks): (CheckpointStore, MarkStore),
         vouchers: Vec<PathBuf>,
     ) -> Self {
         let health = Arc::new(DirectoryHealth::new(root.clone(), Arc::clone(&disk), vouchers));
@@ -85,6 +88,7 @@ impl DirectoryEnvironment {
             reserve_bytes,
             reserve,
             checkpoints: ledger,
+            marks,
             loss_reports: Mutex::default(),
             suspected_logs: SuspectedLogs::default(),
             started: Instant::now(),
@@ -107,6 +111,13 @@ impl DirectoryEnvironment {
     pub(crate) fn settle(&self, partition: &TopicPartition) -> Result<(), StorageError> {
         self.write_buffer.forget(partition)?;
         self.sync_journal.forget(partition)
+    }
+
+    /// Makes the durable marks of all logs survive a power loss. Blocks.
+    pub(crate) fn sync_marks(&self) -> Result<(), StorageError> {
+        self.health.ensure_online()?;
+        let synced = self.marks.sync(&*self.disk);
+        synced.map_err(|error| self.health.classify_sync_failure("sync the durable marks", &error))
     }
 
     /// Runs work that must not fail on a full disk, retrying with the emergency reserve if there is

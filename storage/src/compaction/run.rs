@@ -92,7 +92,7 @@ impl CompactionHandle {
         let config = state.config.load_full();
         let (open_from, segments) = {
             let tail = state.tail.lock();
-            (tail.producers.first_open_offset(), state.segments.load_full())
+            (tail.producers.first_undecided_offset(), state.segments.load_full())
         };
         // A tiered log is compacted in the remote tier: a tombstone that was removed here before
         // its upload would leave the deleted value there.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::identity::random;
@@ -15,6 +15,7 @@ use crate::config::LogConfig;
 use crate::directory::move_progress::{self, MoveMark};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::{CheckpointFile, LogCheckpoints};
+use crate::environment::marks::StoredMarks;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::state::LogState;
 use crate::log::writer::Log;
@@ -132,6 +133,9 @@ impl LogDirectory {
         let Some(path) = self.futures.lock().remove(&TopicPartition::new(topic, partition)) else {
             return Ok(());
         };
+        if let Ok(Some(topic_id)) = read_topic_id(&path) {
+            environment.marks.release(TopicIdPartition::new(topic_id, partition));
+        }
         let removed = path.to_string_lossy();
         let removed = removed.strip_suffix(FUTURE_SUFFIX).unwrap_or(&removed);
         let removed = PathBuf::from(format!("{removed}-delete"));
@@ -183,6 +187,8 @@ impl LogDirectory {
         self.prepare_appends(like.topic_id)?;
         let (topic, partition) = (Arc::clone(&like.topic), like.partition);
         environment.checkpoints.update(&topic, partition, |known| *known = marks);
+        // Whole segments are copied into it while it is closed.
+        environment.marks.release(like.id());
         let target = RecoveryTarget {
             topic,
             topic_id: like.topic_id,
@@ -190,11 +196,14 @@ impl LogDirectory {
             directory: Arc::from(directory),
             config,
             marks,
+            stored: StoredMarks::default(),
             is_new: false,
+            is_copy: true,
             is_link: false,
             repairs: Vec::new(),
         };
         let log = Log::new(recovery::recover(environment, target)?);
+        log.state.replace_stored_marks(StoredMarks::default())?;
         self.registry.add(&log.state);
         Ok(log)
     }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::identity::random;
 use super::names::is_valid_name;
@@ -16,6 +16,7 @@ use crate::disk::OpenMode;
 use crate::disk::paths::broken_link;
 use crate::environment::checkpoint_store::TailMark;
 use crate::environment::health;
+use crate::environment::marks::StoredMarks;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::PARTITION_METADATA;
@@ -93,11 +94,12 @@ impl LogDirectory {
             return Err(OpenLogError::AlreadyOpen);
         }
         let directory: Arc<Path> = Arc::from(self.log_path(&topic, partition));
-        let name = key.clone();
+        let (name, id) = (key.clone(), TopicIdPartition::new(topic_id, partition));
         let mut is_new = !self.known.lock().contains_key(&name);
         let mut is_link = self.links.contains(&name);
         if is_new {
             self.forget_checkpoints(&topic, partition)?;
+            environment.marks.release(id);
             match environment.disk.create_directory(&directory) {
                 // It appeared after the listing, or was created by an attempt that ran out of
                 // space.
@@ -112,11 +114,12 @@ impl LogDirectory {
             return Err(OpenLogError::Io { path: directory.to_path_buf(), error });
         }
         let marks = environment.checkpoints.marks(&topic, partition);
+        let stored = environment.marks.marks(id);
         let mut repairs = Vec::new();
         if is_new {
             self.write_topic_id(&directory, topic_id)?;
         } else {
-            repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail)?);
+            repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail, stored)?);
         }
         let target = RecoveryTarget {
             topic: Arc::clone(&topic),
@@ -125,15 +128,33 @@ impl LogDirectory {
             directory,
             config,
             marks,
+            stored,
             is_new,
+            is_copy: false,
             is_link,
             repairs,
         };
         let mut log = Log::new(recovery::recover(environment, target)?);
-        log.assess(marks)?;
+        log.assess(marks, stored)?;
         self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);
         Ok(log)
+    }
+
+    /// Takes over the marks of a log that an operator has moved here from `other`. Call it before
+    /// the log is opened.
+    pub fn take_marks_from(&self, other: &Self, topic: &str, log: TopicIdPartition) {
+        let (own, theirs) = (&self.registry.environment, &other.registry.environment);
+        let has_moved = !other.has_log(topic, log.partition)
+            && other.future_path(topic, log.partition).is_none()
+            && own.marks.marks(log).highest().is_none();
+        // Its files may have been copied without a sync, so the mark is no longer a durable one.
+        if let Some(mark) = theirs.marks.marks(log).highest().filter(|_| has_moved)
+            && let Ok(Some(slot)) = own.marks.slot(&*own.disk, log)
+        {
+            slot.store_written(&mark);
+            theirs.marks.release(log);
+        }
     }
 
     /// Ensures that a new log does not inherit the offsets of an older log with the same name.
@@ -157,6 +178,7 @@ impl LogDirectory {
         directory: &Path,
         expected: Uuid,
         mark: Option<TailMark>,
+        stored: StoredMarks,
     ) -> Result<Option<String>, OpenLogError> {
         let found = read_topic_id(directory).map_err(|error| {
             let path = directory.join(PARTITION_METADATA);
@@ -166,7 +188,15 @@ impl LogDirectory {
         if found == Some(expected) {
             return Ok(None);
         }
-        if ReachedOffset::topic_id(directory) == Some(expected) {
+        // The marks show that the topic had records here, and no other topic has so similar an id.
+        let had_records = stored.highest().is_some_and(|mark| mark.end > Offset::ZERO);
+        let is_garbled =
+            |id: Uuid| id.0.iter().zip(expected.0).filter(|(a, b)| **a != *b).count() <= 2;
+        let is_ours = match ReachedOffset::topic_id(directory) {
+            Some(repeated) => repeated == expected,
+            None => had_records && found.is_none_or(is_garbled),
+        };
+        if is_ours {
             self.write_topic_id(directory, expected)?;
             let path = directory.join(PARTITION_METADATA);
             return Ok(Some(format!(
@@ -275,9 +305,16 @@ impl LogDirectory {
         // File names are limited to 255 bytes, which a long topic name would exceed.
         let kept = topic.get(..topic.len().min(255 - ending.len())).unwrap_or(topic);
         let path = environment.root.join(format!("{kept}{ending}"));
-        let has_no_id = matches!(read_topic_id(&self.log_path(topic, partition)), Ok(None));
+        let found_id = read_topic_id(&self.log_path(topic, partition));
+        let has_no_id = matches!(found_id, Ok(None));
+        let topic_id = state.as_ref().map(|state| state.topic_id).or(found_id.ok().flatten());
         // A thread working on the log must not find its files gone, or replaced by another log's.
-        let rename = || environment.disk.rename(&self.log_path(topic, partition), &path);
+        let rename = || {
+            if let Some(topic_id) = topic_id.filter(|id| Some(*id) != expected_id) {
+                environment.marks.release(TopicIdPartition::new(topic_id, partition));
+            }
+            environment.disk.rename(&self.log_path(topic, partition), &path)
+        };
         let renamed = state.map_or_else(rename, |state| state.with_segments_locked(rename));
         environment.check_io("rename a log", renamed)?;
         let tail = environment.checkpoints.marks(topic, partition).tail;

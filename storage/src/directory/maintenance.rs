@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
@@ -173,7 +172,7 @@ impl LogRegistry {
             self.write_checkpoint(CheckpointFile::RecoveryPoint, DurabilityLevel::PowerLoss)?;
             self.write_checkpoint(CheckpointFile::HighWatermark, DurabilityLevel::ProcessCrash)?;
         }
-        Ok(())
+        self.environment.sync_marks()
     }
 
     /// Writes all checkpoints if they have lines of logs that are gone or shorter.
@@ -203,11 +202,11 @@ impl LogRegistry {
 
     /// Syncs the whole file system. Returns false if the system does not support that.
     fn sync_together(&self, dirty: &[&Arc<LogState>]) -> Result<bool, StorageError> {
-        let mut begun: Vec<(&Arc<LogState>, Offset)> = Vec::with_capacity(dirty.len());
+        let mut begun: Vec<_> = Vec::with_capacity(dirty.len());
         let mut rejected = Ok(());
         for state in dirty {
             match state.begin_sync_all() {
-                Ok(Some(end)) => begun.push((state, end)),
+                Ok(Some(reached)) => begun.push((state, reached)),
                 Ok(None) => {}
                 Err(error) => rejected = Err(error),
             }
@@ -218,9 +217,14 @@ impl LogRegistry {
             return Err(error);
         }
         let synced = environment.disk.sync_all(&environment.root);
-        for (state, end) in begun {
-            state.end_sync_all(synced.is_ok().then_some(end));
+        if synced.is_ok() {
+            begun.iter().for_each(|(state, (_, mark))| state.raise_durable_mark(*mark));
         }
+        let marked = if synced.is_ok() { environment.sync_marks() } else { Ok(()) };
+        for (state, (end, _)) in begun {
+            state.end_sync_all((synced.is_ok() && marked.is_ok()).then_some(end));
+        }
+        marked?;
         match synced {
             Err(error) if is_unsupported(&error) => return Ok(false),
             synced => synced

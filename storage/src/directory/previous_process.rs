@@ -91,6 +91,13 @@ impl LossWitness {
         self.mount.boot_id == kernel.boot && self.cache_id == kernel.mount
     }
 
+    /// Returns whether the machine is known to have restarted between the two processes.
+    pub(crate) fn is_of_other_boot(&self, other: &Self) -> bool {
+        let is_known = |id: &String| !id.starts_with("unknown-") && id != "lost-write-buffer";
+        let (own, other) = (&self.mount.boot_id, &other.mount.boot_id);
+        own != other && is_known(own) && is_known(other)
+    }
+
     /// Returns whether an earlier release has opened the directory since this one did. Files that
     /// it does not know may then be outdated: discard them before the witness is replaced.
     #[must_use]

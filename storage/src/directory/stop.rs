@@ -71,6 +71,7 @@ impl LogDirectory {
         let saved: Vec<_> = logs.iter().filter(|log| log.unsaved_bytes() > 0).collect();
         let all_saved = saved.iter().try_for_each(|log| unless_deleted(log.save()));
         logs.iter().for_each(|log| log.record_checkpoints());
+        self.registry.environment.sync_marks()?;
         for file in CheckpointFile::ALL {
             self.registry.write_checkpoint(file, DurabilityLevel::PowerLoss)?;
         }

@@ -17,6 +17,7 @@
 //! (`sigbus`). So a result is valid only if the map is still intact after the read or write.
 
 pub(crate) mod buffer;
+pub(crate) mod lines;
 mod registry;
 mod residency;
 mod sigbus;

@@ -11,7 +11,7 @@
 //! The first four are Kafka's. The last is Milena's own: the page cache survives a kill -9, so
 //! recovery only has to read a log after the position recorded here. Its first line is `milena 1
 //! BOOT MOUNT CRC`: the kernel's boot id, the mount id, and the CRC-32 of the rest. Under another
-//! kernel or mount the file is ignored. The rest is a checkpoint with lines `topic partition
+//! kernel or mount a line counts only for bytes that are proven in another way. The rest is a checkpoint with lines `topic partition
 //! topicId offset segment position producers timestamp offset`. The log was intact up to `offset`,
 //! which is byte `position` of segment `segment`; `producers` is 1 if there is a producer snapshot
 //! at `offset` and 0 if there were no producers; the last two fields are the segment's largest
@@ -20,7 +20,8 @@
 //!
 //! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
 //! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,
-//! so it is never stale.
+//! so it is never stale. For the same reason the recovery points have the line
+//! `__milena_marks 0 -1`: a valid file without it shows that the logs' marks are outdated.
 //!
 //! Lines of the first three do not include the topic id. So a log that reuses an earlier log's name
 //! may accept records only after the earlier log's lines are gone from the files: see
@@ -40,6 +41,8 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 
 /// The pseudo topic name of the line that holds a file's checksum.
 const CHECKSUM_TOPIC: &str = "__milena_checksum";
+/// The line that only releases which maintain the logs' marks write.
+const MARKS_LINE: &str = "__milena_marks 0 -1";
 
 /// Identifies the kernel and mount that hold the directory's page cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +98,8 @@ pub(crate) struct LogCheckpoints {
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) first_dirty: Option<Offset>,
     pub(crate) tail: Option<TailMark>,
+    /// A tail mark of another kernel or mount. It is not written again unless recovery proves it.
+    pub(crate) foreign_tail: Option<TailMark>,
 }
 
 impl LogCheckpoints {
@@ -143,31 +148,45 @@ pub(crate) struct CheckpointStore {
     is_outdated: AtomicBool,
     /// Whether Kafka or an earlier release was the last to write the recovery points.
     pub(crate) is_inherited: bool,
+    /// Whether a program that does not maintain the logs' marks was the last to write them.
+    pub(crate) outdates_marks: bool,
+    /// Whether a power loss could bring back the tail marks of another kernel or mount.
+    has_foreign_tails: AtomicBool,
 }
 
 impl CheckpointStore {
-    /// Reads the files. Tail marks are used only if `kernel` wrote them.
+    /// Reads the files. Tail marks are foreign unless `kernel` wrote them.
     pub(crate) fn load(root: PathBuf, kernel: KernelIdentity) -> Self {
         let mut marks: BTreeMap<TopicPartition, LogCheckpoints> = BTreeMap::new();
-        let mut is_inherited = false;
+        let (mut is_inherited, mut outdates_marks, mut is_foreign) = (false, false, false);
         for page in CheckpointFile::ALL {
             let text = std::fs::read_to_string(root.join(page.name())).unwrap_or_default();
-            is_inherited |= page == CheckpointFile::RecoveryPoint
-                && !text.contains(CHECKSUM_TOPIC)
-                && checkpoint::parse(&text).is_some();
             let body = if page == CheckpointFile::Tail {
-                tail_body(&text, &kernel)
+                let body = tail_body(&text, &kernel);
+                is_foreign = body.is_some_and(|(_, is_ours)| !is_ours);
+                body.map(|(body, _)| body)
             } else {
                 Some(&text[..])
             };
-            for row in body.and_then(checkpoint::parse).and_then(verify_rows).unwrap_or_default() {
+            let Some(rows) = body.and_then(checkpoint::parse).and_then(verify_rows) else {
+                continue;
+            };
+            if page == CheckpointFile::RecoveryPoint {
+                is_inherited = !text.contains(CHECKSUM_TOPIC);
+                outdates_marks = !text.contains(MARKS_LINE);
+            }
+            for row in rows {
                 if let [topic, partition, fields @ ..] = row.as_slice()
                     && let Ok(partition) = partition.parse()
+                    && fields != ["-1"]
                 {
                     let key = TopicPartition::new(*topic, PartitionIndex(partition));
                     read_line(page, fields, marks.entry(key).or_default());
                 }
             }
+        }
+        for log in marks.values_mut().filter(|_| is_foreign) {
+            log.foreign_tail = log.tail.take();
         }
         Self {
             root,
@@ -180,6 +199,8 @@ impl CheckpointStore {
             log_start_changed: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
             is_inherited,
+            outdates_marks,
+            has_foreign_tails: AtomicBool::new(is_foreign),
         }
     }
 
@@ -286,6 +307,9 @@ impl CheckpointStore {
         survives: DurabilityLevel,
     ) -> io::Result<()> {
         let _alone = self.writing.lock();
+        let replaces_foreign_tails =
+            page == CheckpointFile::Tail && self.has_foreign_tails.load(Ordering::Acquire);
+        let survives = if replaces_foreign_tails { DurabilityLevel::PowerLoss } else { survives };
         let mut lines = Vec::new();
         let lowerings = self.lowerings(page);
         let included = lowerings.count.load(Ordering::SeqCst);
@@ -296,6 +320,9 @@ impl CheckpointStore {
             {
                 lines.push(format!("{topic} {partition} epochs {checksum}"));
             }
+        }
+        if page == CheckpointFile::RecoveryPoint {
+            lines.push(MARKS_LINE.to_owned());
         }
         if !matches!(page, CheckpointFile::FirstDirty | CheckpointFile::Tail) {
             lines.push(checksum_line(lines.iter()));
@@ -315,6 +342,9 @@ impl CheckpointStore {
         )?;
         if survives == DurabilityLevel::PowerLoss {
             lowerings.durable.store(included + 1, Ordering::SeqCst);
+        }
+        if replaces_foreign_tails {
+            self.has_foreign_tails.store(false, Ordering::Release);
         }
         Ok(())
     }
@@ -337,13 +367,14 @@ fn verify_rows(mut rows: Vec<Vec<&str>>) -> Option<Vec<Vec<&str>>> {
     (stored.join(" ") == checksum_line(rows.iter().map(|row| row.join(" ")))).then_some(rows)
 }
 
-fn tail_body<'t>(text: &'t str, kernel: &KernelIdentity) -> Option<&'t str> {
+/// Returns the lines of an intact tail checkpoint, and whether `kernel` wrote them.
+fn tail_body<'t>(text: &'t str, kernel: &KernelIdentity) -> Option<(&'t str, bool)> {
     let (head, body) = text.split_once('\n')?;
     let fields: Vec<&str> = head.split(' ').collect();
     let ["milena", "1", boot, mount, crc] = fields.as_slice() else { return None };
     let is_ours = *boot == kernel.boot && mount.parse() == Ok(kernel.mount);
     let is_whole = u32::from_str_radix(crc, 16) == Ok(crc32fast::hash(body.as_bytes()));
-    (is_ours && is_whole).then_some(body)
+    is_whole.then_some((body, is_ours))
 }
 
 fn read_line(page: CheckpointFile, fields: &[&str], marks: &mut LogCheckpoints) -> Option<()> {
@@ -426,9 +457,8 @@ mod tests {
         assert!(!write(DurabilityLevel::PowerLoss) && !set(5));
     }
 
-    /// A restart uses tail marks to skip recovery work, but never those of another kernel.
     #[test]
-    fn marks_come_back_under_the_same_kernel() {
+    fn tail_marks_of_another_kernel_come_back_as_foreign() {
         let directory = tempfile::tempdir().unwrap();
         let kernel = KernelIdentity { boot: "b-1".to_owned(), mount: 7 };
         let load = |kernel: &KernelIdentity| {
@@ -450,6 +480,7 @@ mod tests {
                 largest_offset: Offset(-1),
                 epochs_checksum: Some(7),
             }),
+            foreign_tail: None,
         };
         ledger.update("orders", PartitionIndex(3), |slot| *slot = marks);
         for page in CheckpointFile::ALL {
@@ -457,9 +488,12 @@ mod tests {
         }
         assert_eq!(load(&kernel).marks("orders", PartitionIndex(3)), marks);
         let other = KernelIdentity { boot: "b-2".to_owned(), ..kernel.clone() };
-        let expected = LogCheckpoints { tail: None, ..marks };
+        let expected = LogCheckpoints { tail: None, foreign_tail: marks.tail, ..marks };
         assert_eq!(load(&other).marks("orders", PartitionIndex(3)), expected);
         let text = std::fs::read(directory.path().join("recovery-point-offset-checkpoint"));
-        assert_eq!(text.unwrap(), b"0\n2\norders 3 5\n__milena_checksum 0 -1814320047\n");
+        assert_eq!(
+            text.unwrap(),
+            b"0\n3\norders 3 5\n__milena_marks 0 -1\n__milena_checksum 0 -2532152954\n"
+        );
     }
 }

@@ -207,6 +207,18 @@ pub(crate) struct ProducerStateManager {
     by_id: HashMap<ProducerId, ProducerStateEntry>,
     /// Open transactions by first offset: the first of them bounds the last stable offset.
     open: BTreeMap<Offset, ProducerId>,
+    doubt: Option<ProducerDoubt>,
+}
+
+/// The state was derived without some damaged batches: see `log/producer_doubt.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProducerDoubt {
+    /// The first damaged offset.
+    pub(crate) from: Offset,
+    /// Every transaction below this offset ended before the damage.
+    stable_end: Offset,
+    /// Whether no replica has a copy of the batches.
+    is_accepted: bool,
 }
 
 impl ProducerStateManager {
@@ -389,8 +401,34 @@ impl ProducerStateManager {
         });
     }
 
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+    /// Notes that the next batches, from `from` on, cannot be applied because they are damaged.
+    pub(crate) fn skip_damage(&mut self, from: Offset) {
+        let stable_end = self.first_open_offset().map_or(from, |open| open.min(from));
+        self.keep_doubt(ProducerDoubt { from, stable_end, is_accepted: false });
+    }
+
+    /// Adds a doubt, unless there is an earlier one.
+    pub(crate) fn keep_doubt(&mut self, doubt: ProducerDoubt) {
+        self.doubt = self.doubt.filter(|known| known.from < doubt.from).or(Some(doubt));
+    }
+
+    pub(crate) fn doubt(&self) -> Option<ProducerDoubt> {
+        self.doubt
+    }
+
+    pub(crate) fn accept_doubt(&mut self) {
+        self.doubt = self.doubt.map(|doubt| ProducerDoubt { is_accepted: true, ..doubt });
+    }
+
+    /// Returns the doubt while a repair may still restore the batches.
+    pub(crate) fn unaccepted_doubt(&self) -> Option<ProducerDoubt> {
+        self.doubt.filter(|doubt| !doubt.is_accepted)
+    }
+
+    /// Returns the offset from which transactions are open, or may be.
+    pub(crate) fn first_undecided_offset(&self) -> Option<Offset> {
+        let doubt = self.doubt.filter(|it| !it.is_accepted || self.has_transactional_producers());
+        self.first_open_offset().into_iter().chain(doubt.map(|it| it.stable_end)).min()
     }
 
     /// Returns the producers for DescribeProducers, ordered by id.

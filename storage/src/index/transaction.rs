@@ -53,6 +53,11 @@ impl TransactionIndex {
         self.persisted = 0;
     }
 
+    /// Lets [`Self::replace_loaded`] replace all present entries.
+    pub(crate) fn treat_as_loaded(&mut self) {
+        self.loaded = self.entries.len();
+    }
+
     /// The CRC-32 of the entries whose markers are below an offset.
     pub(crate) fn checksum_below(&self, end: Offset) -> u32 {
         let mut hasher = crc32fast::Hasher::new();

@@ -50,6 +50,12 @@ impl IndexVerification {
         self.are_transactions_verified.store(true, Ordering::Release);
     }
 
+    /// Has the aborted transactions of the first `bytes` verified again before their next use.
+    pub(crate) fn distrust_transactions(&self, bytes: u64) {
+        self.set_inherited_bytes(bytes);
+        self.are_transactions_verified.store(false, Ordering::Release);
+    }
+
     /// Whether the caller should check the offset and time indexes. True at most once.
     pub(crate) fn claim_lookup_check(&self) -> bool {
         self.inherited_bytes() > 0 && !self.are_lookup_indexes_checked.swap(true, Ordering::AcqRel)

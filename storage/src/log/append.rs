@@ -142,6 +142,15 @@ impl LogState {
             tail.epochs_changed = true;
         }
         segment.set_size((position + bytes) as u64);
+        if tail.mark.epoch != incoming.leader_epoch {
+            self.keep_marked_epoch(tail);
+        }
+        self.update_written_mark(tail, |mark| {
+            if mark.epoch != incoming.leader_epoch {
+                (mark.epoch, mark.epoch_start) = (incoming.leader_epoch, incoming.base_offset);
+            }
+            (mark.position, mark.end) = ((position + bytes) as u64, incoming.last_offset.plus(1));
+        });
         self.publish_append(incoming.last_offset, bytes as u64);
         Ok(())
     }
@@ -254,7 +263,12 @@ impl LogState {
         tail.first_timestamp = None;
         tail.created_at = now;
         tail.bytes_since_index = 0;
-        tail.snapshots.push((base_offset, tail.producers.encode()));
+        if tail.producers.doubt().is_none() {
+            tail.snapshots.push((base_offset, tail.producers.encode()));
+        }
+        self.update_written_mark(tail, |mark| {
+            (mark.segment, mark.position, mark.end) = (base_offset, 0, base_offset);
+        });
         let mut segments = SegmentList::clone(&self.segments.load());
         segments.push(new);
         self.add_sealed_bytes(old.size());

@@ -11,6 +11,7 @@ use milena_protocol::partition::TopicPartition;
 use crate::disk::OpenMode;
 use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::health;
+use crate::environment::marks::StoredMarks;
 use crate::error::StorageError;
 use crate::log::evidence::{
     FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, LOST_TAIL, REACHED_OFFSET, ReachedOffset,
@@ -20,8 +21,12 @@ use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
 
 impl Log {
-    /// Compares a newly recovered log with the extent recorded in its checkpoints and files.
-    pub(crate) fn assess(&mut self, marks: LogCheckpoints) -> Result<(), StorageError> {
+    /// Compares a newly recovered log with the extent recorded in its marks, checkpoints and files.
+    pub(crate) fn assess(
+        &mut self,
+        marks: LogCheckpoints,
+        stored: StoredMarks,
+    ) -> Result<(), StorageError> {
         let state = Arc::clone(&self.state);
         let (evidence, end) = (state.evidence, state.log_end());
         if evidence.has_loss_report {
@@ -31,7 +36,9 @@ impl Log {
         let checkpoint = marks.recovery_point.max(marks.high_watermark);
         let checkpoint = checkpoint.max(tail.map(|mark| mark.offset));
         // An idle log with records needs no second witness, which keeps the start fast.
-        let is_vouched = checkpoint == Some(end) || evidence.ending == FileEnding::Unwritten;
+        let is_vouched = checkpoint == Some(end)
+            || evidence.is_end_proven
+            || evidence.ending == FileEnding::Unwritten;
         let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
         let read = || ReachedOffset::read(&state.directory.join(REACHED_OFFSET));
         let reached = needs_file.then(read).flatten();
@@ -40,8 +47,10 @@ impl Log {
         let damage = state.damage.as_ref().filter(|damage| damage.may_be_missed);
         let known_end =
             checkpoint.max(reached.map(ReachedOffset::offset)).max(damage.map(|damage| damage.end));
+        let known_end = known_end.max(stored.highest().map(|mark| mark.end));
         let known_end = known_end.unwrap_or(Offset::ZERO);
         let is_cut = match evidence.ending {
+            _ if evidence.is_end_proven => end < known_end,
             FileEnding::Exact => end != known_end || was_written,
             FileEnding::Unwritten => end < known_end,
             FileEnding::Broken => true,
@@ -73,7 +82,7 @@ impl Log {
         if is_doubtful || evidence.is_trimmed {
             state.note_reached_offset(ReachedOffset::Exactly(end));
         }
-        Ok(())
+        state.replace_stored_marks(stored)
     }
 
     /// Returns why the log may have lost records, or `None` if its files show no loss.
@@ -88,6 +97,17 @@ impl Log {
     /// Fails if the mark cannot be written. It still applies to this process.
     pub fn mark_incomplete(&mut self) -> Result<(), StorageError> {
         self.incomplete.get_or_insert_default();
+        self.persist_incomplete_mark()
+    }
+
+    /// As [`Self::mark_incomplete`], before the caller truncates records that the log should have.
+    ///
+    /// # Errors
+    /// Fails if the mark cannot be written. It still applies to this process.
+    pub fn expect_current_end(&mut self) -> Result<(), StorageError> {
+        let end = Some(self.log_end_offset());
+        let incomplete = self.incomplete.get_or_insert_default();
+        incomplete.expected_end = incomplete.expected_end.max(end);
         self.persist_incomplete_mark()
     }
 

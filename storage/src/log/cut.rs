@@ -75,7 +75,11 @@ impl LogReader {
         // Retention must not remove the saved state or the batches that follow it.
         let _alone = state.replacing.lock();
         state.ensure_available()?;
-        producer_replay::as_of(&state, end).map(ProducerSnapshot)
+        let producers = producer_replay::as_of(&state, end)?;
+        match producers.doubt() {
+            Some(doubt) => Err(state.doubt_error(doubt)),
+            None => Ok(ProducerSnapshot(producers)),
+        }
     }
 }
 

@@ -100,6 +100,8 @@ impl FileEnding {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecoveryEvidence {
     pub(crate) ending: FileEnding,
+    /// Whether the log's marks show that nothing after its end was promised, however its file ends.
+    pub(crate) is_end_proven: bool,
     /// Whether recovery has trimmed the space after the last batch.
     pub(crate) is_trimmed: bool,
     pub(crate) gap: Option<Offset>,

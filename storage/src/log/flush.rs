@@ -6,6 +6,9 @@
 //!
 //! With `flush.messages=1`, a [`FlushHandle`] first tries the sync journal, which serves all logs
 //! with one sync.
+//!
+//! Every sync raises the log's durable mark. Without the journal, a sync that a caller relies on
+//! also syncs the mark, so that damage to the newest records cannot pass for a torn write.
 
 use std::io;
 use std::sync::Arc;
@@ -15,12 +18,13 @@ use milena_protocol::ids::Offset;
 use parking_lot::MutexGuard;
 
 use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::marks::LogMark;
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::{GroupOutcome, JournaledSegment};
 use crate::error::StorageError;
 use crate::log::current_location::LogPlace;
 use crate::log::state::{LogState, SyncState};
-use crate::segment::{Segment, SegmentFileKind};
+use crate::segment::{Segment, SegmentFileKind, manifest};
 
 /// A handle for waiting until a log's records are durable. Cheap to clone. Its methods block.
 #[derive(Clone, Debug)]
@@ -35,8 +39,8 @@ pub struct JournalId(usize);
 /// A log's bytes in a group of the sync journal that may not be written yet.
 struct JournalEntry {
     segment: Arc<JournaledSegment>,
-    /// The log end offset and the segment size up to which the group has the bytes.
-    end: Offset,
+    /// The mark and the segment size up to which the group has the bytes.
+    mark: LogMark,
     size: u64,
     group: GroupOutcome,
 }
@@ -122,7 +126,8 @@ impl LogState {
         let mut sync = self.sync.lock();
         sync.journaling -= 1;
         if is_durable {
-            self.raise_journaled_end(entry.end);
+            self.raise_durable_mark(entry.mark);
+            self.raise_journaled_end(entry.mark.end);
             let durable = sync.durable.as_mut().filter(|it| it.0.file_id == entry.segment.file_id);
             durable.into_iter().for_each(|(_, bytes)| *bytes = entry.size.max(*bytes));
         }
@@ -133,11 +138,14 @@ impl LogState {
 
     fn copy_to_journal(&self, segment: Arc<JournaledSegment>, from: u64) -> Option<JournalEntry> {
         self.ensure_available().ok()?;
-        let (end, active, map) = {
-            let tail = self.tail.lock();
-            (self.log_end(), self.active(), Arc::clone(tail.writer.as_ref()?.map()))
+        let (mark, active, map) = {
+            // Recovery cuts a last batch whose new epoch no synced file confirms.
+            let tail = Some(self.tail.lock()).filter(|tail| !tail.epochs_changed)?;
+            let confirmed = self.durable_mark.lock().map(|mark| mark.epoch);
+            let mark = Some(tail.mark).filter(|mark| Some(mark.epoch) == confirmed)?;
+            (mark, self.active(), Arc::clone(tail.writer.as_ref()?.map()))
         };
-        // Later appends may be included, which `end` does not claim.
+        // Later appends may be included, which the mark does not claim.
         let size = active.size();
         let bytes = map.bytes(from as usize..size as usize)?;
         let address = SegmentAddress {
@@ -154,7 +162,7 @@ impl LogState {
             return None;
         }
         let group = self.environment.sync_journal.add(&segment, &address, bytes, is_valid)?;
-        Some(JournalEntry { segment, end, size, group })
+        Some(JournalEntry { segment, mark, size, group })
     }
 
     /// Notes that a sync has covered the log up to a size of `segment`.
@@ -208,9 +216,9 @@ impl LogState {
         self.ensure_available()?;
         let environment = &self.environment;
         let from = self.recovery_point();
-        let (target, segments, active_size) = {
-            let _tail = self.tail.lock();
-            (self.log_end(), self.segments.load_full(), self.active().size())
+        let (target, mark, segments) = {
+            let tail = self.tail.lock();
+            (self.log_end(), tail.mark, self.segments.load_full())
         };
         // In the order of offsets, so that a power cut in between leaves no hole.
         for segment in segments.iter().skip(Self::segment_index(&segments, from)) {
@@ -228,8 +236,13 @@ impl LogState {
             }
         }
         self.sync_names()?;
+        self.raise_durable_mark(mark);
+        let is_awaited = self.config.load().flush_messages == 1 || self.topic_id.is_reserved();
+        if is_awaited && self.durable_end() < target {
+            environment.sync_marks()?;
+        }
         if let Some(active) = segments.last() {
-            self.note_synced(active, active_size);
+            self.note_synced(active, mark.position);
         }
         self.raise_recovery_point(target);
         Ok(())
@@ -241,6 +254,10 @@ impl LogState {
         self.write_changed_epochs(DurabilityLevel::PowerLoss)?;
         self.sync_identity()?;
         if self.take_names_dirty() {
+            // In a compacted log, nothing else shows that a sealed segment has lost its end.
+            if self.segments.load().len() > 1 {
+                self.sync_file(manifest::FILE_NAME).inspect_err(|_| self.mark_names_dirty())?;
+            }
             for path in [&*self.directory, environment.root.as_path()] {
                 if let Err(error) = environment.disk.sync_directory(path) {
                     self.mark_names_dirty();
@@ -269,16 +286,22 @@ impl LogState {
     }
 
     /// Prepares for a sync of the whole file system. Other syncs and truncations wait until
-    /// [`end_sync_all`](Self::end_sync_all). Returns `None` if a sync is already running.
-    pub(crate) fn begin_sync_all(&self) -> Result<Option<Offset>, StorageError> {
+    /// [`end_sync_all`](Self::end_sync_all). Returns the log end offset and the written mark, or
+    /// `None` if a sync is already running.
+    pub(crate) fn begin_sync_all(&self) -> Result<Option<(Offset, LogMark)>, StorageError> {
         let mut sync = self.sync.lock();
         if sync.running || self.is_deleted() {
             return Ok(None);
         }
+        // Before the epochs and names, so that those of all that it covers are included.
+        let reached = {
+            let tail = self.tail.lock();
+            (self.log_end(), tail.mark)
+        };
         self.write_changed_epochs(DurabilityLevel::ProcessCrash)?;
         self.take_names_dirty();
         sync.running = true;
-        Ok(Some(self.log_end()))
+        Ok(Some(reached))
     }
 
     /// Completes a file system sync, which covered everything up to `end` if that is given.
@@ -296,6 +319,7 @@ impl LogState {
 
     /// Records in the checkpoints how far the log is synced and committed.
     pub(crate) fn record_checkpoints(&self) {
+        self.refresh_durable_mark();
         let watermark = self.high_watermark();
         // Recovery trusts segments below the recovery point, so they must be finalized.
         let segments = self.segments.load();

@@ -8,12 +8,15 @@
 //! | `preallocation`, `growth_rate` | allocating space and the next segment ahead of the writer |
 //! | `reader` | reading without a lock |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
+//! | `marks` | recording how far it is written and durable |
 //! | `start_offset`, `retention`, `truncate` | removing its start and its end |
 //! | `remote_prefix`, `remote_bounds`, `remote_batches`, `cut` | its part in the remote tier |
 //! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
+//! | `intact_batches`, `producer_doubt` | deriving it around damage |
 //! | `suspicion` | reporting damage that a reader meets |
 //! | `evidence`, `completeness`, `damage` | whether it has lost records |
 //! | `quarantine` | keeping the records that a truncation removes |
+//! | `invariants` | what holds between two calls of its writer |
 //! | `copy_source` | the leader from which a compacted log is being copied |
 
 pub(crate) mod admission;
@@ -29,7 +32,11 @@ pub(crate) mod evidence;
 pub(crate) mod file_view;
 pub(crate) mod flush;
 pub(crate) mod growth_rate;
+pub(crate) mod intact_batches;
+mod invariants;
+pub(crate) mod marks;
 pub(crate) mod preallocation;
+pub(crate) mod producer_doubt;
 pub(crate) mod producer_replay;
 pub(crate) mod quarantine;
 pub(crate) mod reader;

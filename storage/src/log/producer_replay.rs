@@ -1,6 +1,7 @@
 //! Rebuilds the state of producers from the newest saved one and the batches after it.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
@@ -11,6 +12,7 @@ use crate::error::StorageError;
 use crate::index::AbortedTransaction;
 use crate::index::producers::{ProducerChange, ProducerStateManager, window};
 use crate::log::admission;
+use crate::log::intact_batches::{self, SegmentPart};
 use crate::log::state::LogState;
 use crate::segment::{Segment, SegmentFileKind};
 
@@ -18,11 +20,14 @@ use crate::segment::{Segment, SegmentFileKind};
 pub(crate) struct SavedProducers<'a> {
     pub(crate) windows: &'a [Offset],
     pub(crate) snapshots: &'a [Offset],
+    pub(crate) is_hole: HoleCheck<'a>,
 }
 
+/// Tells whether records are missing in the gap at the end of a sealed segment.
+pub(crate) type HoleCheck<'a> = &'a dyn Fn(&Segment, &Range<Offset>) -> bool;
+
 impl SavedProducers<'_> {
-    /// The producers as of `end`. A batch that cannot be read ends its segment: it was checked
-    /// before, or will be.
+    /// The producers as of `end`. They are in doubt if a batch that is needed is damaged.
     pub(crate) fn replay(
         &self,
         environment: &DirectoryEnvironment,
@@ -35,18 +40,21 @@ impl SavedProducers<'_> {
             return Ok(producers);
         }
         let first = segments.partition_point(|it| it.base_offset <= from).saturating_sub(1);
-        for segment in segments.iter().skip(first).take_while(|it| it.base_offset < end) {
-            let Some(map) = segment.map(environment)? else { continue };
-            let (mut position, limit) = (0, segment.limit(&map));
-            while let Ok(Some(batch)) = segment.batch_at(&map, position, limit)
-                && batch.base_offset() < end
+        let replayed = segments.iter().enumerate().skip(first);
+        for (index, segment) in replayed.take_while(|(_, it)| it.base_offset < end) {
+            let next = segments.get(index + 1).map(|next| next.base_offset);
+            let bounds = (&**segment, next.unwrap_or(Offset(i64::MAX)));
+            let wanted = from.max(segment.base_offset)..end;
+            let reached =
+                intact_batches::visit_parts(environment, bounds, wanted, &mut |part| match part {
+                    SegmentPart::Batch(batch) => _ = apply(&mut producers, batch),
+                    SegmentPart::Damage(offsets) => producers.skip_damage(offsets.start),
+                })?;
+            if let Some(next) = next.filter(|next| reached.max(from) < end.min(*next))
+                && (self.is_hole)(segment, &(reached..next))
             {
-                if batch.base_offset() >= from {
-                    apply(&mut producers, &batch);
-                }
-                position += batch.total_bytes();
+                producers.skip_damage(reached);
             }
-            segment.ensure_intact(environment, &map)?;
         }
         Ok(producers)
     }
@@ -82,7 +90,8 @@ pub(crate) fn as_of(state: &LogState, end: Offset) -> Result<ProducerStateManage
         files.filter(|(_, kind)| *kind == wanted).map(|(offset, _)| offset).collect()
     };
     let windows = &offsets_of(SegmentFileKind::Producers);
-    let saved = SavedProducers { windows, snapshots: &offsets_of(SegmentFileKind::Snapshot) };
+    let snapshots = &offsets_of(SegmentFileKind::Snapshot);
+    let saved = SavedProducers { windows, snapshots, is_hole: &|it, gap| state.is_hole(it, gap) };
     saved.replay(environment, &state.segments.load_full(), end)
 }
 

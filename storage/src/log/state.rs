@@ -9,7 +9,7 @@
 //!   Threads that waited for it reload the segment list.
 //!
 //! Order of publication in an append: bytes in the map → published length → index entry → size of
-//! the segment → log end offset. Order of locks: `replacing` → `sync` → `saving` → `tail` →
+//! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` → `saving` → `tail` →
 //! everything else; `log_start_lock` comes before `tail`, and never together with the others.
 
 use std::io;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::config::LogConfig;
@@ -28,6 +28,7 @@ use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::disk::map::MapWriter;
 use crate::environment::checkpoint_store::LogCheckpoints;
+use crate::environment::marks::{LogMark, MarkSlot};
 use crate::environment::sync_journal::JournaledSegment;
 use crate::environment::write_buffer::ReadActivity;
 use crate::environment::{DirectoryEnvironment, LogNumber, SYNC_INTERVAL};
@@ -78,6 +79,9 @@ pub(crate) struct LogState {
     pub(crate) log_start_lock: Mutex<()>,
     pub(crate) sync: Mutex<SyncState>,
     pub(crate) sync_ended: Condvar,
+    /// Where its marks are stored; `None` if the disk had no space for them.
+    pub(crate) mark_slot: Option<Arc<MarkSlot>>,
+    pub(crate) durable_mark: Mutex<Option<LogMark>>,
     pub(crate) remote: RemoteBounds,
     pub(crate) reads: Arc<ReadActivity>,
     /// The first offset on the disk.
@@ -110,6 +114,8 @@ pub(crate) struct LogState {
 #[derive(Debug)]
 pub(crate) struct LogTail {
     pub(crate) writer: Option<MapWriter>,
+    /// The written mark.
+    pub(crate) mark: LogMark,
     pub(crate) buffering: Buffering,
     /// The active segment's file ends where its batches end.
     pub(crate) is_trimmed: bool,
@@ -168,6 +174,7 @@ pub(crate) struct InitialLogState {
     pub(crate) manifest: SegmentManifest,
     pub(crate) epochs: LeaderEpochHistory,
     pub(crate) tail: LogTail,
+    pub(crate) mark_slot: Option<Arc<MarkSlot>>,
     pub(crate) saving: SavedSnapshots,
     pub(crate) log_start: Offset,
     pub(crate) remote: RemoteBounds,
@@ -204,6 +211,8 @@ impl LogState {
             log_start_lock: Mutex::default(),
             sync: Mutex::default(),
             sync_ended: Condvar::new(),
+            mark_slot: beginning.mark_slot,
+            durable_mark: Mutex::default(),
             remote: beginning.remote,
             reads: Arc::default(),
             log_start: AtomicI64::new(beginning.log_start.0),
@@ -226,7 +235,8 @@ impl LogState {
             environment,
         };
         let is_trimmed = state.tail.lock().is_trimmed;
-        if beginning.recovery_point < beginning.log_end || !is_trimmed {
+        let is_unsaved = beginning.unsaved_bytes > 0;
+        if beginning.recovery_point < beginning.log_end || is_unsaved || !is_trimmed {
             state.environment.maintenance.mark_active(state.number);
         }
         state
@@ -256,6 +266,10 @@ impl LogState {
 
     pub(crate) fn raise_journaled_end(&self, offset: Offset) {
         self.journaled_end.fetch_max(offset.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn id(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic_id, self.partition)
     }
 
     /// Returns the log's topic and partition. Allocates.
@@ -356,18 +370,22 @@ impl LogState {
         if self.identity_synced.load(Ordering::Acquire) {
             return Ok(());
         }
-        let environment = &self.environment;
-        match environment.disk.open(&self.directory.join(PARTITION_METADATA), OpenMode::Read) {
-            // The file was deleted: there is nothing to sync.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            opened => {
-                let file = environment.check_io("open partition metadata", opened)?;
-                let synced = environment.disk.sync_data(&file);
-                synced.map_err(|error| environment.health.take_offline("fdatasync", &error))?;
-            }
-        }
+        self.sync_file(PARTITION_METADATA)?;
         self.identity_synced.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// Syncs a small file of the log's directory, if it exists.
+    pub(crate) fn sync_file(&self, name: &str) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        match environment.disk.open(&self.directory.join(name), OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            opened => {
+                let file = environment.check_io("open a file to sync", opened)?;
+                let synced = environment.disk.sync_data(&file);
+                synced.map_err(|error| environment.health.take_offline("fdatasync", &error))
+            }
+        }
     }
 
     pub(crate) fn mark_names_dirty(&self) {

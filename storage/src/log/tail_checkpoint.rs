@@ -2,8 +2,9 @@
 //!
 //! Saving writes the state derived from the log (index entries, producer snapshot, epochs) up to an
 //! offset and records that offset as the tail mark, so that recovery only reads what follows.
-//! Nothing is synced, so it helps after a process kill but not after a power loss. It runs on a
-//! background thread, concurrently with the writer.
+//! Nothing is synced: what it writes is verified before use, and after a power loss the tail mark
+//! counts only if the durable mark covers it. It runs on a background thread, concurrently with the
+//! writer.
 
 use std::io;
 use std::sync::Arc;
@@ -40,6 +41,8 @@ struct LogSnapshot {
     producers: Option<ProducerStateManager>,
     rolled: Vec<(Offset, Vec<u8>)>,
     epochs_changed: bool,
+    /// Whether the producer state is in doubt, so that neither it nor the mark is saved.
+    is_doubted: bool,
 }
 
 impl LogState {
@@ -79,7 +82,8 @@ impl LogState {
         let saving = self.saving.lock();
         self.ensure_available()?;
         let tail = self.tail.lock();
-        let has_transactions = tail.producers.has_transactional_producers();
+        let has_transactions =
+            tail.producers.has_transactional_producers() && tail.producers.doubt().is_none();
         let snapshot = tail.snapshots.first().filter(|(at, _)| *at <= base_offset).cloned();
         let segments = self.segments.load_full();
         drop(tail);
@@ -151,7 +155,9 @@ impl LogState {
         }
         let written = self.write_captured(captured, saving);
         environment.check_io("save a log", written)?;
-        self.update_checkpoints(|marks| marks.tail = Some(mark));
+        if !captured.is_doubted {
+            self.update_checkpoints(|marks| marks.tail = Some(mark));
+        }
         self.saved(captured.unsaved_bytes);
         Ok(())
     }
@@ -159,7 +165,8 @@ impl LogState {
     fn capture(&self, scope: SaveScope) -> LogSnapshot {
         let mut tail = self.tail.lock();
         let active = self.active();
-        let has_producers = tail.producers.len() > 0;
+        let is_doubted = tail.producers.doubt().is_some();
+        let has_producers = tail.producers.len() > 0 && !is_doubted;
         tail.producers_changed = false;
         LogSnapshot {
             scope,
@@ -178,6 +185,7 @@ impl LogState {
             producers: has_producers.then(|| tail.producers.clone()),
             rolled: std::mem::take(&mut tail.snapshots),
             epochs_changed: tail.epochs_changed,
+            is_doubted,
         }
     }
 

@@ -24,12 +24,14 @@ use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::CheckpointFile;
 use crate::environment::health;
+use crate::environment::marks::LogMark;
 use crate::error::{ReadError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::{ProducerStateManager, window};
 use crate::index::{OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::derived::log_start;
 use crate::log::evidence::ReachedOffset;
+use crate::log::intact_batches::scan_segment;
 use crate::log::producer_replay;
 use crate::log::state::{LogState, LogTail, SegmentList};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
@@ -153,13 +155,16 @@ impl LogState {
             let file = self.environment.check_io("open a segment", cut.file(&self.environment))?;
             self.check_space_for_copy(&cut)?;
             let end = self.end_before_hole(&cut, end);
-            let (position, actual_end) = match &cut.map(&self.environment)? {
-                None => (0, end),
+            let (position, batches_end, actual_end) = match &cut.map(&self.environment)? {
+                None => (0, cut.base_offset, end),
                 Some(map) => {
                     let (position, end) = self.find_truncation_point(&cut, map, end)?;
-                    (position, self.end_before_gap(&cut, map, position, end))
+                    let (batches_end, end) = self.end_before_gap(&cut, map, position, end);
+                    (position, batches_end, end)
                 }
             };
+            self.lower_marks(&mut tail, (cut.base_offset, position as u64), batches_end)?;
+            let was_doubted = cut.integrity.is_doubted();
             self.lower_checkpoints(actual_end, None)?;
             self.update_manifest(|entries| {
                 entries.retain(|_, it| it.last_offset < cut.base_offset)
@@ -184,6 +189,9 @@ impl LogState {
             self.retry_on_exhaustion(|| {
                 self.rebuild_after_truncation(&mut tail, &kept, start, actual_end, now)
             })?;
+            if was_doubted {
+                self.suspect(actual_end, 0);
+            }
             // The whole batch that holds the log start offset was removed.
             if self.environment.checkpoints.marks(&self.topic, self.partition).log_start
                 > Some(start)
@@ -208,22 +216,25 @@ impl LogState {
 
     /// Lowers a truncation offset to the end of the batches before `position`, except within what
     /// this replica has compacted. The gap may come from a raised base offset in the first removed
-    /// batch, and a follower that kept it would never fetch the records that belong there.
+    /// batch, and a follower that kept it would never fetch the records that belong there. Returns
+    /// the end of those batches, and the offset.
     fn end_before_gap(
         &self,
         segment: &Segment,
         map: &SegmentMap,
         position: usize,
         end: Offset,
-    ) -> Offset {
+    ) -> (Offset, Offset) {
         let mut kept_end = segment.base_offset;
         let visited = segment.visit(map, 0..position, |_, batch| {
             kept_end = batch.next_offset();
             true
         });
         let floor = self.first_dirty_offset().unwrap_or(Offset::ZERO).max(self.log_start());
-        // The rebuild after the truncation reads the same batches, and reports their damage.
-        if visited.is_ok() { kept_end.max(floor).min(end) } else { end }
+        if visited.is_err() || segment.integrity.is_doubted() {
+            return (end, end);
+        }
+        (kept_end.min(end), kept_end.max(floor).min(end))
     }
 
     pub(crate) fn truncate_fully(&self, start: Offset, now: Timestamp) -> Result<(), StorageError> {
@@ -248,6 +259,7 @@ impl LogState {
             self.ensure_available()?;
             self.environment.settle(&self.key())?;
             let is_unused = self.is_unused();
+            self.clear_marks()?;
             if is_unused {
                 self.set_first_start(start)?;
             } else {
@@ -278,7 +290,10 @@ impl LogState {
             let empty = self.retry_on_exhaustion(|| self.create_segment(start))?;
             self.retry_on_exhaustion(|| {
                 self.rebuild_after_truncation(&mut tail, &[Arc::clone(&empty)], start, start, now)
-            })
+            })?;
+            let empty = LogMark::at((start, 0), start, &self.epochs.read());
+            self.update_written_mark(&mut tail, |mark| *mark = empty);
+            Ok(())
         })
     }
 
@@ -355,7 +370,8 @@ impl LogState {
         let active = segments.last().map(Arc::clone);
         self.remove_snapshots_after(end)?;
         tail.snapshots.clear();
-        tail.producers.clear();
+        // The aborted transactions that were derived in doubt stay until the doubt is resolved.
+        let doubt = tail.producers.doubt().filter(|doubt| (start..end).contains(&doubt.from));
         tail.producers_changed = true;
         // A reader that still sees the old end finds nothing past the new one.
         self.segments.store(Arc::new(segments.to_vec()));
@@ -375,6 +391,8 @@ impl LogState {
         }
         self.drop_prepared(tail);
         tail.producers = producer_replay::as_of(self, end)?;
+        doubt.into_iter().for_each(|doubt| tail.producers.keep_doubt(doubt));
+        self.suspect_doubted(tail);
         self.mark_names_dirty();
         self.environment.maintenance.mark_active(self.number);
         self.environment.maintenance.request_save(self.number);
@@ -392,7 +410,11 @@ impl LogState {
                 true
             });
             segment.ensure_intact(&self.environment, &map)?;
-            visited.map_err(|error| damaged(&self.environment, &error))?;
+            if visited.is_err() {
+                let bounds = (segment.size(), self.log_end());
+                scan_segment(&self.environment, segment, bounds, &mut |_, it| visitor(it))?;
+                self.suspect(segment.base_offset, 0);
+            }
         }
         Ok(())
     }
@@ -508,7 +530,7 @@ impl LogState {
     }
 
     /// Returns the position and base offset of the batch that holds `end`. That batch is removed
-    /// entirely.
+    /// entirely, and so is a damaged range that holds it.
     pub(crate) fn find_truncation_point(
         &self,
         segment: &Segment,
@@ -518,11 +540,33 @@ impl LogState {
         let located = segment.locate(&self.environment, map, end);
         segment.ensure_intact(&self.environment, map)?;
         match located {
-            Ok(Some(at)) => Ok((at.position, at.base_offset.min(end).max(segment.base_offset))),
-            Ok(None) => Ok((segment.limit(map), end)),
             Err(ReadError::Storage(error)) => Err(error),
-            Err(error) => Err(damaged(&self.environment, &error)),
+            Ok(Some(at)) if !segment.integrity.is_doubted() => {
+                Ok((at.position, at.base_offset.min(end).max(segment.base_offset)))
+            }
+            Ok(None) if !segment.integrity.is_doubted() => Ok((segment.limit(map), end)),
+            _ => self.find_point_among_damage(segment, end),
         }
+    }
+
+    fn find_point_among_damage(
+        &self,
+        segment: &Segment,
+        end: Offset,
+    ) -> Result<(usize, Offset), StorageError> {
+        let bounds = (segment.size(), self.batch_rules(segment).offsets.end);
+        let (mut position, mut offset) = (0, segment.base_offset);
+        let scanned = scan_segment(&self.environment, segment, bounds, &mut |at, batch| {
+            if batch.next_offset() <= end {
+                (position, offset) = (at + batch.total_bytes() as u64, batch.next_offset());
+            }
+        })?;
+        // Damage below the offset stays, to be repaired.
+        let mut ranges = scanned.damage.iter();
+        let kept = ranges.find(|it| it.bytes.start == position && it.offsets.end <= end);
+        let (position, offset) =
+            kept.map_or((position, offset), |it| (it.bytes.end, it.offsets.end));
+        Ok((position as usize, offset))
     }
 
     fn remove_snapshots_after(&self, end: Offset) -> Result<(), StorageError> {
@@ -625,8 +669,4 @@ fn cut_indexes(
         OffsetIndex::with_file(OffsetIndex::valid_prefix(&offsets, position)),
         TimeIndex::with_file(count, last),
     ))
-}
-
-fn damaged(environment: &DirectoryEnvironment, error: &ReadError) -> StorageError {
-    environment.health.take_offline("truncate", &io::Error::other(error.to_string()))
 }

@@ -224,11 +224,11 @@ impl Log {
         self.state.tail.lock().producers.last_offset_of(id)
     }
 
-    /// Returns the first offset of the oldest open transaction. The last stable offset is the
-    /// minimum of this and the high watermark.
+    /// Returns the first offset of the oldest transaction that is open, or whose marker may be
+    /// among damaged batches. The last stable offset is the minimum of this and the high watermark.
     #[must_use]
     pub fn first_open_transaction_offset(&self) -> Option<Offset> {
-        self.state.tail.lock().producers.first_open_offset()
+        self.state.tail.lock().producers.first_undecided_offset()
     }
 
     /// Appends one batch as the partition's leader: validates it, detects duplicates, assigns
@@ -361,7 +361,28 @@ impl Log {
 
     /// Advances the high watermark. It never decreases and never exceeds the log end.
     pub fn update_high_watermark(&mut self, offset: Offset) {
-        self.state.raise_high_watermark(offset.min(self.state.log_end()));
+        let (state, offset) = (&*self.state, offset.min(self.state.log_end()));
+        if offset > state.high_watermark() {
+            state.update_written_mark(&mut state.tail.lock(), |mark| mark.committed = offset);
+            state.raise_high_watermark(offset);
+        }
+    }
+
+    /// Returns the epoch that [`Self::set_followed_epoch`] stored, or −1.
+    #[must_use]
+    pub fn followed_epoch(&self) -> LeaderEpoch {
+        self.state.tail.lock().mark.followed_epoch
+    }
+
+    /// Stores a leader epoch in the log's marks, for the replication protocol. It survives a kill at
+    /// once, and a power loss together with the next record that is synced. It is forgotten if the
+    /// log loses records that it was stored with.
+    pub fn set_followed_epoch(&mut self, epoch: LeaderEpoch) {
+        let mut tail = self.state.tail.lock();
+        if tail.mark.followed_epoch != epoch {
+            self.state.update_written_mark(&mut tail, |mark| mark.followed_epoch = epoch);
+            self.state.environment.maintenance.mark_active(self.state.number);
+        }
     }
 
     /// Advances the log start offset, as [`StartHandle::advance`] does.
@@ -444,6 +465,9 @@ fn check_producer(
 ) -> Result<Option<AppendInfo>, AppendError> {
     match change {
         ProducerChange::Write(write) if origin == AppendOrigin::Client => {
+            if let Some(doubt) = tail.producers.unaccepted_doubt() {
+                return Err(state.doubt_error(doubt).into());
+            }
             Ok(tail.producers.check(write)?.map(|first| AppendInfo {
                 base_offset: first.first_offset(),
                 last_offset: first.last_offset,

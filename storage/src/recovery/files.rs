@@ -156,6 +156,20 @@ impl LogFiles {
         Ok(files)
     }
 
+    /// Removes the snapshots beyond the end of the log. Other records will get their offsets.
+    pub(super) fn drop_snapshots_after(
+        &mut self,
+        environment: &DirectoryEnvironment,
+        directory: &Path,
+        end: Offset,
+    ) -> Result<(), StorageError> {
+        for offset in self.snapshots.extract_if(.., |offset| *offset > end) {
+            let path = SegmentFileKind::Snapshot.path(directory, offset);
+            environment.check_io("remove a snapshot", environment.disk.remove_if_present(&path))?;
+        }
+        Ok(())
+    }
+
     /// Removes the files of producers except the one of the tail mark: they may describe batches
     /// that are not in the log any more.
     pub(super) fn drop_windows(

@@ -2,16 +2,17 @@
 //!
 //! Where reading starts:
 //!
-//! * After the tail mark, if this kernel wrote it and the log can continue there: the page cache is
-//!   unchanged, so everything before the mark is as intact as when the mark was written.
+//! * After the tail mark, if the log can continue there, and either this kernel wrote it or the
+//!   log's durable mark proves what precedes it.
 //! * Otherwise at the start of the segment that holds the recovery point: everything before that
 //!   was synced.
 //!
-//! From there on every batch must parse, follow the previous one and match its checksum. The log
-//! ends before the first one that does not. Non-zero bytes after that, and later segments, are kept
-//! in files with the suffix `.quarantined`. Nothing is deleted, and the log reports what was
-//! discarded. Indexes, epochs and producer state are rebuilt from the batches that are read.
+//! From there on every batch must parse, follow the previous one and match its checksum. The log's
+//! marks decide whether one that does not is damage, which stays in place to be repaired, or the
+//! torn end of the log (`damage`). What follows the end is kept in files with the suffix
+//! `.quarantined`. Indexes, epochs and producer state are rebuilt from the batches that are read.
 
+mod damage;
 mod files;
 mod indexes;
 mod misnamed;

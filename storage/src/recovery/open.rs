@@ -1,13 +1,15 @@
 //! Builds a log's state from its files.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
 
+use super::damage::{KeptDamage, ProvenEnd};
 use super::files::LogFiles;
 use super::indexes::load_sealed;
 use super::scan::LogRecovery;
@@ -15,7 +17,8 @@ use super::scan_start::ScanStart;
 use super::target::RecoveryTarget;
 use crate::disk::paths::{broken_link, create_segment_file};
 use crate::environment::DirectoryEnvironment;
-use crate::error::OpenLogError;
+use crate::environment::marks::{LogMark, PageCache};
+use crate::error::{OpenLogError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::buffering::Buffering;
@@ -27,7 +30,7 @@ use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::log::producer_replay::SavedProducers;
 use crate::log::remote_bounds::RemoteBounds;
 use crate::log::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
-use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
+use crate::segment::{Segment, SegmentFileKind, TimestampOffset, holes};
 
 /// Opens a log whose directory exists.
 pub(crate) fn recover(
@@ -71,43 +74,70 @@ pub(crate) fn recover(
         let segment = Segment::new(environment, number, Arc::clone(&directory), base_offset, 0);
         segments.push(Arc::new(segment));
     }
+    let start = ScanStart::choose(environment, &segments, &target);
+    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
+    let stored_epochs = read_stored_epochs(&directory);
+    let (is_compacted, manifest) = (target.is_compacted(), std::mem::take(&mut files.manifest));
+    let is_hole = |segment: &Segment, gap: &Range<Offset>| {
+        let readable = gap.start.max(log_start)..gap.end;
+        !readable.is_empty()
+            && (!is_compacted
+                || manifest.has_batch_in(&readable)
+                || holes::had_records(&directory, segment.base_offset, gap))
+    };
+    let (marks, page_cache) = (target.stored, environment.marks.page_cache);
+    let proven = ProvenEnd {
+        offset: target.proven_end().max(start.offset),
+        marks,
+        stored_epochs: stored_epochs.as_ref(),
+        synced_end: target.marks.recovery_point,
+        is_rest_unsynced: page_cache == PageCache::Lost
+            && marks.written.is_none()
+            && marks.durable.is_some(),
+        keeps_damage: !target.is_copy,
+    };
     let mut recovery = LogRecovery {
         environment,
         directory: Arc::clone(&directory),
         index_interval_bytes: target.config.index_interval_bytes as usize,
         epochs: LeaderEpochHistory::default(),
-        stored_epochs: read_stored_epochs(&directory),
-        synced_end: target.marks.recovery_point,
+        proven,
+        is_hole: &is_hole,
+        is_cache_intact: start.mark.is_some() && start.mark == target.marks.tail
+            || page_cache == PageCache::Intact && marks.written.is_some(),
         producers: ProducerStateManager::default(),
         largest: TimestampOffset::NONE,
         bytes_since_index: 0,
         is_trimmed: true,
         trimmed: Vec::new(),
+        kept: Vec::new(),
         damage: None,
         evidence: files.evidence,
     };
-    let start = ScanStart::choose(&segments, &target);
     files.drop_windows(environment, &directory, start.mark.map(|mark| mark.offset))?;
     for segment in segments.iter().take(start.segment) {
         let loaded = load_sealed(environment, segment, recovery.index_interval_bytes);
         environment.check_io("read an index", loaded)?;
     }
-    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let unread = UnreadLog { environment, segments: &segments, log_start, end: start.offset };
     let checksum = start.mark.and_then(|mark| mark.epochs_checksum);
-    let (epochs, are_epochs_rebuilt) =
-        unread.load_epochs(recovery.stored_epochs.as_ref(), checksum)?;
+    let (epochs, are_epochs_rebuilt) = unread.load_epochs(stored_epochs.as_ref(), checksum)?;
     recovery.epochs = epochs;
     if start.mark.is_none_or(|mark| mark.has_producers) {
-        let saved = SavedProducers { windows: &files.windows, snapshots: &files.snapshots };
+        let (windows, snapshots) = (&files.windows, &files.snapshots);
+        let saved = SavedProducers { windows, snapshots, is_hole: &is_hole };
         recovery.producers = saved.replay(environment, &segments, start.offset)?;
     }
     let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;
+    files.drop_snapshots_after(environment, &directory, log_end)?;
 
     let first = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset);
     let log_start = target.marks.log_start.unwrap_or(first).max(first).min(log_end);
     let recovery_point = target.marks.recovery_point.unwrap_or(first).max(first).min(log_end);
-    let high_watermark = target.marks.high_watermark.unwrap_or(log_start);
+    let committed =
+        [marks.written, marks.durable].into_iter().flatten().map(|it| it.committed).max();
+    let acknowledged = target.marks.high_watermark.max(committed);
+    let high_watermark = acknowledged.unwrap_or(log_start).max(log_start).min(log_end);
     for segment in segments.iter().rev().skip(1) {
         segment.sealed.store(true, Ordering::Release);
         // The save thread syncs what was trimmed, before the recovery point may pass it.
@@ -133,33 +163,52 @@ pub(crate) fn recover(
         loose_snapshot: files.snapshots.iter().rev().copied().find(|at| !bases.contains(at)),
         windows: std::mem::take(&mut files.windows),
     };
-    let acknowledged = target.marks.high_watermark;
-    let damage = recovery.damage.map(|damage| LogDamage {
-        may_be_missed: damage.end > damage.from
-            || damage.later_segments > 0
-            || acknowledged > Some(damage.from),
-        ..damage
-    });
     let mut evidence = recovery.evidence;
     evidence.is_linked |= target.is_link;
+    evidence.is_end_proven = marks.written.is_some_and(|mark| mark.end == log_end)
+        || proven.is_rest_unsynced && !begins_empty;
+    let damage = recovery.damage.map(|damage| LogDamage {
+        may_be_missed: damage.from < proven.offset
+            || acknowledged > Some(damage.from)
+            || !evidence.is_end_proven && (damage.end > damage.from || damage.later_segments > 0),
+        ..damage
+    });
     if begins_empty && !target.is_new {
         evidence.ending = FileEnding::Broken;
     }
     files.note_missing_segments(&segments, log_start, &mut evidence);
-    let is_compacted = target.is_compacted();
     evidence.gap = evidence.gap.filter(|gap| !is_compacted && (first..log_end).contains(gap));
+    // The other replicas may lack these records, so that only a truncation can remove the damage.
+    let uncommitted = |it: &&KeptDamage| !it.is_header_only && it.offsets.end > high_watermark;
+    if let Some(damage) = recovery.kept.iter().find(uncommitted) {
+        evidence.note_gap(damage.offsets.start.max(log_start));
+    }
     // Other programs and earlier releases do not checkpoint the start that retention leaves.
     let known_start = target.marks.log_start.unwrap_or(Offset::ZERO);
-    let is_retention = evidence.has_deleted_segments
-        || files.manifest.was_intact && !evidence.is_marked_incomplete;
+    let is_retention =
+        evidence.has_deleted_segments || manifest.was_intact && !evidence.is_marked_incomplete;
     if first > known_start && evidence.has_reached_offset && !is_retention {
         evidence.is_start_lost = files.indexes.iter().any(|base| *base < first);
         if evidence.is_start_lost || !environment.checkpoints.is_inherited {
             evidence.note_gap(known_start);
         }
     }
+    let active = segments.last().map_or((log_end, 0), |it| (it.base_offset, it.size()));
+    let followed = marks.highest().filter(|mark| mark.end <= log_end);
+    let mark = LogMark {
+        committed: high_watermark,
+        followed_epoch: followed.map_or(LeaderEpoch::NONE, |mark| mark.followed_epoch),
+        ..LogMark::at(active, log_end, &recovery.epochs)
+    };
+    let slot = environment.marks.slot(&*environment.disk, target.id());
+    let mark_slot = match environment.check_io("add a log to the marks", slot) {
+        // Records must stay readable on a full disk.
+        Err(StorageError::Full) => None,
+        slot => slot?,
+    };
     let tail = LogTail {
         writer: None,
+        mark,
         buffering: Buffering::default(),
         is_trimmed: recovery.is_trimmed,
         producers: recovery.producers,
@@ -179,6 +228,8 @@ pub(crate) fn recover(
         next: NextSegment::default(),
         snapshots: Vec::new(),
     };
+    let (kept, foreign_tail) = (recovery.kept, target.marks.foreign_tail);
+    let epochs = recovery.epochs;
     let beginning = InitialLogState {
         config: target.config,
         topic: target.topic,
@@ -187,22 +238,31 @@ pub(crate) fn recover(
         number,
         directory,
         segments,
-        manifest: files.manifest,
-        epochs: recovery.epochs,
+        manifest,
+        epochs,
         tail,
+        mark_slot,
         saving,
         log_start,
         remote,
         log_end,
-        high_watermark: high_watermark.max(log_start).min(log_end),
-        recovery_point,
+        high_watermark,
+        recovery_point: marks.durable.map_or(first, |it| it.end).max(recovery_point).min(log_end),
         unsaved_bytes: scanned_bytes,
         damage,
         evidence,
         repairs: target.repairs,
     };
     let state = LogState::new(Arc::clone(environment), beginning);
+    if let Some(foreign) = foreign_tail {
+        state.update_checkpoints(|marks| (marks.tail, marks.foreign_tail) = (start.mark, None));
+        if foreign.offset > log_end {
+            environment.checkpoints.mark_outdated();
+        }
+    }
+    files.suspects.extend(kept.iter().map(|damage| damage.offsets.start));
     state.suspect_at_open(&files.suspects);
+    state.suspect_doubted(&state.tail.lock());
     state.compare_with_manifest()?;
     Ok(state)
 }

@@ -1,4 +1,4 @@
-//! Reads the end of a log, cuts off what is not intact, and rebuilds what is derived from it.
+//! Reads the end of a log, cuts off what is torn, and rebuilds what is derived from it.
 
 use std::fs::File;
 use std::io;
@@ -6,9 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES};
 
+use super::damage::{HeaderVerdict, KeptDamage, ProvenEnd, ScanPoint, written_bytes};
 use super::indexes::load_indexes;
 use super::scan_start::ScanStart;
 use crate::disk::OpenMode;
@@ -16,12 +17,13 @@ use crate::disk::map::SegmentMap;
 use crate::disk::paths::unused_name;
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
+use crate::index::TransactionIndex;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::damage::LogDamage;
 use crate::log::evidence::{FileEnding, RecoveryEvidence};
-use crate::log::producer_replay;
-use crate::segment::batch_check::BatchPrefix;
+use crate::log::producer_replay::{self, HoleCheck};
+use crate::segment::batch_check::{BatchPrefix, PREFIX_BYTES};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset};
 
 /// The suffix of files that recovery quarantines.
@@ -32,15 +34,19 @@ pub(super) struct LogRecovery<'r> {
     pub(super) directory: Arc<Path>,
     pub(super) index_interval_bytes: usize,
     pub(super) epochs: LeaderEpochHistory,
-    /// The content of `leader-epoch-checkpoint`, which is complete below `synced_end`.
-    pub(super) stored_epochs: Option<LeaderEpochHistory>,
-    pub(super) synced_end: Option<Offset>,
+    pub(super) proven: ProvenEnd<'r>,
+    pub(super) is_hole: HoleCheck<'r>,
+    /// Whether this kernel has seen all writes to the log.
+    pub(super) is_cache_intact: bool,
     pub(super) producers: ProducerStateManager,
     pub(super) largest: TimestampOffset,
     pub(super) bytes_since_index: usize,
     pub(super) is_trimmed: bool,
     /// The base offsets of the segments whose files were cut, in order.
     pub(super) trimmed: Vec<Offset>,
+    /// The damage that stays in the log, in order.
+    pub(super) kept: Vec<KeptDamage>,
+    /// What was cut off.
     pub(super) damage: Option<LogDamage>,
     pub(super) evidence: RecoveryEvidence,
 }
@@ -66,8 +72,8 @@ impl LogRecovery<'_> {
                 _ => TimestampOffset::NONE,
             };
             next_offset = next_offset.max(segment.base_offset);
-            let synced = start.recovery_point.filter(|_| index + 1 == segments.len());
-            let end = self.scan_segment(&segment, from, &mut next_offset, synced)?;
+            let next = segments.get(index + 1).map(|next| &**next);
+            let end = self.scan_segment((&segment, next), from, &mut next_offset)?;
             scanned_bytes += end - from;
             let follower = segments.get(index + 1).map(|next| next.base_offset);
             let is_clean = end == segment.size();
@@ -77,26 +83,41 @@ impl LogRecovery<'_> {
                 self.evidence.ending =
                     self.environment.check_io("read the end of a log", ending)?;
             }
-            if follower.is_none() && start.mark.is_some() && self.ends_in_zeros(&segment, end)? {
+            let has_all = self.is_cache_intact && next_offset >= self.proven.offset;
+            if follower.is_none() && has_all && self.ends_in_zeros(&segment, end)? {
                 self.is_trimmed = is_clean;
             } else {
                 self.truncate_segment(&segment, end, next_offset)?;
                 self.evidence.is_trimmed = !is_clean;
             }
             segment.set_size(end);
-            // A gap before the next segment is allowed only if this one's file was in its final
-            // form: compaction leaves such gaps.
+            // A gap before the next segment is allowed if this one's file was in its final form,
+            // because compaction leaves such gaps, or if it is proven to be damage.
             // A power cut can also keep the names of later segments and none of their records.
-            let is_unsynced = start.mark.is_none() && Some(next_offset) >= start.recovery_point;
-            let is_end = !is_clean
-                || is_unsynced && segments.iter().skip(index + 1).all(|later| later.size() == 0);
-            if follower.is_some_and(|base| base < next_offset || base > next_offset && is_end) {
+            let is_unsynced = !self.is_cache_intact && next_offset >= self.proven.offset;
+            let are_later_empty = || segments.iter().skip(index + 1).all(|it| it.size() == 0);
+            let is_end =
+                !is_clean || is_unsynced && (self.proven.is_rest_unsynced || are_later_empty());
+            let is_cut_off = |base: Offset| {
+                base < next_offset
+                    || base > next_offset && is_end && !self.proven.spans(next_offset, base)
+            };
+            if follower.is_some_and(is_cut_off) {
                 self.note_damage(&segment, end, next_offset);
                 self.quarantine_from(segments, index + 1)?;
                 break;
             }
-            if follower > Some(next_offset) {
+            if let Some(base) = follower.filter(|base| *base > next_offset) {
                 self.evidence.note_gap(next_offset);
+                if (self.is_hole)(&segment, &(next_offset..base)) {
+                    let after = next.and_then(first_header).map(|header| header.epoch);
+                    self.proven.assign_epochs(
+                        &mut self.epochs,
+                        &(next_offset..base),
+                        (None, after),
+                    );
+                    self.producers.skip_damage(next_offset);
+                }
             }
             if follower.is_some() {
                 *segment.largest.lock() = Some(self.largest);
@@ -111,13 +132,12 @@ impl LogRecovery<'_> {
     }
 
     /// Scans one segment from a position on and rebuilds its indexes from there. Returns where its
-    /// last valid batch ends. `synced` is an offset at which the segment once ended.
+    /// batches end.
     fn scan_segment(
         &mut self,
-        segment: &Segment,
+        (segment, next): (&Segment, Option<&Segment>),
         from: u64,
         next_offset: &mut Offset,
-        synced: Option<Offset>,
     ) -> Result<u64, StorageError> {
         self.bytes_since_index = 0;
         let is_whole = from == segment.size();
@@ -133,62 +153,77 @@ impl LogRecovery<'_> {
             let map = opened.and_then(|file| SegmentMap::read_only(&file, len));
             self.environment.check_io("map a segment", map)?
         };
-        let mut position = usize::try_from(from).unwrap_or(usize::MAX);
-        let mut checked_from = from;
-        while let Ok(Some(batch)) = segment.batch_at(&map, position, map.published()) {
-            let follows = batch.base_offset() >= *next_offset
-                && batch.last_offset_delta() >= 0
-                && batch.last_offset().0 < i64::MAX
-                && self.epochs.latest().is_none_or(|latest| batch.leader_epoch() >= latest);
-            if !follows || batch.verify_crc().is_err() {
-                break;
-            }
-            let following = map.bytes(position + batch.total_bytes()..map.published());
-            // The checksum covers neither the base offset nor the leader epoch.
-            let next = BatchPrefix::decode(following.unwrap_or_default());
-            let has_moved = match next {
-                Some(next) => next.exposes(&batch, *next_offset, self.epochs.latest()),
-                None => {
-                    let count = i64::from(batch.last_offset_delta()) + 1;
-                    batch.base_offset() > *next_offset && synced == Some(next_offset.plus(count))
+        let mut point = ScanPoint {
+            segment,
+            file: map.bytes(0..map.published()).unwrap_or_default(),
+            next_segment: next.map(|next| next.base_offset),
+            next_header: next.and_then(first_header),
+            position: usize::try_from(from).unwrap_or(usize::MAX),
+            offset: *next_offset,
+            epoch: self.epochs.latest(),
+        };
+        let (mut checked_from, mut ranges) = (from, None);
+        loop {
+            let batch = Batch::parse(point.file.get(point.position..).unwrap_or_default());
+            let batch = batch.ok().map(|(batch, _)| batch).filter(|it| it.verify_crc().is_ok());
+            let damage = match batch.map(|it| (self.proven.check_header(point, &it), it)) {
+                Some((HeaderVerdict::Intact, batch)) => {
+                    self.apply(segment, point.position, &batch);
+                    point.position += batch.total_bytes();
+                    (point.offset, point.epoch) = (batch.next_offset(), self.epochs.latest());
+                    continue;
                 }
+                Some((HeaderVerdict::Damaged(damage), _)) => Some(damage),
+                Some((HeaderVerdict::End, _)) => None,
+                None => self.proven.find_damage(self.environment, point, &mut ranges)?,
             };
-            if has_moved {
-                break;
-            }
-            let corrected = self.corrected_epoch(&batch).filter(|_| next.is_none());
-            if corrected.is_some() {
-                // The batch stays, so that a read reports it and a repair restores its header.
-                checked_from = (position + batch.total_bytes()) as u64;
-            }
-            self.epochs.assign(corrected.unwrap_or(batch.leader_epoch()), batch.base_offset());
-            if let Some(aborted) = producer_replay::apply(&mut self.producers, &batch) {
-                segment.with_transactions(|index| index.push(aborted));
-            }
-            self.largest.observe(batch.max_timestamp(), batch.last_offset());
-            segment.observe(batch.record_count());
-            if self.bytes_since_index > self.index_interval_bytes && position > 0 {
-                segment.index(batch.last_offset(), position, self.largest);
-                self.bytes_since_index = 0;
-            }
-            self.bytes_since_index += batch.total_bytes();
-            *next_offset = batch.next_offset();
-            position += batch.total_bytes();
+            let Some(damage) = damage else { break };
+            self.skip_damage(point, &damage);
+            (point.position, point.offset) = (damage.end_position, damage.offsets.end);
+            (point.epoch, checked_from) = (self.epochs.latest(), damage.end_position as u64);
+            self.kept.push(damage);
         }
         // The log must not be truncated at a page that could not be read.
         segment.ensure_intact(self.environment, &map)?;
         segment.set_checked_from(checked_from);
-        Ok(position as u64)
+        *next_offset = point.offset;
+        Ok(point.position as u64)
     }
 
-    /// Returns the stored epoch of a synced batch that begins a new epoch only by a flipped bit.
-    fn corrected_epoch(&self, batch: &Batch<'_>) -> Option<LeaderEpoch> {
-        let stored = self.stored_epochs.as_ref()?;
-        let (base, epoch) = (batch.base_offset(), batch.leader_epoch());
-        let is_raised = Some(epoch) > self.epochs.latest()
-            && Some(batch.next_offset()) <= self.synced_end
-            && stored.is_raised(base, epoch);
-        is_raised.then(|| stored.epoch_at(base))
+    /// Adds an intact batch to everything that is derived from the log.
+    #[inline]
+    fn apply(&mut self, segment: &Segment, position: usize, batch: &Batch<'_>) {
+        self.epochs.assign(batch.leader_epoch(), batch.base_offset());
+        if let Some(aborted) = producer_replay::apply(&mut self.producers, batch) {
+            segment.with_transactions(|index| index.push(aborted));
+        }
+        self.largest.observe(batch.max_timestamp(), batch.last_offset());
+        segment.observe(batch.record_count());
+        if self.bytes_since_index > self.index_interval_bytes && position > 0 {
+            segment.index(batch.last_offset(), position, self.largest);
+            self.bytes_since_index = 0;
+        }
+        self.bytes_since_index += batch.total_bytes();
+    }
+
+    /// Derives what can be known about damaged batches, which a repair needs.
+    fn skip_damage(&mut self, point: ScanPoint<'_>, damage: &KeptDamage) {
+        let own = point.header_at(point.position);
+        let after = point.header_at(damage.end_position).map(|header| header.epoch);
+        // If the base offset is the damage, the epoch is right.
+        let moved = own.filter(|own| damage.is_header_only && own.base_offset != point.offset);
+        let epochs = (own.map(|own| own.epoch), after.or(moved.map(|own| own.epoch)));
+        self.proven.assign_epochs(&mut self.epochs, &damage.offsets, epochs);
+        self.producers.skip_damage(point.offset);
+        // If the records are given up, their abort markers are written again from these entries.
+        let file = std::fs::read(point.segment.path(SegmentFileKind::TransactionIndex));
+        let stored = TransactionIndex::decode(&file.unwrap_or_default(), damage.offsets.end);
+        for aborted in stored.into_entries().into_iter().filter(|it| it.last_offset >= point.offset)
+        {
+            point.segment.with_transactions(|index| index.push(aborted));
+        }
+        // A reader finds the next batch only through the index.
+        self.bytes_since_index = self.index_interval_bytes + 1;
     }
 
     /// Returns whether nothing was written after the last valid batch. This relies on the kernel
@@ -224,11 +259,9 @@ impl LogRecovery<'_> {
             let len = usize::try_from(file_bytes).unwrap_or(usize::MAX);
             let map = SegmentMap::read_only(&file, len)?;
             let start = usize::try_from(end).unwrap_or(usize::MAX);
-            let rest = map.bytes(start..len).unwrap_or_default();
-            // Zeros where a header belongs are space that was never written, so the rest need not
-            // be read.
-            let is_torn = rest.iter().take(HEADER_BYTES).any(|byte| *byte != 0);
-            if is_torn && let Some(kept) = rest.get(..written_bytes(rest)) {
+            let bytes = map.bytes(0..len).unwrap_or_default();
+            let written = written_bytes(&path, bytes, start)?;
+            if let Some(kept) = bytes.get(start..start + written).filter(|_| written > 0) {
                 let stem = self.directory.join(format!("{:020}", next_offset.0));
                 let aside = unused_name(&stem, QUARANTINED_SUFFIX);
                 let aside = disk.open(&aside, OpenMode::CreateNew)?;
@@ -288,9 +321,8 @@ fn begin_damage(segment: &Segment, position: u64, from: Offset) -> LogDamage {
     LogDamage { path, position, from, end: from, later_segments: 0, may_be_missed: false }
 }
 
-/// Returns the length up to the last non-zero byte.
-fn written_bytes(bytes: &[u8]) -> usize {
-    const STEP: usize = 4096;
-    let last = bytes.chunks(STEP).rposition(|chunk| chunk.iter().any(|byte| *byte != 0));
-    last.map_or(0, |last| ((last + 1) * STEP).min(bytes.len()))
+fn first_header(segment: &Segment) -> Option<BatchPrefix> {
+    let mut bytes = [0; PREFIX_BYTES];
+    File::open(segment.path(SegmentFileKind::Log)).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+    BatchPrefix::decode(&bytes)
 }

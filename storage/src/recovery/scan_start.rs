@@ -5,10 +5,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
-use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
+use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
+use milena_protocol::record::run::Batches;
 
 use super::target::RecoveryTarget;
+use crate::disk::map::SegmentMap;
+use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::TailMark;
+use crate::environment::marks::{PageCache, StoredMarks};
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The length field of an empty batch.
@@ -21,28 +25,62 @@ pub(super) struct ScanStart {
     pub(super) position: u64,
     pub(super) offset: Offset,
     pub(super) mark: Option<TailMark>,
-    pub(super) recovery_point: Option<Offset>,
 }
 
 impl ScanStart {
-    pub(super) fn choose(segments: &[Arc<Segment>], target: &RecoveryTarget) -> Self {
-        let recovery_point = target.marks.recovery_point;
-        if let Some(mark) = target.marks.tail.filter(|mark| mark.topic_id == target.topic_id) {
+    pub(super) fn choose(
+        environment: &DirectoryEnvironment,
+        segments: &[Arc<Segment>],
+        target: &RecoveryTarget,
+    ) -> Self {
+        let foreign = || {
+            let is_proven = |mark: &TailMark| is_proven(environment, segments, target.stored, mark);
+            target.marks.foreign_tail.filter(is_proven)
+        };
+        let mark = target.marks.tail.or_else(foreign);
+        if let Some(mark) = mark.filter(|mark| mark.topic_id == target.topic_id) {
             let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
             if let Some(segment) = found
                 && segments.get(segment).is_some_and(|segment| may_continue_at(segment, &mark))
             {
                 let TailMark { position, offset, .. } = mark;
-                return Self { segment, position, offset, mark: Some(mark), recovery_point };
+                return Self { segment, position, offset, mark: Some(mark) };
             }
         }
-        let point = recovery_point.unwrap_or(Offset::ZERO);
+        let point = target.marks.recovery_point.unwrap_or(Offset::ZERO);
         // A segment that ends right at the point may have been sealed since, and not trimmed.
         let count = segments.partition_point(|segment| segment.base_offset < point);
         let segment = count.saturating_sub(1);
         let offset = segments.get(segment).map_or(Offset::ZERO, |segment| segment.base_offset);
-        Self { segment, position: 0, offset, mark: None, recovery_point }
+        Self { segment, position: 0, offset, mark: None }
     }
+}
+
+/// Whether the log has everything below a tail mark of another kernel or mount. Reads what lies
+/// between the durable mark and it, unless the page cache has survived.
+fn is_proven(
+    environment: &DirectoryEnvironment,
+    segments: &[Arc<Segment>],
+    stored: StoredMarks,
+    tail: &TailMark,
+) -> bool {
+    let written = stored.written.filter(|_| environment.marks.page_cache == PageCache::Intact);
+    if written.into_iter().chain(stored.durable).any(|mark| mark.end >= tail.offset) {
+        return true;
+    }
+    let Some(durable) = stored.durable.filter(|mark| mark.segment == tail.segment) else {
+        return false;
+    };
+    let segment = segments.iter().find(|segment| segment.base_offset == tail.segment);
+    let file = segment.and_then(|segment| File::open(segment.path(SegmentFileKind::Log)).ok());
+    let map = file.and_then(|file| SegmentMap::read_only(&file, tail.position as usize).ok());
+    let unsynced = durable.position as usize..tail.position as usize;
+    let Some(bytes) = map.as_ref().and_then(|map| map.bytes(unsynced)) else { return false };
+    let follow = |next: Offset, batch: Batch<'_>| {
+        let is_intact = batch.base_offset() == next && batch.verify_crc().is_ok();
+        is_intact.then(|| batch.next_offset())
+    };
+    Batches::new(bytes).try_fold(durable.end, follow) == Some(tail.offset)
 }
 
 /// Returns whether a segment can continue at a tail mark: with a batch of later offsets, with part

@@ -372,6 +372,7 @@ impl LogRelocation {
             self.target_io("copy a snapshot", copied)?;
         }
         let marks = LogCheckpoints {
+            foreign_tail: None,
             recovery_point: Some(end),
             log_start: Some(source.log_start().min(end)),
             high_watermark: Some(source.high_watermark().min(end)),

@@ -129,6 +129,7 @@ impl LogRelocation {
 /// externally set offsets.
 fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     copy.update_high_watermark(source.high_watermark());
+    copy.set_followed_epoch(source.tail.lock().mark.followed_epoch);
     copy.state.remote.reset(source.remote.is_tiered().then(|| source.earliest_offset()));
     if source.remote.is_tiered() {
         copy.state.persist_tier_start(source.earliest_offset())?;
@@ -144,6 +145,7 @@ fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     new.epochs_changed = true;
     new.producers = old.producers.clone();
     new.producers_changed = true;
+    copy.state.suspect_doubted(&new);
     copy.state.config.store(source.config.load_full());
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! | `error` | why a repair does not go on |
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
 //! | `gaps` | whether a log was compacted before this replica copied it |
+//! | `lost_offsets` | covering the offsets of a lost end, so that they are not reused |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
 //! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
@@ -13,6 +14,7 @@
 mod error;
 mod fill;
 mod gaps;
+mod lost_offsets;
 pub(crate) mod offline_check;
 mod rewrite;
 mod rules;

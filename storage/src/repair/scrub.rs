@@ -149,14 +149,18 @@ pub fn inspect_damage(log: &LogReader, now: Timestamp) -> Result<Vec<DamagedRang
         }
         scan(&active)?;
     }
+    state.resolve_producer_doubt()?;
     let segments = state.segments.load();
     Ok(segments.iter().flat_map(|segment| segment.integrity.damage.lock().clone()).collect())
 }
 
 impl LogState {
-    /// Moves the tail mark into the active segment. Recovery then skips the sealed segments, whose
-    /// files a repair replaces, and does not truncate the log at their damage.
+    /// Moves the tail mark into the active segment. A repair changes the positions in the sealed
+    /// ones. While the producer state is in doubt, the mark is removed instead.
     pub(crate) fn move_tail_mark(&self) -> Result<(), StorageError> {
+        if self.tail.lock().producers.doubt().is_some() {
+            self.update_checkpoints(|marks| marks.tail = None);
+        }
         self.save()?;
         self.write_checkpoint(CheckpointFile::Tail, DurabilityLevel::PowerLoss)
     }

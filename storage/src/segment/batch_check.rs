@@ -78,21 +78,6 @@ impl BatchPrefix {
             epoch: LeaderEpoch(i32::from_be_bytes(*epoch)),
         })
     }
-
-    /// Whether this header shows that the batch before it has a raised base offset or leader
-    /// epoch: that batch jumps ahead of the log so far, and this one does not follow the jump.
-    pub(crate) fn exposes(
-        &self,
-        previous: &Batch<'_>,
-        log_end: Offset,
-        log_epoch: Option<LeaderEpoch>,
-    ) -> bool {
-        // A header that a power cut has torn has none of these offsets.
-        let count = i64::from(previous.last_offset_delta()) + 1;
-        let overlaps = (log_end.plus(count)..previous.next_offset()).contains(&self.base_offset);
-        let falls_back = self.epoch < previous.leader_epoch() && Some(self.epoch) >= log_epoch;
-        overlaps || falls_back && self.base_offset == previous.next_offset()
-    }
 }
 
 /// The expectations for the next batch, derived from the intact batches so far.

@@ -369,6 +369,7 @@ fn check_found(model: &CompactionModel, found: &[Found], retention: i64, at: &st
 }
 
 fn check_markers(model: &CompactionModel, log: &Log, at: &str) {
+    log.check_invariants();
     let batches = batches(log);
     let batches = batches.iter().map(|bytes| Batch::parse(bytes).unwrap().0);
     let with_records = batches.filter(|batch| batch.record_count() > 0);

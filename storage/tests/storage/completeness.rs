@@ -1,7 +1,7 @@
 //! Tests of lost-record detection, quarantine on truncation, and symbolic links.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -71,9 +71,11 @@ impl Fixture {
         fs::File::options().write(true).open(self.segment(base)).unwrap().set_len(bytes).unwrap();
     }
 
+    /// Deletes the marks too.
     fn delete_checkpoints(&self) {
         for entry in fs::read_dir(self.root()).unwrap().map(Result::unwrap) {
-            if entry.file_name().to_string_lossy().ends_with("-checkpoint") {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with("-checkpoint") || name.ends_with("-marks") {
                 fs::remove_file(entry.path()).unwrap();
             }
         }
@@ -140,6 +142,7 @@ fn a_log_below_its_checkpoints_stays_incomplete_until_the_mark_is_cleared() {
 #[test]
 fn an_emptied_log_is_incomplete_without_any_checkpoint() {
     let fixture = Fixture::killed(false);
+    fixture.delete_checkpoints();
     fixture.cut(0, 0);
     assert_eq!(fixture.incomplete(), expecting(1));
 }
@@ -158,15 +161,14 @@ fn a_cut_log_is_incomplete_without_any_checkpoint() {
 fn a_log_cut_to_its_first_batch_is_incomplete_before_its_first_checkpoint() {
     let fixture = Fixture::killed(false);
     fixture.cut(0, batch_bytes());
-    assert_eq!(fixture.incomplete(), Some(IncompleteLog::default()));
+    assert_eq!(fixture.incomplete(), expecting(30));
 }
 
 #[test]
 fn a_batch_that_a_kill_has_torn_leaves_the_log_complete() {
     let fixture = Fixture::killed(false);
-    let size = fs::metadata(fixture.segment(0)).unwrap().len();
-    fixture.cut(0, 29 * batch_bytes() + 80);
-    fixture.cut(0, size);
+    let file = fs::File::options().write(true).open(fixture.segment(0)).unwrap();
+    file.write_all_at(&batch(&value())[..80], 30 * batch_bytes()).unwrap();
     assert_eq!(fixture.incomplete(), None);
 }
 
@@ -219,10 +221,11 @@ fn committed_records_outlive_their_truncation() {
 #[test]
 fn records_above_the_high_watermark_are_kept_only_if_a_restart_made_it_stale() {
     let fixture = Fixture::killed(false);
+    append(&mut fixture.open().1, &value()).unwrap();
     let (_directory, mut log) = fixture.open();
     append(&mut log, &value()).unwrap();
-    assert_eq!(log.quarantine_from(Offset(30), NOW), Ok(None));
-    assert!(!log.quarantine_from(Offset(29), NOW).unwrap().unwrap().is_committed);
+    assert_eq!(log.quarantine_from(Offset(31), NOW), Ok(None));
+    assert!(!log.quarantine_from(Offset(30), NOW).unwrap().unwrap().is_committed);
 }
 
 #[test]
@@ -379,7 +382,9 @@ fn a_damaged_topic_id_is_restored_after_a_reboot() {
 #[test]
 fn records_without_any_topic_id_are_expected_back_after_a_reboot() {
     let fixture = Fixture::killed(true);
-    fs::remove_file(fixture.root().join("milena-tail-checkpoint")).unwrap();
+    for name in ["milena-tail-checkpoint", "milena-written-marks", "milena-durable-marks"] {
+        fs::remove_file(fixture.root().join(name)).unwrap();
+    }
     for name in ["partition.metadata", "reached-offset"] {
         fs::remove_file(fixture.log().join(name)).unwrap();
     }

@@ -223,18 +223,19 @@ fn discarded_records_are_reported() {
         append(&mut log, &random_values(&mut random, 4, 150)).unwrap();
     }
     let end = log.log_end_offset();
-    let segments = files(root.path()).iter().filter(|path| is_segment(path)).count();
     drop(log);
-    // Nothing was saved on the way, so all of it is read again.
-    let sealed = files(root.path()).into_iter().find(|path| is_segment(path)).unwrap();
-    let mut bytes = std::fs::read(&sealed).unwrap();
-    bytes[1500] ^= 1;
-    std::fs::write(&sealed, bytes).unwrap();
+    let active = files(root.path()).into_iter().rfind(|path| is_segment(path)).unwrap();
+    let mut bytes = std::fs::read(&active).unwrap();
+    let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    bytes[last] ^= 0x40;
+    std::fs::write(&active, &bytes).unwrap();
     let log = open();
-    let damage = log.damage().expect("something is gone").clone();
-    assert_eq!((&damage.path, damage.from), (&sealed, log.log_end_offset()));
-    assert!(damage.from < end && damage.position <= 1500);
-    assert_eq!((damage.end, damage.later_segments), (end, segments - 1));
+    let damage = log.damage().expect("the last batch is gone").clone();
+    assert_eq!((&damage.path, damage.from), (&active, log.log_end_offset()));
+    assert!(damage.may_be_missed);
+    assert_eq!(log.incomplete().and_then(|it| it.expected_end), Some(end));
+    let kept = std::fs::read(active.with_file_name(format!("{:020}.quarantined", damage.from.0)));
+    assert!(kept.unwrap().starts_with(&bytes[damage.position as usize..=last]));
     drop(log);
     assert_eq!(open().damage(), None);
 }

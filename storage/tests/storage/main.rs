@@ -18,6 +18,7 @@ mod log;
 mod mapping_faults;
 mod model;
 mod producers;
+mod recovery;
 mod relocation;
 mod relocation_model;
 mod repair_sim;

@@ -167,6 +167,7 @@ fn operate(
 }
 
 fn check(world: &mut RestartableLog, model: &LogModel, random: &mut Rng, at: &str) {
+    world.log().check_invariants();
     let log = world.log();
     assert_eq!(log.log_start_offset(), Offset(model.start), "{at}");
     assert_eq!(log.log_end_offset(), Offset(model.end), "{at}");

@@ -134,7 +134,10 @@ fn records_without_a_topic_id_are_given_to_no_topic() {
     drop(log);
     std::fs::remove_file(root.path().join("orders-0/partition.metadata")).unwrap();
     std::fs::remove_file(root.path().join("orders-0/reached-offset")).unwrap();
-    assert!(matches!(open(TOPIC_ID), Err(OpenLogError::TopicIdMissing { expected: TOPIC_ID })));
+    let other = Uuid::from_u128(7 << 64);
+    assert!(
+        matches!(open(other), Err(OpenLogError::TopicIdMissing { expected }) if expected == other)
+    );
     // The metadata topic always has the same id.
     assert_eq!(read_all(&open(Uuid::METADATA_TOPIC).unwrap(), 100).len(), 1);
 }

@@ -180,7 +180,7 @@ fn scan(
 ) -> Result<Vec<AbortedTransaction>, ReadError> {
     state.check_sealed_end(segment)?;
     let mut aborted = Vec::new();
-    scan_batches(&state.environment, segment, 0..bytes, |_, batch| {
+    scan_batches(state, segment, 0..bytes, |_, batch| {
         aborted.extend(track(batch, open));
     })?;
     if segment.sealed.load(Ordering::Acquire) && bytes == segment.size() {

@@ -75,7 +75,7 @@ fn rebuild(state: &LogState, segment: &Arc<Segment>) -> Result<(), ReadError> {
     let rebuilt = Segment::new(environment, segment.log, directory, segment.base_offset, 0);
     let (mut largest, mut since_entry) = (TimestampOffset::NONE, 0);
     let mut add_entries = |range| {
-        scan_batches(environment, segment, range, |position, batch| {
+        scan_batches(state, segment, range, |position, batch| {
             largest.observe(batch.max_timestamp(), batch.last_offset());
             if since_entry > interval {
                 rebuilt.index(batch.last_offset(), position, largest);

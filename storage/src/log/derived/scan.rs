@@ -6,36 +6,37 @@ use std::sync::Arc;
 use milena_protocol::record::batch::Batch;
 
 use crate::disk::map::SegmentMap;
-use crate::environment::DirectoryEnvironment;
 use crate::error::{ReadError, StorageError};
 use crate::log::state::LogState;
 use crate::segment::Segment;
+use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
 
 /// Bytes that are read from the disk at a time.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// Visits the batches in a range of a segment with their positions. Each must match its checksum.
+/// Visits the batches in a range of a segment with their positions. Each must be intact.
 pub(super) fn scan_batches(
-    environment: &DirectoryEnvironment,
+    state: &LogState,
     segment: &Segment,
     range: Range<u64>,
     visit: impl FnMut(usize, &Batch<'_>),
 ) -> Result<(), ReadError> {
+    let environment = &*state.environment;
     let Some(map) = segment.map(environment)? else { return Ok(()) };
-    let scanned = scan_mapped(segment, &map, range, visit);
+    let scanned = scan_mapped((segment, &map), range, state.batch_rules(segment), visit);
     segment.ensure_intact(environment, &map)?;
     scanned
 }
 
 fn scan_mapped(
-    segment: &Segment,
-    map: &SegmentMap,
+    (segment, map): (&Segment, &SegmentMap),
     range: Range<u64>,
+    rules: BatchRules,
     mut visit: impl FnMut(usize, &Batch<'_>),
 ) -> Result<(), ReadError> {
     let limit = segment.limit(map).min(usize::try_from(range.end).unwrap_or(usize::MAX));
     let mut position = usize::try_from(range.start).unwrap_or(usize::MAX);
-    let mut present = position;
+    let (mut present, mut cursor) = (position, rules.start());
     while position < limit {
         if position >= present {
             present = position.saturating_add(WINDOW_BYTES).min(limit);
@@ -47,10 +48,9 @@ fn scan_mapped(
             segment.read_into_memory(map, present..end)?;
             present = end;
         }
-        if batch.verify_crc().is_err() {
-            let (segment, position) = (segment.base_offset, position as u64);
-            return Err(ReadError::Corrupt { segment, position });
-        }
+        let following = map.bytes(end..segment.limit(map).min(end + PREFIX_BYTES));
+        let checked = rules.check(cursor, &batch, following.unwrap_or_default());
+        cursor = checked.map_err(|_| segment.corrupt(position))?;
         visit(position, &batch);
         position = end;
     }

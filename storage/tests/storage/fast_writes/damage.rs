@@ -105,7 +105,8 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
         assert!(!is_tail_lost(&open_idle_log(&directory)), "{name}: an idle log is marked");
         drop(directory);
         let directory = open_directory(root.path(), Arc::new(RealDisk));
-        assert!(is_tail_lost(&open_log(&directory, LogConfig::default())), "{name}");
+        let incomplete = open_log(&directory, LogConfig::default()).incomplete().unwrap();
+        assert!(incomplete.is_tail_lost || incomplete.expected_end.is_some(), "{name}");
     }
 }
 

@@ -277,7 +277,7 @@ fn a_repair_survives_a_crash_at_every_step() {
 }
 
 #[test]
-fn recovery_after_a_reboot_keeps_no_batch_with_a_raised_base_offset() {
+fn recovery_serves_no_batch_with_a_raised_base_offset() {
     let source = Replica::filled();
     for from_end in [2, 3] {
         let replica = source.follower();
@@ -287,7 +287,8 @@ fn recovery_after_a_reboot_keeps_no_batch_with_a_raised_base_offset() {
             let (active, positions) = (files.last().unwrap(), positions(files.last().unwrap()));
             flip(active, positions[positions.len() - from_end] + 5, 0);
         });
-        assert!(batches(&source.log).starts_with(&batches(&replica.log)), "{from_end}");
-        assert!(replica.log.damage().is_some_and(|damage| damage.may_be_missed));
+        let (served, error) = replica.read_from(Offset::ZERO);
+        assert!(batches(&source.log).starts_with(&served) && error.is_some(), "{from_end}");
+        assert_eq!(replica.log.log_end_offset(), source.log.log_end_offset());
     }
 }

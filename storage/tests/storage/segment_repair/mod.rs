@@ -2,6 +2,6 @@
 
 mod compaction;
 mod damage;
-mod fixture;
+pub mod fixture;
 mod missing_files;
 mod transactions;

@@ -1,0 +1,39 @@
+//! Opens the marks of a directory's logs, unless another program has outdated them.
+
+use std::io;
+use std::path::Path;
+
+use super::previous_process::LossWitness;
+use crate::disk::Disk;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
+use crate::environment::marks::{MarkStore, PageCache};
+
+/// Call it before the witness of the previous process is replaced.
+///
+/// Apache Kafka and earlier releases truncate logs without lowering their marks. Before they do,
+/// they rewrite the recovery points, and earlier releases the witness too.
+pub(super) fn open_marks(
+    disk: &dyn Disk,
+    root: &Path,
+    (previous, own): (Option<&LossWitness>, &LossWitness),
+    checkpoints: &CheckpointStore,
+) -> io::Result<MarkStore> {
+    if checkpoints.outdates_marks || previous.is_some_and(LossWitness::is_of_earlier_release) {
+        MarkStore::discard(disk, root)?;
+    }
+    if checkpoints.outdates_marks {
+        let file = CheckpointFile::RecoveryPoint;
+        match checkpoints.write_file(disk, file, DurabilityLevel::PowerLoss) {
+            // The next start discards the marks again.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            written => written?,
+        }
+    }
+    let page_cache = match previous {
+        Some(previous) if previous.is_of(&own.kernel()) => PageCache::Intact,
+        Some(previous) if previous.is_of_other_boot(own) => PageCache::Lost,
+        _ => PageCache::Unknown,
+    };
+    MarkStore::open(disk, root, (own.directory_id, &own.mount.boot_id), page_cache)
+}

@@ -1,0 +1,67 @@
+//! A mapped file of 64-byte lines that are overwritten in place, without a system call.
+//!
+//! A line is copied word by word, so a kill can leave it torn. Its content must carry a checksum.
+
+use std::fs::File;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering, fence};
+
+use memmap2::{Advice, MmapOptions, MmapRaw};
+
+use super::registry::Registration;
+use super::sigbus;
+
+/// The size of a line: one cache line, which never spans two sectors.
+pub(crate) const LINE_BYTES: usize = 64;
+const WORD_BYTES: usize = 8;
+
+pub(crate) type Line = [u8; LINE_BYTES];
+
+#[derive(Debug)]
+pub(crate) struct MappedLines {
+    /// Declared before `raw`: the addresses must be unregistered before they can be reused.
+    registration: Registration,
+    raw: MmapRaw,
+}
+
+impl MappedLines {
+    /// Maps `count` lines of a file that may be shorter. Accessing a line beyond its end faults.
+    pub(crate) fn open(file: &File, count: usize) -> io::Result<Self> {
+        sigbus::install();
+        let raw = MmapOptions::new().len(count * LINE_BYTES).map_raw(file)?;
+        // Read-ahead would create large folios, of which one store dirties all.
+        let _ = raw.advise(Advice::Random);
+        Ok(Self { registration: Registration::new(raw.as_ptr().addr(), raw.len()), raw })
+    }
+
+    #[inline]
+    fn words(&self, index: usize) -> &[AtomicU64; LINE_BYTES / WORD_BYTES] {
+        assert!(index < self.raw.len() / LINE_BYTES, "line {index} is outside the mapping");
+        // SAFETY: the line is aligned and inside the mapping, which lives as long as `self` and is
+        // only ever accessed atomically. A fault on it is handled.
+        unsafe { &*self.raw.as_ptr().add(index * LINE_BYTES).cast() }
+    }
+
+    pub(crate) fn load(&self, index: usize) -> Line {
+        let mut line = [0; LINE_BYTES];
+        for (bytes, word) in line.as_chunks_mut().0.iter_mut().zip(self.words(index)) {
+            *bytes = word.load(Ordering::Relaxed).to_ne_bytes();
+        }
+        line
+    }
+
+    /// Overwrites a line, after all earlier writes of this thread.
+    #[inline]
+    pub(crate) fn store(&self, index: usize, line: &Line) {
+        fence(Ordering::Release);
+        for (bytes, word) in line.as_chunks().0.iter().zip(self.words(index)) {
+            word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
+        }
+    }
+
+    /// Whether every store so far has reached the file's pages.
+    pub(crate) fn is_intact(&self) -> bool {
+        fence(Ordering::AcqRel);
+        self.registration.fault_position().is_none()
+    }
+}

@@ -1,0 +1,234 @@
+//! The two tables of a data directory, in which each log has the same slot.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
+use parking_lot::Mutex;
+
+use super::mark::{LogMark, StoredMarks};
+use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS};
+use crate::disk::Disk;
+
+const WRITTEN: &str = "milena-written-marks";
+const DURABLE: &str = "milena-durable-marks";
+/// The version of a line's layout. Lines of another version fail their checksum.
+const VERSION: u8 = 1;
+
+/// The marks of all logs of a data directory.
+#[derive(Debug)]
+pub(crate) struct MarkStore {
+    tables: Arc<Tables>,
+    slots: Mutex<Slots>,
+    /// Held during a sync, so that a second caller waits for it.
+    syncing: Mutex<()>,
+    pub(crate) page_cache: PageCache,
+}
+
+/// What has happened to the page cache since the previous process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PageCache {
+    Intact,
+    Unknown,
+    /// The machine has restarted.
+    Lost,
+}
+
+#[derive(Debug)]
+struct Tables {
+    written: MarkTable,
+    durable: MarkTable,
+    is_durable_changed: AtomicBool,
+    free: Mutex<Vec<usize>>,
+}
+
+#[derive(Debug, Default)]
+struct Slots {
+    by_log: HashMap<TopicIdPartition, Arc<MarkSlot>>,
+    /// The number of slots in both files.
+    count: usize,
+    /// Logs whose released marks a power loss could bring back.
+    released: HashSet<TopicIdPartition>,
+}
+
+/// The place of one log's marks. The caller serializes the stores of each kind.
+#[derive(Debug)]
+pub(crate) struct MarkSlot {
+    tables: Arc<Tables>,
+    index: usize,
+    log: TopicIdPartition,
+    is_released: AtomicBool,
+}
+
+impl MarkStore {
+    /// Removes the marks of a directory durably, because another program has changed its logs.
+    pub(crate) fn discard(disk: &dyn Disk, root: &Path) -> io::Result<()> {
+        let paths = [WRITTEN, DURABLE].map(|name| root.join(name));
+        if !paths.iter().any(|path| path.exists()) {
+            return Ok(());
+        }
+        paths.iter().try_for_each(|path| disk.remove_if_present(path))?;
+        disk.sync_directory(root)
+    }
+
+    /// Opens or creates the tables. Written marks count only under the boot id that stored them.
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        root: &Path,
+        (directory_id, boot_id): (Uuid, &str),
+        page_cache: PageCache,
+    ) -> io::Result<Self> {
+        let seed = |boot: &str| {
+            crc32fast::hash(&[&[VERSION][..], &directory_id.0, boot.as_bytes()].concat())
+        };
+        let tables = Arc::new(Tables {
+            written: MarkTable::open(disk, root.join(WRITTEN), seed(boot_id))?,
+            durable: MarkTable::open(disk, root.join(DURABLE), seed(""))?,
+            // The previous process may have been killed before it synced them.
+            is_durable_changed: AtomicBool::new(true),
+            free: Mutex::default(),
+        });
+        let slots = Mutex::new(Slots::load(disk, &tables)?);
+        Ok(Self { tables, slots, syncing: Mutex::default(), page_cache })
+    }
+
+    /// Returns the marks of a log.
+    pub(crate) fn marks(&self, log: TopicIdPartition) -> StoredMarks {
+        self.slots.lock().by_log.get(&log).map(|slot| slot.load()).unwrap_or_default()
+    }
+
+    /// Returns the slot of a log, which is created if necessary; `None` if the tables are full.
+    pub(crate) fn slot(
+        &self,
+        disk: &dyn Disk,
+        log: TopicIdPartition,
+    ) -> io::Result<Option<Arc<MarkSlot>>> {
+        if self.slots.lock().released.contains(&log) {
+            self.sync(disk)?;
+        }
+        let mut slots = self.slots.lock();
+        if let Some(slot) = slots.by_log.get(&log) {
+            return Ok(Some(Arc::clone(slot)));
+        }
+        if self.tables.free.lock().is_empty() && slots.count < MAX_SLOTS {
+            let count = (slots.count + 1).next_multiple_of(PAGE_SLOTS);
+            self.tables.grow_to(disk, count)?;
+            self.tables.free.lock().extend((slots.count..count).rev());
+            slots.count = count;
+        }
+        let Some(index) = self.tables.free.lock().pop() else { return Ok(None) };
+        let slot = MarkSlot::new(&self.tables, index, log);
+        slots.by_log.insert(log, Arc::clone(&slot));
+        Ok(Some(slot))
+    }
+
+    /// Forgets the marks of a log that is gone. No store of that log may be in progress.
+    pub(crate) fn release(&self, log: TopicIdPartition) {
+        let mut slots = self.slots.lock();
+        if let Some(slot) = slots.by_log.remove(&log) {
+            slot.clear();
+            slot.is_released.store(true, Ordering::Release);
+            slots.released.insert(log);
+        }
+    }
+
+    /// Makes the durable marks that were stored so far survive a power loss. Blocks.
+    pub(crate) fn sync(&self, disk: &dyn Disk) -> io::Result<()> {
+        let _alone = self.syncing.lock();
+        let Tables { written, durable, is_durable_changed, .. } = &*self.tables;
+        self.slots.lock().released.clear();
+        written.remove_if_faulted(disk)?;
+        if is_durable_changed.swap(false, Ordering::AcqRel) && !durable.remove_if_faulted(disk)? {
+            durable.sync(disk)?;
+        }
+        Ok(())
+    }
+}
+
+impl Tables {
+    fn grow_to(&self, disk: &dyn Disk, count: usize) -> io::Result<()> {
+        self.written.grow_to(disk, count)?;
+        self.durable.grow_to(disk, count)
+    }
+}
+
+impl Slots {
+    fn load(disk: &dyn Disk, tables: &Arc<Tables>) -> io::Result<Self> {
+        let counts = [tables.written.slot_count()?, tables.durable.slot_count()?];
+        let mut count = counts[0].max(counts[1]);
+        if let Err(error) = tables.grow_to(disk, count) {
+            if error.kind() != io::ErrorKind::StorageFull {
+                return Err(error);
+            }
+            // The marks that only one table has room for could not be lowered any more.
+            count = counts[0].min(counts[1]);
+            (count..counts[0]).for_each(|index| tables.written.clear(index));
+            (count..counts[1]).for_each(|index| tables.durable.clear(index));
+        }
+        let (mut by_log, mut repeated) = (HashMap::new(), Vec::new());
+        for index in (0..count).rev() {
+            let durable = tables.durable.load(index).map(|(log, _)| log);
+            let Some(log) = tables.written.load(index).map(|(log, _)| log).or(durable) else {
+                tables.free.lock().push(index);
+                continue;
+            };
+            if durable.is_some_and(|other| other != log) {
+                tables.durable.clear(index);
+            }
+            if let Some(other) = by_log.insert(log, MarkSlot::new(tables, index, log)) {
+                repeated.push(other);
+            }
+        }
+        // A power loss has undone a release, and nothing shows which slot is the newer one.
+        for slot in repeated {
+            by_log.get(&slot.log).inspect(|other| other.clear());
+            slot.clear();
+            slot.is_released.store(true, Ordering::Release);
+        }
+        Ok(Self { by_log, count, released: HashSet::new() })
+    }
+}
+
+impl MarkSlot {
+    fn new(tables: &Arc<Tables>, index: usize, log: TopicIdPartition) -> Arc<Self> {
+        Arc::new(Self { tables: Arc::clone(tables), index, log, is_released: false.into() })
+    }
+
+    pub(crate) fn load(&self) -> StoredMarks {
+        let load = |table: &MarkTable| table.load(self.index).map(|(_, mark)| mark);
+        StoredMarks { written: load(&self.tables.written), durable: load(&self.tables.durable) }
+    }
+
+    #[inline]
+    pub(crate) fn store_written(&self, mark: &LogMark) {
+        if !self.is_released.load(Ordering::Acquire) {
+            self.tables.written.store(self.index, self.log, mark);
+        }
+    }
+
+    pub(crate) fn store_durable(&self, mark: &LogMark) {
+        if !self.is_released.load(Ordering::Acquire) {
+            self.tables.durable.store(self.index, self.log, mark);
+            self.tables.is_durable_changed.store(true, Ordering::Release);
+        }
+    }
+
+    /// Removes both marks.
+    pub(crate) fn clear(&self) {
+        self.tables.written.clear(self.index);
+        self.tables.durable.clear(self.index);
+        self.tables.is_durable_changed.store(true, Ordering::Release);
+    }
+}
+
+impl Drop for MarkSlot {
+    fn drop(&mut self) {
+        if *self.is_released.get_mut() {
+            self.tables.free.lock().push(self.index);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! What holds of every open log between two calls of its writer.
+
+use std::sync::atomic::Ordering;
+
+use crate::log::writer::Log;
+
+impl Log {
+    /// Checks that the log's offsets, segments, epochs and marks agree. Reads no file.
+    ///
+    /// # Panics
+    /// If they do not, which is a bug.
+    pub fn check_invariants(&self) {
+        let state = &*self.state;
+        let tail = state.tail.lock();
+        let (start, end, segments) = (state.log_start(), state.log_end(), state.segments.load());
+        let (committed, durable) = (state.high_watermark(), state.durable_end());
+        assert!(start <= end && committed <= end && durable <= end, "an offset exceeds {end}");
+
+        let (active, sealed) = segments.split_last().expect("a log has its active segment");
+        assert!(segments.is_sorted_by(|a, b| a.base_offset < b.base_offset), "segment order");
+        assert!(sealed.iter().all(|it| it.sealed.load(Ordering::Acquire)), "an unsealed segment");
+        assert!(active.base_offset <= end, "the active segment begins after {end}");
+        let published = tail.writer.as_ref().map(|writer| writer.map().published() as u64);
+        assert!(published.is_none_or(|bytes| bytes == active.size()), "the writer's position");
+
+        let epochs = state.epochs.read();
+        let entries = epochs.entries();
+        assert!(entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset));
+        assert!(entries.last().is_none_or(|last| last.start_offset <= end), "an epoch after {end}");
+
+        let mark = tail.mark;
+        assert_eq!((mark.segment, mark.position), (active.base_offset, active.size()), "{mark:?}");
+        assert!(mark.end <= end && mark.committed <= committed, "{mark:?} exceeds the log");
+        let durable_mark = *state.durable_mark.lock();
+        assert!(durable_mark.is_none_or(|it| it.end <= mark.end), "{durable_mark:?} > {mark:?}");
+        let open = tail.producers.first_open_offset();
+        assert!(open.is_none_or(|open| open < end), "a transaction begins after {end}");
+    }
+}

@@ -1,0 +1,5 @@
+//! A restart together with a second fault loses no record that a replica has, and hides no loss.
+
+mod enumeration;
+mod marks;
+mod stopped_log;
