@@ -152,6 +152,10 @@ impl StoppedNode {
             counted(partitions, "partition"),
             counted(image.brokers().count(), "broker")
         )?;
+        if remains.unusable_offsets() > 0 {
+            let unusable = format_count(remains.unusable_offsets());
+            writeln!(out, "damage      the {unusable} offsets after that are given up")?;
+        }
         writeln!(
             out,
             "\nThis makes node {} the only voter, with the metadata in its own log:\n\

@@ -1,8 +1,10 @@
 //! Handles a metadata log that has lost records.
 
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::record::run::Batches;
-use milena_storage::{IncompleteLog, Log, LogDirectory, ReadError, ReadLimit, StorageError};
+use milena_storage::{
+    DamagedRange, IncompleteLog, Log, LogDirectory, LogRepair, RepairError, StorageError,
+    inspect_damage,
+};
 
 use super::error::FatalError;
 use super::known_voters::KnownVoters;
@@ -42,35 +44,64 @@ pub(super) fn truncate_at_gap(
     Ok(())
 }
 
-/// Truncates the log before the first damaged batch after the snapshot, as [`truncate_at_gap`]
-/// does. Returns whether there was one.
-pub(super) fn truncate_at_damage(
-    log: &mut Log,
+/// Repairs the known damage that needs no other voter: wrong headers, and records that the snapshot
+/// ending at `snapshot_end` has. Returns the first damage that remains.
+pub(super) fn repair_locally(
+    log: &Log,
     snapshot_end: Offset,
     now: Timestamp,
-) -> Result<bool, StorageError> {
-    let (mut next, mut last_intact) = (snapshot_end, None);
-    let error = loop {
-        let read = match log.reader().read(next, ReadLimit::new(log.log_end_offset(), 0)) {
-            Ok(read) => read,
-            Err(error @ ReadError::Corrupt { .. }) => break error,
-            Err(_) => return Ok(false),
+) -> Result<Option<DamagedRange>, RepairError> {
+    let reader = log.reader();
+    loop {
+        let Some(damage) = inspect_damage(&reader, now)?.into_iter().next() else {
+            return Ok(None);
         };
-        let Some(batch) = Batches::new(&read.records).next() else { return Ok(false) };
-        (next, last_intact) = (batch.next_offset(), Some(batch.base_offset()));
-    };
-    let path = log.path().display().to_string();
-    tracing::error!(
-        target: LOGGER, path, %error, "the metadata log is damaged; fetching the damaged part again"
-    );
-    log.mark_incomplete()?;
-    // The last intact batch is removed too: truncation must read the header at the cut.
-    log.quarantine_from(last_intact.unwrap_or(snapshot_end), now)?;
-    match last_intact {
-        Some(offset) => log.truncate_to(offset, now)?,
-        None => log.truncate_fully_and_start_at(snapshot_end, now)?,
+        let mut repair = match LogRepair::begin(&reader, &damage) {
+            Err(RepairError::Disturbed) => continue,
+            begun => begun?,
+        };
+        if !repair.restore_headers()? && damage.offsets.end <= snapshot_end {
+            repair.skip(&damage.offsets)?;
+        }
+        if !repair.can_commit() {
+            return Ok(Some(damage));
+        }
+        repair.commit()?;
+        let (path, cause) = (damage.path.display(), damage.kind);
+        tracing::warn!(target: LOGGER, %path, %cause, "repaired the metadata log");
     }
-    Ok(true)
+}
+
+/// Truncates the log at damage that ends after the snapshot, as [`truncate_at_gap`] does.
+pub(super) fn truncate_at_damage(
+    log: &mut Log,
+    (damage, snapshot_end): (&DamagedRange, Offset),
+    now: Timestamp,
+) -> Result<(), StorageError> {
+    let (path, cause, start) = (damage.path.display(), damage.kind, damage.offsets.start);
+    tracing::error!(
+        target: LOGGER, %path, %cause, start_offset = start.0,
+        "the metadata log is damaged; its records from there on are quarantined"
+    );
+    log.expect_current_end()?;
+    log.quarantine_from(start.max(snapshot_end), now)?;
+    match start < snapshot_end {
+        true => log.truncate_fully_and_start_at(snapshot_end, now),
+        false => log.truncate_to(start, now),
+    }
+}
+
+/// The error of the only voter, whose log has intact records after the damage.
+pub(super) fn explain_damage(directory: &LogDirectory, damage: &DamagedRange) -> FatalError {
+    let (start, last) = (damage.offsets.start, damage.offsets.end.plus(-1));
+    FatalError(format!(
+        "{}: metadata offsets {start} to {last} are damaged ({}), and no other voter has them. \
+         Restore the file from a backup, or give up all metadata from offset {start} on with \
+         `milena quorum recover --log-dir {}`",
+        damage.path.display(),
+        damage.kind,
+        directory.path().display(),
+    ))
 }
 
 /// Logs how the node handles an incomplete metadata log.

@@ -17,11 +17,12 @@ use milena_cluster::quorum::{
     ReplicaKey, Voter, VoterSet,
 };
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
-use milena_storage::{AppendContext, AppendOrigin, Log, LogDirectory};
+use milena_storage::{AppendContext, AppendOrigin, DamagedRange, Log, LogDirectory};
 
 use super::error::FatalError;
+use super::lost_metadata;
 use super::metadata_log::QuorumFiles;
-use super::restore::{MetadataTail, open_log, read_tail, reconcile};
+use super::restore::{MetadataTail, open_log, read_until_damage, reconcile};
 
 /// The metadata of a node that is not running.
 pub struct OfflineMetadata {
@@ -33,10 +34,12 @@ pub struct OfflineMetadata {
     /// The voters in its log; none if they are configured.
     pub voters: VoterSet,
     key: ReplicaKey,
+    /// The damage at which the readable metadata ends, and the end of the snapshot.
+    damage: Option<(DamagedRange, Offset)>,
 }
 
 impl OfflineMetadata {
-    /// Reads a directory's metadata without modifying it.
+    /// Reads a directory's metadata up to its first damage, without changing any record.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -52,8 +55,9 @@ impl OfflineMetadata {
         let snapshot = files.read_snapshot().map_err(|error| fatal(&error))?;
         reconcile(&mut log, &snapshot, now)?;
         let MetadataSnapshot { mut image, membership } = snapshot;
-        let MetadataTail { batches, epochs, control } =
-            read_tail(&log.reader(), &image).map_err(FatalError)?;
+        let (MetadataTail { batches, epochs, control }, damage) =
+            read_until_damage(&log, &image, now)?;
+        let damage = damage.map(|damage| (damage, image.offset().plus(1)));
         let mut voters = membership.unwrap_or_default().voters;
         for (_, control) in control {
             if let MembershipRecord::Voters(set) = control {
@@ -70,7 +74,7 @@ impl OfflineMetadata {
         }
         let last_epoch = epochs.last().map_or(image.epoch(), |last| last.epoch);
         let key = ReplicaKey { id: node, directory_id: directory.id() };
-        Ok(Self { log, files, state, image, last_epoch, voters, key })
+        Ok(Self { log, files, state, image, last_epoch, voters, key, damage })
     }
 
     /// The metadata image with the whole log applied.
@@ -79,10 +83,18 @@ impl OfflineMetadata {
         &self.image
     }
 
-    /// The end of the log.
+    /// The end of the readable log.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
-        self.log.log_end_offset()
+        let readable =
+            self.damage.as_ref().map(|(it, snapshot_end)| it.offsets.start.max(*snapshot_end));
+        readable.unwrap_or(self.log.log_end_offset())
+    }
+
+    /// The number of offsets that damage makes unusable, and that a recovery gives up.
+    #[must_use]
+    pub fn unusable_offsets(&self) -> i64 {
+        self.log.log_end_offset().0 - self.end_offset().0
     }
 
     /// The epoch of the last record. Of two logs, the one with the higher epoch has the committed
@@ -110,6 +122,10 @@ impl OfflineMetadata {
         // harmless.
         let state = QuorumState { leader_epoch: epoch, ..QuorumState::default() };
         self.files.write_state(&state).map_err(|error| fatal(&error))?;
+        if let Some((damage, snapshot_end)) = self.damage.take() {
+            lost_metadata::truncate_at_damage(&mut self.log, (&damage, snapshot_end), now)
+                .map_err(|error| fatal(&error))?;
+        }
         let membership =
             QuorumMembership { kraft_version: DYNAMIC_VOTERS, voters: self.only_voter() };
         self.append(epoch, now, BatchContent::Membership(membership))?;

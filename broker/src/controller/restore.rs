@@ -16,7 +16,7 @@ use milena_cluster::time::ClockReading;
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::run::Batches;
 use milena_storage::{
-    IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
+    DamagedRange, IncompleteLog, Log, LogConfig, LogDirectory, LogReader, ReadError, ReadLimit,
 };
 
 use super::driver::{AppendTiming, ControllerDriver};
@@ -26,7 +26,7 @@ use super::lost_metadata;
 use super::metadata_log::{self, QuorumFiles};
 use super::metadata_store::MetadataStore;
 use super::snapshot_schedule::SnapshotRules;
-use crate::replicas::replay::each_batch;
+use crate::replicas::replay::each_batch_below;
 use crate::system::environment::NodeEnvironment;
 
 const LOGGER: &str = "milena_broker::drivers::controller::restore";
@@ -96,15 +96,16 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
         Some(_) => Vec::new(),
     };
     let MetadataSnapshot { image, membership } = snapshot;
-    let mut tail = read_tail(&log.reader(), &image);
-    if tail.is_err()
-        && known_voters.has_others()
-        && lost_metadata::truncate_at_damage(&mut log, image.offset().plus(1), (options.clock)())
-            .map_err(|error| damaged(&error))?
-    {
-        tail = read_tail(&log.reader(), &image);
+    let (tail, damage) = read_until_damage(&log, &image, (options.clock)())?;
+    if let Some(damage) = damage {
+        if !known_voters.has_others() && damage.offsets.end < log.log_end_offset() {
+            return Err(lost_metadata::explain_damage(directory, &damage));
+        }
+        let snapshot_end = image.offset().plus(1);
+        lost_metadata::truncate_at_damage(&mut log, (&damage, snapshot_end), (options.clock)())
+            .map_err(|error| damaged(&error))?;
     }
-    let MetadataTail { batches, epochs, control } = tail.map_err(FatalError)?;
+    let MetadataTail { batches, epochs, control } = tail;
     // Records that a crash left in the page cache must be durable before the quorum counts them.
     log.flush().map_err(|error| damaged(&error))?;
     // An incomplete log has a stricter rule, which also knows the voters.
@@ -156,7 +157,7 @@ pub(super) fn open_log(
     let log = directory
         .open_log(metadata_log::TOPIC, Uuid::METADATA_TOPIC, PartitionIndex(0), config)
         .map_err(|error| FatalError(error.to_string()))?;
-    if let Some(damage) = log.damage() {
+    if let Some(damage) = log.damage().filter(|damage| damage.may_be_missed) {
         tracing::error!(
             target: LOGGER, topic = metadata_log::TOPIC, %damage, "damaged metadata was removed"
         );
@@ -195,7 +196,12 @@ fn continues(log: &Log, snapshot: SnapshotId) -> Result<bool, ReadError> {
         return Ok(true);
     }
     let limit = ReadLimit::new(end_offset, 0);
-    let read = log.reader().read(end_offset.plus(-1), limit)?;
+    let read = match log.reader().read(end_offset.plus(-1), limit) {
+        Err(ReadError::Corrupt { .. }) => {
+            return Ok(log.reader().epoch_at(end_offset.plus(-1)) == epoch);
+        }
+        read => read?,
+    };
     Ok(Batches::new(&read.records).last().is_none_or(|batch| batch.leader_epoch() == epoch))
 }
 
@@ -208,7 +214,32 @@ pub(super) struct MetadataTail {
     pub control: Vec<(Offset, MembershipRecord)>,
 }
 
-pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<MetadataTail, String> {
+/// Reads the log after a snapshot, up to the first damage that this node cannot repair by itself.
+pub(super) fn read_until_damage(
+    log: &Log,
+    image: &MetadataImage,
+    now: Timestamp,
+) -> Result<(MetadataTail, Option<DamagedRange>), FatalError> {
+    let (reader, snapshot_end) = (log.reader(), image.offset().plus(1));
+    let mut failure = None;
+    loop {
+        let damage = lost_metadata::repair_locally(log, snapshot_end, now)
+            .map_err(|error| FatalError(format!("cannot repair the metadata log: {error}")))?;
+        let end = damage.as_ref().map_or(log.log_end_offset(), |it| it.offsets.start);
+        match read_tail(&reader, image, end) {
+            Ok(tail) => return Ok((tail, damage)),
+            Err(error) if failure.as_ref() == Some(&error) => return Err(FatalError(error)),
+            // The read may have found damage that was not known.
+            Err(error) => failure = Some(error),
+        }
+    }
+}
+
+fn read_tail(
+    reader: &LogReader,
+    image: &MetadataImage,
+    end: Offset,
+) -> Result<MetadataTail, String> {
     let offsets = reader.offsets();
     let (mut batches, mut epochs, mut control) = (Vec::new(), Vec::<EpochStart>::new(), Vec::new());
     let next = image.offset().plus(1);
@@ -219,7 +250,7 @@ pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<Met
             offsets.log_start_offset, next
         ));
     }
-    let reached = each_batch(reader, next, |found| {
+    let reached = each_batch_below(reader, next, end, |found| {
         let (base, epoch) = (found.base_offset(), found.leader_epoch());
         let records = batch::decode_records(found).map_err(|error| error.to_string())?;
         // Snapshots end at batch boundaries, so a batch that starts before the end is already
@@ -234,7 +265,7 @@ pub(super) fn read_tail(reader: &LogReader, image: &MetadataImage) -> Result<Met
         control.extend(batch::decode_control_records(found).map_err(|error| error.to_string())?);
         Ok(())
     })?;
-    if reached < offsets.log_end_offset {
+    if reached < end {
         return Err(format!("the log cannot be read at offset {reached}"));
     }
     Ok(MetadataTail { batches, epochs, control })

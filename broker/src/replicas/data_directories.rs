@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{
     IncompleteLog, Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log,
 };
@@ -87,6 +88,9 @@ impl DataDirectories {
             named.replace_missing_log(topic, topic_id, index)?;
         }
         let mut directory = located.map_or(Arc::clone(named), |located| located.directory);
+        for other in self.all.iter().filter(|other| is_expected && other.id() != directory.id()) {
+            directory.take_marks_from(other, topic, TopicIdPartition::new(topic_id, index));
+        }
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
         let log = match open(&directory) {
@@ -114,8 +118,12 @@ impl DataDirectories {
         for repair in log.repairs_at_open() {
             tracing::warn!(%partition, "repaired the log: {repair}");
         }
-        if let Some(damage) = log.damage() {
-            tracing::error!(%partition, %damage, "damaged records were removed from the log");
+        match log.damage() {
+            Some(damage) if damage.may_be_missed => {
+                tracing::error!(%partition, %damage, "damaged records were removed from the log");
+            }
+            Some(damage) => tracing::info!(%partition, %damage, "removed an incomplete write"),
+            None => {}
         }
         if let Some(cause) = log.incomplete().filter(|it| *it != IncompleteLog::default()) {
             let (path, end_offset) = (log.path().display(), log.log_end_offset().0);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use milena_cluster::replica::incomplete::{LogExtent, OwnLog};
-use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::IncompleteLog;
 
 use super::super::replica_state::ReplicaState;
@@ -51,6 +51,28 @@ impl Partition {
         if let Err(error) = self.state.lock(Work::ChangeRole).log.mark_complete() {
             tracing::warn!(partition = %self, %error, "cannot mark the log as complete");
         }
+    }
+
+    /// Covers the offsets of lost records at the end of the log, before this replica leads in
+    /// `epoch` without them.
+    pub(crate) fn skip_lost_offsets(&self, epoch: LeaderEpoch, now: Timestamp) {
+        let mut state = self.state.lock(Work::ChangeRole);
+        if let Err(error) = state.log.skip_lost_offsets(epoch, now) {
+            tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
+        }
+        state.log_changed();
+    }
+
+    /// Publishes the last stable offset again, which damage may have held back. With
+    /// `has_no_copy`, idempotent producers stop waiting for a repair.
+    pub(crate) fn note_inspection(&self, has_no_copy: bool) {
+        let mut state = self.state.lock(Work::Describe);
+        if has_no_copy {
+            state.log.accept_damage();
+        }
+        state.log_changed();
+        drop(state);
+        self.progress.wake();
     }
 
     /// Why the log counts as incomplete, if it does.

@@ -82,6 +82,7 @@ impl ReplicaManager {
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
                     hosted.report_loss(own.extent.end_offset, true);
+                    hosted.skip_lost_offsets(partition.leader_epoch, WallClock.now());
                 }
                 hosted.mark_complete();
                 return None;

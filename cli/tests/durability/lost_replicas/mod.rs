@@ -1,5 +1,6 @@
 //! Replicas and voters that are missing data on startup, and logs behind symbolic links.
 
+mod damaged_starts;
 mod links;
 mod new_mounts;
 mod partitions;

@@ -161,23 +161,6 @@ fn unclean_election_ends_the_wait_for_a_broker_that_is_gone() {
 }
 
 #[test]
-fn a_loss_without_another_replica_fails_health_until_it_is_acknowledged() {
-    let mut cluster = Cluster::alone(&[]);
-    fill(&cluster, "orders", &[]);
-    cluster.node(1).stop();
-    let log = log_of(&mut cluster, 1, "orders");
-    keep_batches(&log, 12);
-    cluster.start_all();
-    write(&cluster, "orders", 1);
-    until_all_have(&cluster, "orders", 13);
-    kill_all(&mut cluster);
-    cluster.start_all();
-    until_reported(&cluster, "orders-0 on node 1: offsets 12 to 19 are lost");
-    fs::remove_file(log.join("lost-records")).unwrap();
-    until_healthy(&cluster);
-}
-
-#[test]
 fn committed_records_that_a_follower_truncates_are_quarantined() {
     let mut cluster = split(2, &["min.insync.replicas=1"]);
     fill(&cluster, "orders", &[UNCLEAN]);
