@@ -48,11 +48,13 @@ pub enum StatusKind {
     ZooKeeper = 13,
     /// The state of tiered storage.
     Tier = 14,
+    /// Uploads the committed records of one topic or of all, and reports the progress.
+    TierFlush = 15,
 }
 
 impl StatusKind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Health,
         Self::Observations,
         Self::TopicRates,
@@ -68,6 +70,7 @@ impl StatusKind {
         Self::Balance,
         Self::ZooKeeper,
         Self::Tier,
+        Self::TierFlush,
     ];
 
     /// Returns the kind with this number.
@@ -98,6 +101,7 @@ impl StatusKind {
             Self::Ca => Some("milena.ca.status"),
             Self::Health
             | Self::Tier
+            | Self::TierFlush
             | Self::ZooKeeper
             | Self::NodeHistory
             | Self::TopicHistory

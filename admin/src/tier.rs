@@ -15,6 +15,48 @@ impl StatusQuery for TierQuery {
     type Report = TierReport;
 }
 
+/// Makes a broker upload the committed records of one topic or of all, and requests its
+/// [`FlushReport`]. It needs the Alter permission on the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct FlushQuery<'a>(pub Option<&'a str>);
+
+impl StatusQuery for FlushQuery<'_> {
+    const KIND: StatusKind = StatusKind::TierFlush;
+    type Report = FlushReport;
+
+    fn name(&self) -> &str {
+        self.0.unwrap_or_default()
+    }
+}
+
+/// How far a broker has got with a flush.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FlushReport {
+    /// The requested topics that are tiered, by name.
+    pub topics: BTreeMap<String, FlushedTopic>,
+    /// Why those topics or the broker's group offsets are not saved yet.
+    pub unsaved: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FlushedTopic {
+    pub partitions: usize,
+    /// The partitions that the broker leads, by index.
+    pub led: BTreeMap<i32, FlushedPartition>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FlushedPartition {
+    /// The high watermark when the flush was requested.
+    pub committed_end: i64,
+    pub uploaded_end: i64,
+    /// Why the partition cannot be uploaded completely.
+    pub obstacle: Option<String>,
+}
+
 /// Tiered storage on one broker or, after [`TierReport::add`], on several.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -70,8 +112,12 @@ pub struct TierProblems {
     pub backup: BTreeSet<String>,
     /// Why uploads fail or are late, by partition.
     pub uploads: BTreeMap<String, String>,
-    /// The damaged or missing object that a read has last found, by partition.
+    /// The damaged or missing object that a read or an audit has last found, by partition.
     pub damage: BTreeMap<String, String>,
+    /// Why the store does not return uploaded records, by partition.
+    pub unreadable: BTreeMap<String, String>,
+    /// How the bucket contradicts a replica, by partition.
+    pub conflicts: BTreeMap<String, String>,
     /// Why a leader that may have lost records cannot read the bucket and serve, by partition.
     pub unavailable: BTreeMap<String, String>,
     /// The topics that have `remote.storage.enable=true` although the cluster has no bucket.
@@ -110,6 +156,8 @@ impl TierReport {
         self.problems.backup.extend(other.problems.backup);
         self.problems.uploads.extend(other.problems.uploads);
         self.problems.damage.extend(other.problems.damage);
+        self.problems.unreadable.extend(other.problems.unreadable);
+        self.problems.conflicts.extend(other.problems.conflicts);
         self.problems.unavailable.extend(other.problems.unavailable);
         self.problems.untiered_topics.extend(other.problems.untiered_topics);
     }

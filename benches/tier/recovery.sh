@@ -86,7 +86,7 @@ print_copy() {
 replace_once() {
     local nodes=3 began title="$((mib / 2)) MiB in 12 partitions, tiered: $1"
     start_store minio
-    start_tiered milena.tier.upload.interval.ms=2000
+    start_tiered milena.tier.upload.interval.ms=2000 follower.fetch.last.tiered.offset.enable=true
     await "the brokers" has_brokers 3
     create_topic milena orders 12 "$1"
     fill milena orders $((mib / 2))

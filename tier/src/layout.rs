@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `topics/<topic id>/<partition>/manifest` | the partition's manifest |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
+//! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{Timestamp, Uuid};
 
 /// The folder of all topics.
 pub const TOPICS: &str = "topics";
@@ -17,6 +18,8 @@ pub const TOPICS: &str = "topics";
 /// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
 pub(crate) const OFFSETS: &str = "cluster/offsets";
+pub(crate) const MANIFEST: &str = "manifest";
+const KEPT_MANIFEST: &str = "manifest.until.";
 
 pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
     format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)
@@ -37,7 +40,18 @@ pub fn partition_folder(partition: TierPartition) -> String {
 /// The key of a partition's manifest.
 #[must_use]
 pub fn manifest_key(partition: TierPartition) -> String {
-    format!("{}/manifest", partition_folder(partition))
+    format!("{}/{MANIFEST}", partition_folder(partition))
+}
+
+/// The key of a copy of a manifest that keeps its objects from being deleted until a time.
+#[must_use]
+pub fn kept_manifest_key(partition: TierPartition, until: Timestamp) -> String {
+    format!("{}/{KEPT_MANIFEST}{}", partition_folder(partition), until.0)
+}
+
+/// Parses the last part of a [`kept_manifest_key`].
+pub(crate) fn parse_kept_name(name: &str) -> Option<Timestamp> {
+    name.strip_prefix(KEPT_MANIFEST)?.parse().ok().map(Timestamp)
 }
 
 /// The key of an object with records, or of a page.

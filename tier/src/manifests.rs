@@ -25,14 +25,23 @@ pub(crate) async fn load_versioned(
     partition: TierPartition,
     known: Option<&Manifest>,
 ) -> Result<Option<(Manifest, Version)>, TierError> {
-    let key = layout::manifest_key(partition);
-    let (bytes, version) = match store.get(&key).await {
+    load_from(store, &layout::manifest_key(partition), partition, known).await
+}
+
+/// Reads the manifest at a key.
+pub(crate) async fn load_from(
+    store: &dyn Store,
+    key: &str,
+    partition: TierPartition,
+    known: Option<&Manifest>,
+) -> Result<Option<(Manifest, Version)>, TierError> {
+    let (bytes, version) = match store.get(key).await {
         Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(None),
         result => result?,
     };
-    let mut loaded = manifest::decode(&key, &bytes)?;
+    let mut loaded = manifest::decode(key, &bytes)?;
     if loaded.partition != partition {
-        return Err(TierError::damaged(&key, "it belongs to another partition"));
+        return Err(TierError::damaged(key, "it belongs to another partition"));
     }
     let mut objects: Vec<TierObject> = Vec::new();
     for page in &loaded.pages {
@@ -52,7 +61,7 @@ pub(crate) async fn load_versioned(
     }
     objects.append(&mut loaded.objects);
     loaded.objects = objects;
-    loaded.check_invariants().map_err(|reason| TierError::damaged(&key, reason))?;
+    loaded.check_invariants().map_err(|reason| TierError::damaged(key, reason))?;
     Ok(Some((loaded, version)))
 }
 

@@ -3,20 +3,23 @@
 //! Every method can be cancelled or fail at any point, and can then be called again. An object is
 //! deleted only after a manifest has been seen that rules out its return.
 
+mod audit;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_cluster::tier::{
     Change, Manifest, ManifestPage, ObjectId, TierObject, TierPartition, Writer,
 };
+use milena_protocol::ids::{Offset, Timestamp};
 use tokio::time::Instant;
 
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};
 use crate::layout;
-use crate::manifests::load_versioned;
-use crate::store::{Condition, Store};
+use crate::manifests::{load_from, load_versioned};
+use crate::store::{Condition, Listing, Store};
 
 /// The entries in a page. A manifest holds at most twice as many, in 60 KiB.
 const PAGE_ENTRIES: usize = if cfg!(test) { 2 } else { 512 };
@@ -43,6 +46,23 @@ pub struct TierWriter {
     removed: Vec<ObjectId>,
     /// Whether an earlier writer may have left objects behind.
     has_predecessor: bool,
+    /// Unknown until the first sweep, if there was an earlier writer.
+    kept: Option<KeptObjects>,
+}
+
+/// The objects of the manifests from before a cut. They are not deleted yet.
+#[derive(Debug, Default)]
+struct KeptObjects {
+    ids: BTreeSet<ObjectId>,
+    /// When the first of those manifests expires.
+    until: Option<Timestamp>,
+}
+
+impl KeptObjects {
+    fn add(&mut self, manifest: &Manifest, until: Timestamp) {
+        self.ids.extend(manifest.listed_ids());
+        self.until = Some(self.until.map_or(until, |earlier| earlier.min(until)));
+    }
 }
 
 impl TierWriter {
@@ -68,10 +88,11 @@ impl TierWriter {
             uncommitted: BTreeSet::new(),
             removed: Vec::new(),
             has_predecessor: false,
+            kept: None,
         };
         this.reload().await?;
         // A new manifest would turn the objects of a lost one into garbage.
-        if this.manifest.sequence == 0 && !this.list_objects().await?.is_empty() {
+        if this.manifest.sequence == 0 && object_ids(&this.list().await?).next().is_some() {
             this.reload().await?;
             if this.manifest.sequence == 0 {
                 return Err(this.lost_manifest());
@@ -79,6 +100,7 @@ impl TierWriter {
         }
         this.write(&Change::Claim { topic: topic.to_owned() }).await?;
         this.has_predecessor = this.manifest.generation > 1;
+        this.kept = (!this.has_predecessor).then(KeptObjects::default);
         Ok(this)
     }
 
@@ -119,42 +141,79 @@ impl TierWriter {
         Ok(())
     }
 
+    /// Commits [`Change::Cut`]. A copy of the manifest keeps its objects until `keep_until`.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub async fn cut(
+        &mut self,
+        end_offset: Offset,
+        keep_until: Timestamp,
+    ) -> Result<(), TierError> {
+        self.check_claim().await?;
+        let key = layout::kept_manifest_key(self.manifest.partition, keep_until);
+        self.store.put(&key, vec![manifest::encode(&self.manifest)], Condition::Always).await?;
+        if let Some(kept) = &mut self.kept {
+            kept.add(&self.manifest, keep_until);
+        }
+        self.commit(&Change::Cut { end_offset }).await
+    }
+
     /// Deletes the objects that commits have removed from the manifest, and returns their number.
-    /// A reader with an older manifest then fails, and must load the new one.
+    /// A reader with an older manifest then fails, and must load the new one. A writer that had a
+    /// predecessor deletes nothing before its first [`Self::sweep`].
     ///
     /// # Errors
     /// If a request fails.
     pub async fn delete_removed(&mut self) -> Result<usize, TierError> {
-        if self.removed.is_empty() {
-            return Ok(0);
-        }
+        let Some(kept) = &self.kept else { return Ok(0) };
+        self.removed.retain(|id| !kept.ids.contains(id));
         self.delete(&self.removed).await?;
         Ok(std::mem::take(&mut self.removed).len())
     }
 
-    /// Whether a failed upload or an earlier writer may have left objects behind.
+    /// Whether a failed upload, an earlier writer or a cut may have left objects to delete.
     #[must_use]
-    pub fn needs_sweep(&self) -> bool {
-        self.has_predecessor || !self.uncommitted.is_empty()
+    pub fn needs_sweep(&self, now: Timestamp) -> bool {
+        let kept_until = self.kept.as_ref().and_then(|kept| kept.until);
+        self.has_predecessor
+            || !self.uncommitted.is_empty()
+            || kept_until.is_some_and(|until| until <= now)
     }
 
-    /// Deletes every object that the manifest does not list, and returns their number. An upload
+    /// Deletes every object that is neither listed nor kept, and returns their number. An upload
     /// can take effect long after it has failed, so call this again from time to time.
     ///
     /// # Errors
     /// If a request fails, or this call finds the writer fenced. It then still deletes garbage.
-    pub async fn sweep(&mut self) -> Result<usize, TierError> {
-        let generation = self.manifest.generation;
+    pub async fn sweep(&mut self, now: Timestamp) -> Result<usize, TierError> {
+        let (partition, generation) = (self.manifest.partition, self.manifest.generation);
         let mut ended = Ok(());
         if self.uncommitted.iter().any(|id| id.generation == generation) {
             ended = self.write(&Change::EndGeneration { generation }).await;
         }
-        let garbage = self.manifest.garbage(self.list_objects().await?);
-        self.delete(&garbage).await?;
+        let (listing, mut kept) = (self.list().await?, KeptObjects::default());
+        let mut keys = Vec::new();
+        for (name, _) in &listing.objects {
+            let Some(until) = layout::parse_kept_name(name) else { continue };
+            let key = layout::kept_manifest_key(partition, until);
+            if until <= now {
+                keys.push(key);
+            } else if let Some((old, _)) = load_from(&*self.store, &key, partition, None).await? {
+                kept.add(&old, until);
+            }
+        }
+        let unkept = object_ids(&listing).filter(|id| !kept.ids.contains(id));
+        keys.extend(self.manifest.garbage(unkept.collect()).into_iter().map(|id| self.key(id)));
+        // From here on, a failure must lead to another sweep.
+        (self.kept, self.has_predecessor) = (Some(kept), true);
+        if !keys.is_empty() {
+            self.store.delete(&keys).await?;
+        }
         ended?;
         self.uncommitted.clear();
         self.has_predecessor = false;
-        Ok(garbage.len())
+        Ok(keys.len())
     }
 
     async fn write(&mut self, change: &Change) -> Result<(), TierError> {
@@ -205,7 +264,10 @@ impl TierWriter {
 
     fn adopt(&mut self, next: Manifest, condition: Condition) {
         let listed: BTreeSet<ObjectId> = next.listed_ids().collect();
-        self.removed.extend(self.manifest.listed_ids().filter(|id| !listed.contains(id)));
+        // What a successor has removed is the successor's to delete, or to keep.
+        if next.is_claimed_by(self.writer) {
+            self.removed.extend(self.manifest.listed_ids().filter(|id| !listed.contains(id)));
+        }
         self.uncommitted.retain(|id| !listed.contains(id));
         (self.manifest, self.condition) = (Arc::new(next), condition);
     }
@@ -234,9 +296,8 @@ impl TierWriter {
         layout::object_key(self.manifest.partition, id)
     }
 
-    async fn list_objects(&self) -> Result<Vec<ObjectId>, TierError> {
-        let listing = self.store.list(&layout::partition_folder(self.manifest.partition)).await?;
-        Ok(listing.objects.iter().filter_map(|(name, _)| layout::parse_object_name(name)).collect())
+    async fn list(&self) -> Result<Listing, StoreError> {
+        self.store.list(&layout::partition_folder(self.manifest.partition)).await
     }
 
     async fn delete(&self, ids: &[ObjectId]) -> Result<(), StoreError> {
@@ -248,4 +309,8 @@ impl TierWriter {
         let reason = "it has been deleted; put it back from the bucket's earlier versions";
         TierError::damaged(&layout::manifest_key(self.manifest.partition), reason)
     }
+}
+
+fn object_ids(listing: &Listing) -> impl Iterator<Item = ObjectId> {
+    listing.objects.iter().filter_map(|(name, _)| layout::parse_object_name(name))
 }

@@ -58,6 +58,24 @@ pub(super) const DAMAGED_OBJECTS: FindingKind = FindingKind {
     command: Some("milena tier verify URL"),
 };
 
+pub(super) const UNREADABLE_OBJECTS: FindingKind = FindingKind {
+    id: "partitions with unreadable objects",
+    one: "1 partition cannot be read from the bucket",
+    many: "partitions cannot be read from the bucket",
+    advice: "Consumers of their older records stall, and a restore would too. Check the store, its \
+             credentials, and that no lifecycle rule archives objects.",
+    command: Some("milena tier status"),
+};
+
+pub(super) const BUCKET_CONFLICTS: FindingKind = FindingKind {
+    id: "partitions that conflict with the bucket",
+    one: "1 partition has a second writer in the bucket",
+    many: "partitions have a second writer in the bucket",
+    advice: "Their uploads have stopped, and the bucket may hold another node's records. Stop any \
+             copy of this cluster. See \"Resolve a conflict\" in docs/tiered-storage.md.",
+    command: Some("milena tier status"),
+};
+
 pub(super) const AWAITED_BUCKET: FindingKind = FindingKind {
     id: "partitions waiting for the bucket",
     one: "1 partition is unavailable until its leader has read the bucket",

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_protocol::ids::NodeId;
 
 use super::catalog::{
-    AWAITED_BUCKET, DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS, UNTIERED_TOPICS,
+    AWAITED_BUCKET, BUCKET_CONFLICTS, DAMAGED_OBJECTS, FAILING_BACKUP, FAILING_UPLOADS,
+    UNREADABLE_OBJECTS, UNTIERED_TOPICS,
 };
 use super::finding::{AffectedItems, Finding};
 use crate::tier::TierProblems;
@@ -14,6 +15,8 @@ use crate::tier::TierProblems;
 #[derive(Debug, Default)]
 pub(super) struct TierCheck {
     damage: AffectedItems,
+    unreadable: AffectedItems,
+    conflicts: AffectedItems,
     unavailable: AffectedItems,
     uploads: AffectedItems,
     /// All brokers report the controller's failure.
@@ -31,6 +34,8 @@ impl TierCheck {
     ) {
         for (items, reported) in [
             (&mut self.damage, &problems.damage),
+            (&mut self.unreadable, &problems.unreadable),
+            (&mut self.conflicts, &problems.conflicts),
             (&mut self.unavailable, &problems.unavailable),
             (&mut self.uploads, &problems.uploads),
         ] {
@@ -47,13 +52,18 @@ impl TierCheck {
     }
 
     /// Returns the failures and the warnings. Clients do not notice a failing upload.
-    pub(super) fn findings(self) -> ([Finding; 2], [Finding; 3]) {
+    pub(super) fn findings(self) -> ([Finding; 4], [Finding; 3]) {
         let uploads = self.uploads.into_finding(&FAILING_UPLOADS);
         let backup = Finding::new(&FAILING_BACKUP, self.backup.into_iter().collect());
         let untiered: AffectedItems =
             self.untiered.into_iter().map(|(topic, is_seen)| is_seen.then_some(topic)).collect();
         let warnings = [uploads, backup, untiered.into_finding(&UNTIERED_TOPICS)];
-        let unavailable = self.unavailable.into_finding(&AWAITED_BUCKET);
-        ([self.damage.into_finding(&DAMAGED_OBJECTS), unavailable], warnings)
+        let failures = [
+            self.damage.into_finding(&DAMAGED_OBJECTS),
+            self.unreadable.into_finding(&UNREADABLE_OBJECTS),
+            self.conflicts.into_finding(&BUCKET_CONFLICTS),
+            self.unavailable.into_finding(&AWAITED_BUCKET),
+        ];
+        (failures, warnings)
     }
 }

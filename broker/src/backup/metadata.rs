@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::OWN_FORMATS_LEVEL;
-use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedCluster, SavedMetadata};
+use milena_cluster::tier::{
+    BucketOwner, DeletedTopic, SavedCluster, SavedMetadata, is_bucket_unused,
+};
 use milena_protocol::ids::{Offset, Uuid};
 use milena_tier::TierError;
-use milena_tier::backup::{load_cluster, purge_topic, save_cluster};
+use milena_tier::backup::{EmptyBucket, load_cluster, purge_topic, save_cluster};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -54,6 +56,9 @@ pub async fn keep_metadata_saved(broker: Arc<Broker>) {
     let saving = async {
         let mut saved = None;
         loop {
+            let keys =
+                broker.tiering.refresh_credentials(&broker.resolver(&broker.metadata.image()));
+            board.note(BackupTask::Keys, keys.err().map(|error| error.to_string()));
             if broker.controllers.local.is_active() {
                 let result = save(&broker, &mut saved, &purgeable).await;
                 board.note(BackupTask::Metadata, result.err().map(|error| error.to_string()));
@@ -105,6 +110,9 @@ async fn save(
     if saved.as_ref().is_some_and(|saved| saved.offset == offset) {
         return Ok(());
     }
+    let is_unused = is_bucket_unused(&image);
+    let may_adopt =
+        is_unused || broker.resolver(&image).broker(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
     let shared = Arc::clone(broker);
     let reading = tokio::task::spawn_blocking(move || {
         let purging = DeletedTopic::all(&image).filter(|deleted| deleted.is_purging);
@@ -121,7 +129,11 @@ async fn save(
     };
     let unchanged = saved.take().filter(|saved| saved.metadata == cluster.metadata);
     if unchanged.is_none() {
-        save_cluster(&*broker.tiering.probed_store().await?, &cluster).await?;
+        let empty = if may_adopt { EmptyBucket::Adopt } else { EmptyBucket::Reject };
+        save_cluster(&*broker.tiering.probed_store().await?, &cluster, empty).await?;
+    }
+    if is_unused {
+        let _ = controller.call(|controller, _| controller.note_bucket_used()).await;
     }
     let checked_at = unchanged.map_or_else(Instant::now, |saved| saved.checked_at);
     *saved = Some(Saved { offset, metadata: cluster.metadata, checked_at });
@@ -148,19 +160,24 @@ async fn purge(
     repeats: &mut Repeats,
 ) -> Result<(), TierError> {
     let topic_ids = purgeable.lock().clone();
+    // A topic that cannot be purged must not hold up the others.
+    let mut result = Ok(());
     for topic_id in topic_ids {
         if !broker.controllers.local.is_active() {
             break;
         }
-        match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await? {
-            0 => {
+        match purge_topic(&*broker.tiering.probed_store().await?, topic_id).await {
+            Ok(0) => {
                 repeats.insert(topic_id, (Instant::now(), FIRST_REPEAT_PAUSE));
                 maintain(broker, vec![topic_id]).await;
             }
-            objects => tracing::info!(target: LOGGER, %topic_id, objects, "purged a deleted topic"),
+            Ok(objects) => {
+                tracing::info!(target: LOGGER, %topic_id, objects, "purged a deleted topic");
+            }
+            Err(error) => result = Err(error),
         }
     }
-    Ok(())
+    result
 }
 
 /// Deletes what a paused leader, or a write that took effect late, has added to purged topics.

@@ -1,10 +1,12 @@
 //! The cluster's own state in the bucket: saves the metadata and the group offsets, deletes the
-//! objects of deleted topics, and starts a restored cluster.
+//! objects of deleted topics, flushes everything on request, and starts a restored cluster.
 
+mod flush;
 mod metadata;
 mod offsets;
 mod restore;
 
+pub use flush::{flush_before_stopping, flush_report};
 pub use metadata::keep_metadata_saved;
 pub use offsets::keep_offsets_saved;
 pub use restore::finish_restore;

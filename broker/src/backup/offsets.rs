@@ -1,6 +1,5 @@
 //! Saves the offsets of the consumer groups that this broker coordinates.
 
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,18 +19,23 @@ use crate::telemetry::backup::BackupTask;
 
 /// The longest pause between two saves.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause between two checks of unchanged offsets, in upload intervals.
+const CHECK_INTERVALS: u32 = 12;
 /// How long the active controller may take to give the cluster its identity.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// For each coordinator, a hash of what it has last saved.
-pub(super) type SavedHashes = BTreeMap<PartitionIndex, u64>;
-
 /// Saves the offsets periodically, if they have changed.
 pub async fn keep_offsets_saved(broker: Arc<Broker>) {
-    let (mut hashes, started_at) = (SavedHashes::new(), Instant::now());
+    let started_at = Instant::now();
+    let mut checked_at = started_at;
     loop {
+        if checked_at.elapsed() >= upload_interval(&broker).saturating_mul(CHECK_INTERVALS) {
+            // The next save reads every object, and so finds those that are lost or damaged.
+            broker.tiering.saved_offsets.lock().await.clear();
+            checked_at = Instant::now();
+        }
         tokio::time::sleep(upload_interval(&broker).min(MAX_INTERVAL)).await;
-        let mut error = save_changed(&broker, &mut hashes).await.err().map(|it| it.to_string());
+        let mut error = save_changed(&broker).await.err().map(|it| it.to_string());
         if BucketOwner::of(&broker.metadata.image()).is_none()
             && started_at.elapsed() > OWNER_TIMEOUT
         {
@@ -45,10 +49,8 @@ pub async fn keep_offsets_saved(broker: Arc<Broker>) {
 
 /// Returns whether the offsets of every coordinator on this broker are saved now. One that is
 /// loading or has just moved is left for the next call.
-pub(super) async fn save_changed(
-    broker: &Broker,
-    hashes: &mut SavedHashes,
-) -> Result<bool, TierError> {
+pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
+    let mut hashes = broker.tiering.saved_offsets.lock().await;
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
     let Some(topic) = image.topic(broker.coordinators.groups.topic()) else { return Ok(true) };

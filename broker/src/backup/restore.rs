@@ -17,7 +17,7 @@ use milena_protocol::error_code::ErrorCode;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
 use tokio::time::{Instant, sleep};
 
-use super::offsets::{SavedHashes, save_changed};
+use super::offsets::save_changed;
 use crate::broker::{Broker, groups};
 use crate::system::private_file;
 
@@ -68,8 +68,8 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
             commit_when_loaded(broker, offsets).await?;
         }
     }
-    let (mut hashes, deadline) = (SavedHashes::new(), Instant::now() + COORDINATOR_TIMEOUT);
-    while !save_changed(broker, &mut hashes).await.map_err(describe)? {
+    let deadline = Instant::now() + COORDINATOR_TIMEOUT;
+    while !save_changed(broker).await.map_err(describe)? {
         if Instant::now() > deadline {
             return Err("the group coordinators do not load".to_owned());
         }

@@ -367,6 +367,7 @@ async fn hand_over_with_notice(
 
 /// Hands over what this node leads, so that clients and the quorum find other leaders at once.
 async fn hand_over(broker: &Broker, registration: Option<(Arc<BrokerLifecycle>, BrokerEpoch)>) {
+    backup::flush_before_stopping(broker).await;
     if let Some((lifecycle, epoch)) = registration
         && broker.config.get(broker_keys::CONTROLLED_SHUTDOWN_ENABLE)
     {

@@ -1,9 +1,9 @@
 //! What a partition and the tiering task that serves it tell each other.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
-use milena_protocol::ids::LeaderEpoch;
+use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -33,6 +33,7 @@ impl TierChanges {
 pub struct TierLink {
     is_managed: AtomicBool,
     needs_cut: AtomicBool,
+    leader_start: AtomicI64,
     has_followed: AtomicBool,
     awaited_epoch: AtomicI32,
     cleared_epoch: AtomicI32,
@@ -45,6 +46,7 @@ impl Default for TierLink {
         Self {
             is_managed: AtomicBool::new(false),
             needs_cut: AtomicBool::new(false),
+            leader_start: AtomicI64::new(Offset::NONE.0),
             has_followed: AtomicBool::new(false),
             awaited_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             cleared_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
@@ -66,14 +68,17 @@ impl TierLink {
         self.is_managed.swap(is_managed, Ordering::AcqRel)
     }
 
-    /// Notes that the leader has referred this follower to the bucket.
-    pub(super) fn request_cut(&self) {
+    /// Notes that the leader has referred this follower to the bucket, for the records before
+    /// `leader_start` or, if that is negative, for all uploaded ones.
+    pub(super) fn request_cut(&self, leader_start: Offset) {
+        self.leader_start.store(leader_start.0, Ordering::Release);
         self.needs_cut.store(true, Ordering::Release);
     }
 
-    /// Returns whether the follower must continue at the end of the bucket, and clears the flag.
-    pub fn take_cut_request(&self) -> bool {
-        self.needs_cut.swap(false, Ordering::AcqRel)
+    /// Takes the argument of the last `request_cut`, if there was one since the last call.
+    pub fn take_cut_request(&self) -> Option<Offset> {
+        let is_requested = self.needs_cut.swap(false, Ordering::AcqRel);
+        is_requested.then(|| Offset(self.leader_start.load(Ordering::Acquire)))
     }
 
     /// Notes that a leader has accepted this replica's log as a prefix of its own.
@@ -118,6 +123,11 @@ impl TierLink {
     /// Whether the comparison with the bucket is done for this epoch.
     pub(super) fn is_cleared(&self, epoch: LeaderEpoch) -> bool {
         self.cleared_epoch.load(Ordering::Acquire) == epoch.0
+    }
+
+    /// Notes that the leader has stopped waiting without the comparison, and so may wait again.
+    pub fn forget_cleared(&self) {
+        self.cleared_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
     }
 
     pub(super) fn clear(&self, epoch: LeaderEpoch) {

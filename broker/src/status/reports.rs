@@ -28,7 +28,7 @@ pub async fn report(broker: &Broker, kind: StatusKind, name: &str) -> Option<Str
 pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option<String> {
     let observed = &broker.metrics.observed;
     let json = match kind {
-        StatusKind::Health | StatusKind::Balance => return None,
+        StatusKind::Health | StatusKind::Balance | StatusKind::TierFlush => return None,
         StatusKind::Load => to_string(&own_load(broker)),
         StatusKind::Observations => to_string(&observations(broker)),
         StatusKind::TopicRates => to_string(&observed.rates.busiest()),

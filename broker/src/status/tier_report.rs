@@ -71,7 +71,11 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
     // A controller that has lost its URL never clears its last failure.
     let failure = controller_failure(&image).filter(|_| broker.tiering.store().is_some());
     problems.backup.extend(failure.map(str::to_owned));
-    let own = broker.metrics.observed.tier_backup.failure(BackupTask::Offsets);
+    let board = &broker.metrics.observed.tier_backup;
+    let undeleted = partitions.iter().find_map(|partition| partition.delete_error.as_ref());
+    let own =
+        [BackupTask::Offsets, BackupTask::Keys].into_iter().filter_map(|it| board.failure(it));
+    let own = own.chain(undeleted.map(|error| format!("cannot delete expired objects: {error}")));
     problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
     let interval = broker.tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
     let late_after = interval.saturating_mul(2).saturating_add(LATE_AFTER);
@@ -80,10 +84,17 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
         if let Some(damage) = &partition.damage {
             problems.damage.insert(name(), damage.clone());
         }
+        if let Some(reason) = &partition.unreadable {
+            problems.unreadable.insert(name(), reason.clone());
+        }
         let lag = || format_seconds(partition.lag_ms / 1000);
         let reason = match &partition.error {
             Some(error) if partition.is_awaiting_bucket => {
                 problems.unavailable.insert(name(), error.clone());
+                continue;
+            }
+            Some(error) if partition.is_in_conflict => {
+                problems.conflicts.insert(name(), error.clone());
                 continue;
             }
             Some(error) if partition.damage.as_ref() == Some(error) => continue,

@@ -9,7 +9,7 @@ use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
 use milena_admin::status::StatusKind;
-use milena_admin::tier::{TierProblems, TierReport};
+use milena_admin::tier::{FlushReport, TierProblems, TierReport};
 use milena_cluster::balance::BrokerLoad;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use serde::Serialize;
@@ -55,6 +55,9 @@ pub fn filter(
             report.topics.retain(|topic, _| view.sees(AclResource::Topic(topic)));
             report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
             hide_in_tier_problems(view, &mut report.problems);
+        }),
+        StatusKind::TierFlush => edit(&json, |report: &mut FlushReport| {
+            report.topics.retain(|topic, _| view.sees(AclResource::Topic(topic)));
         }),
         StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
@@ -113,7 +116,8 @@ fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems)
     let untiered = take(&mut problems.untiered_topics);
     problems.untiered_topics =
         untiered.iter().map(|topic| view.name(AclResource::Topic(topic))).collect();
-    for partitions in [&mut problems.uploads, &mut problems.damage, &mut problems.unavailable] {
+    let TierProblems { uploads, damage, unreadable, conflicts, unavailable, .. } = problems;
+    for partitions in [uploads, damage, unreadable, conflicts, unavailable] {
         rename_keys(partitions, |partition| partition_name(view, partition));
         partitions.values_mut().for_each(|message| *message = view.redact(message));
     }

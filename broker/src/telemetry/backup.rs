@@ -10,6 +10,7 @@ pub enum BackupTask {
     Metadata,
     Offsets,
     Purge,
+    Keys,
 }
 
 /// The last error of each task that is failing.
@@ -23,6 +24,7 @@ impl BackupBoard {
             BackupTask::Metadata => "save the cluster's metadata in the bucket",
             BackupTask::Offsets => "save group offsets in the bucket",
             BackupTask::Purge => "delete the objects of deleted topics",
+            BackupTask::Keys => "use the new keys for the object store",
         };
         let mut errors = self.0.lock();
         match error {

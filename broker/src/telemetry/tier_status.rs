@@ -28,10 +28,17 @@ pub struct PartitionTierStatus {
     pub lag_bytes: u64,
     /// How long the oldest of them has been waiting.
     pub lag_ms: u64,
-    /// Why the last upload, deletion or read of the manifest failed, until one succeeds.
+    /// Why the last upload or read of the manifest failed, until one succeeds.
     pub error: Option<String>,
-    /// A damaged or missing object that a reader has met, until it is readable or has expired.
+    /// A damaged or missing object that a reader or an audit has met, until it is readable or has
+    /// expired.
     pub damage: Option<String>,
+    /// Why the store has recently failed a read of records, such as archived ones.
+    pub unreadable: Option<String>,
+    /// Why expired objects cannot be deleted.
+    pub delete_error: Option<String>,
+    /// Whether `error` says that the bucket has another writer's records.
+    pub is_in_conflict: bool,
     /// Whether the partition is unavailable until its leader has read the manifest.
     pub is_awaiting_bucket: bool,
     pub copy: TransferCounts,

@@ -3,6 +3,9 @@
 //! Only objects that have left the leader's disk are compacted. Otherwise a tombstone could expire
 //! in the bucket while consumers still read the older values of its key from the disk. Results are
 //! committed from the oldest on, and small ones are merged.
+//!
+//! A pass also ends before every transaction whose marker is not uploaded. A restore would abort
+//! that transaction, and needs the values that it has replaced.
 
 use std::sync::Arc;
 
@@ -15,21 +18,29 @@ use milena_storage::{
     ReadError,
 };
 use milena_tier::{MAX_OBJECT_BYTES, ObjectContent, TierWriter};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::cut::load_producers;
 use super::error::{TieringError, on_disk};
 use super::reader::aborted_transaction;
 use super::remote_log::RemoteLog;
-use super::state::Tiering;
+use super::state::{COMPACTION_SHARES, Tiering};
 use super::upload::aborted_range;
 use crate::system::clock::WallClock;
+use crate::system::tasks;
 
 /// A result of this size is not merged with the next.
 const MERGED_BYTES: usize = MAX_OBJECT_BYTES / 2;
+/// At least the memory that one key takes in an offset map.
+const BYTES_PER_KEY: u64 = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Compactor {
     pass: Option<Pass>,
+    /// The place of a due pass in the broker's queue, and the shares that it waits for.
+    queued: Option<(oneshot::Receiver<OwnedSemaphorePermit>, u32)>,
+    /// The newest object, and the start of the oldest transaction that is open at its end.
+    decided: Option<(ObjectId, Offset)>,
     /// When a tombstone expires; `None` until a pass or the first check of this leader.
     next_horizon: Option<Timestamp>,
 }
@@ -44,7 +55,7 @@ struct Pass {
     /// The filtered objects that are not replaced yet, and what is left of them.
     merged: Vec<TierObject>,
     result: FilteredBatches,
-    /// A broker has memory for one offset map.
+    /// Its shares of the broker's memory for compaction.
     _turn: OwnedSemaphorePermit,
 }
 
@@ -53,20 +64,51 @@ impl Compactor {
         self.pass.is_some()
     }
 
-    /// Starts a pass if one is due, and no other partition of the broker has one.
-    pub(super) fn begin_if_due(&mut self, tiering: &Tiering, log: &RemoteLog, manifest: &Manifest) {
-        let topic = log.partition.topic();
-        let settings = tiering.resolve(|resolver| settings(resolver, topic));
-        let Some((policy, budget)) = settings.filter(|_| self.pass.is_none()) else { return };
+    /// Gives the broker's memory for compaction to the other partitions.
+    pub(super) fn give_up(&mut self) {
+        (self.pass, self.queued) = (None, None);
+    }
+
+    /// Starts a queued pass whose turn has come. With `is_check_due`, also queues one that is due.
+    pub(super) async fn begin_if_due(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+        manifest: &Manifest,
+        is_check_due: bool,
+    ) -> Result<(), TieringError> {
+        let turn = match &mut self.queued {
+            Some((receiver, shares)) => match receiver.try_recv() {
+                Ok(turn) => Some((turn, *shares)),
+                Err(_) => return Ok(()),
+            },
+            None if is_check_due && self.pass.is_none() => None,
+            None => return Ok(()),
+        };
+        self.queued = None;
+        let settings = tiering.resolve(|resolver| settings(resolver, log.partition.topic()));
+        let Some((policy, mut budget)) = settings else { return Ok(()) };
         let now = WallClock.now();
         // An earlier leader may have left tombstones, which expire within this time.
         let unknown = Timestamp(now.0.saturating_add(policy.delete_retention_ms));
         let has_expired = *self.next_horizon.get_or_insert(unknown) <= now;
         let local_start = log.partition.reader().offsets().local_start_offset;
-        let objects = policy.plan(manifest, local_start, has_expired, now);
-        let Some(end) = objects.last().map(|object| object.end_offset) else { return };
-        let Ok(turn) = Arc::clone(&tiering.compaction_turn).try_acquire_owned() else { return };
+        if policy.plan(manifest, local_start, has_expired, now).is_empty() {
+            return Ok(());
+        }
+        let upper = local_start.min(self.decided_end(tiering, log, manifest).await?);
+        let objects = policy.plan(manifest, upper, has_expired, now);
+        let Some(end) = objects.last().map(|object| object.end_offset) else { return Ok(()) };
         let start = manifest.compacted_end.max(manifest.log_start).min(end);
+        let share_bytes = (budget.dedupe_buffer_bytes / u64::from(COMPACTION_SHARES)).max(1);
+        let Some((turn, shares)) = turn else {
+            let map_bytes = end.0.abs_diff(start.0).saturating_mul(BYTES_PER_KEY);
+            let bytes = map_bytes.max(objects.iter().map(|it| it.records_bytes).sum());
+            let shares = bytes.div_ceil(share_bytes).clamp(1, COMPACTION_SHARES.into()) as u32;
+            self.queued = Some((queue(tiering, log, shares), shares));
+            return Ok(());
+        };
+        budget.dedupe_buffer_bytes = share_bytes * u64::from(shares);
         let pass = DetachedPass {
             dirty: start..end,
             now,
@@ -82,6 +124,25 @@ impl Compactor {
             result: FilteredBatches::default(),
             _turn: turn,
         });
+        Ok(())
+    }
+
+    /// The end of the records whose transactions have ended in the bucket.
+    async fn decided_end(
+        &mut self,
+        tiering: &Tiering,
+        log: &RemoteLog,
+        manifest: &Manifest,
+    ) -> Result<Offset, TieringError> {
+        let Some(newest) = manifest.newest_with_producers() else { return Ok(manifest.end_offset) };
+        if let Some((_, end)) = self.decided.filter(|(id, _)| *id == newest.id) {
+            return Ok(end);
+        }
+        let producers = load_producers(tiering, log, newest).await?.producers();
+        let open = producers.iter().filter_map(|producer| producer.transaction_start_offset);
+        let end = open.fold(newest.end_offset, Offset::min);
+        self.decided = Some((newest.id, end));
+        Ok(end)
     }
 
     /// Processes one object. A failure ends the pass; what it has committed stays.
@@ -118,6 +179,25 @@ impl Compactor {
         }
         Ok(())
     }
+}
+
+/// Waits for shares in the order of the calls, and then wakes the partition's task.
+fn queue(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+    shares: u32,
+) -> oneshot::Receiver<OwnedSemaphorePermit> {
+    let (mut sender, receiver) = oneshot::channel();
+    let (all, log) = (Arc::clone(&tiering.compaction_shares), Arc::clone(log));
+    tasks::spawn(async move {
+        let turn = tokio::select! {
+            Ok(turn) = all.acquire_many_owned(shares) => turn,
+            () = sender.closed() => return,
+        };
+        let _ = sender.send(turn);
+        log.changed.notify_one();
+    });
+    receiver
 }
 
 fn settings(
@@ -236,5 +316,7 @@ async fn replace(
     }
     let old: Vec<ObjectId> = old.iter().map(|object| object.id).collect();
     writer.commit(&Change::Replace { old, new: vec![new], compacted_end }).await?;
-    log.delete_removed(writer).await
+    // The leader tries again, and reports a failure.
+    let _ = log.delete_removed(writer).await;
+    Ok(())
 }

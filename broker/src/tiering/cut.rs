@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::tier::{AbortedRange, Change, Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::run::Batches;
 use milena_storage::{ActiveProducer, LogCut, ProducerSnapshot};
 use milena_tier::{TierError, TierWriter, layout};
 
@@ -11,17 +12,25 @@ use super::error::{TieringError, on_disk};
 use super::remote_log::{RemoteLog, epoch_entries};
 use super::state::Tiering;
 
-/// Starts a follower after the newest object that has a producer state.
+/// Starts a follower at `leader_start`, the first offset on the leader's disk. If that is negative,
+/// it starts after the newest object that has a producer state.
 pub(super) async fn start_follower(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
+    leader_start: Offset,
 ) -> Result<(), TieringError> {
-    let Some(object) = manifest.newest_with_producers() else { return Ok(()) };
-    let cut = load_cut(tiering, log, manifest, Some(object)).await?;
+    let cut = match load_cut_at(tiering, log, manifest, leader_start).await {
+        Ok(Some(cut)) => cut,
+        Err(error) if !error.is_damage() => return Err(error),
+        _ => match manifest.newest_with_producers() {
+            Some(object) => load_cut(tiering, log, manifest, Some(object)).await?,
+            None => return Ok(()),
+        },
+    };
     let (partition, end) = (Arc::clone(&log.partition), cut.end);
     if on_disk(move || Ok(partition.follow_from_cut(&cut)?)).await? {
-        tracing::debug!(partition = %log.partition, %end, "following from the end of the bucket");
+        tracing::debug!(partition = %log.partition, %end, "following after the uploaded records");
     }
     Ok(())
 }
@@ -91,6 +100,32 @@ fn is_listed(manifest: &Manifest, producer: &ActiveProducer) -> bool {
     manifest.aborted.iter().any(|it| (it.producer_id, Some(it.first_offset)) == transaction)
 }
 
+/// Loads the state at a batch boundary within the manifest: that of an earlier object, and the
+/// batches after it.
+async fn load_cut_at(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+    end: Offset,
+) -> Result<Option<LogCut>, TieringError> {
+    if !(manifest.log_start..manifest.end_offset).contains(&end) {
+        return Ok(None);
+    }
+    let earlier =
+        manifest.objects.iter().rfind(|it| it.end_offset <= end && it.producers_bytes > 0);
+    let mut cut = load_cut(tiering, log, manifest, earlier).await?;
+    let mut from = earlier.map_or(Offset::ZERO, |object| object.end_offset);
+    while from < end {
+        let read = tiering.bucket()?.reader.read(manifest, from, usize::MAX).await?;
+        let Some(slice) = read else { break };
+        for batch in Batches::new(&slice.records).take_while(|it| it.last_offset() < end) {
+            cut.producers.apply(batch.bytes());
+        }
+        from = slice.end_offset;
+    }
+    Ok(Some(LogCut { end, ..cut }))
+}
+
 /// Loads the state at the end of an object, or at the end of a manifest without objects.
 async fn load_cut(
     tiering: &Tiering,
@@ -131,7 +166,7 @@ async fn load_producers_unless_lost(
     Ok(ProducerSnapshot::default())
 }
 
-async fn load_producers(
+pub(super) async fn load_producers(
     tiering: &Tiering,
     log: &RemoteLog,
     object: &TierObject,

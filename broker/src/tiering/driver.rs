@@ -94,6 +94,7 @@ async fn step(
     let is_settled = settings.is_some() == partition.reader().uploaded_end().is_some()
         && tiering.replicas.image().topic_by_id(partition.topic_id()).is_some();
     if !is_settled {
+        leader.iter_mut().for_each(TierLeader::give_up_compaction);
         return Ok(MAX_BACKOFF);
     }
     let Some(epoch) = partition.tier().awaited_epoch().or_else(|| partition.own_epoch()) else {
@@ -129,7 +130,7 @@ fn note_result(log: &RemoteLog, failure: Option<&TieringError>, warning: &Shared
     if partition.is_retired() {
         return;
     }
-    if error.is_damage() {
+    if error.is_damage() || error.is_conflict() {
         if before.as_ref() != Some(error) {
             tracing::error!(%partition, %error, "tiering has stopped for this partition");
         }

@@ -18,6 +18,10 @@ pub(super) enum TieringError {
     Log(String),
     /// These offsets are neither on the disk nor in the bucket.
     Missing(Range<Offset>),
+    /// Another process has claimed the manifest in this leader's epoch.
+    SecondWriter,
+    /// The bucket and the log have different records at this offset.
+    Contradicted(Offset),
 }
 
 impl TieringError {
@@ -26,11 +30,15 @@ impl TieringError {
         match self {
             Self::Missing(_) => true,
             Self::Bucket(error) => {
-                error.is_not_found()
-                    || matches!(error, TierError::Damaged { .. } | TierError::NewerFormat { .. })
+                error.is_damage() || matches!(error, TierError::NewerFormat { .. })
             }
-            Self::NoStore | Self::Log(_) => false,
+            Self::NoStore | Self::Log(_) | Self::SecondWriter | Self::Contradicted(_) => false,
         }
+    }
+
+    /// Whether an operator must decide between the log and the bucket.
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(self, Self::SecondWriter | Self::Contradicted(_))
     }
 
     /// The error for a reader at `offset`. Clients retry both kinds, and are never reset.
@@ -51,6 +59,14 @@ impl fmt::Display for TieringError {
             }
             Self::Bucket(error) => error.fmt(f),
             Self::Log(reason) => write!(f, "local log: {reason}"),
+            Self::SecondWriter => f.write_str(
+                "a second writer uses the bucket in this leader epoch, such as a copy of this node",
+            ),
+            Self::Contradicted(offset) => write!(
+                f,
+                "the bucket has another record at offset {offset} than this log; a second writer \
+                 has used it, or this node was started from an old copy"
+            ),
             Self::Missing(Range { start, end }) => write!(
                 f,
                 "offsets {start} to {} are neither in the bucket nor on this disk; check \

@@ -6,11 +6,16 @@ use std::time::Duration;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use tokio::time::Instant;
 
-use super::cut;
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
+use super::{compare, cut};
 use crate::system::clock::WallClock;
+
+/// A long local retention needs this many reads of the manifest within its time.
+const RELOADS_PER_RETENTION: u32 = 4;
+/// The pause between reads without a local retention by time.
+const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Default)]
 pub(super) struct TierFollower {
@@ -26,20 +31,17 @@ impl TierFollower {
         settings: TopicTiering,
     ) -> Result<Duration, TieringError> {
         let interval = tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS);
-        let needs_cut = log.partition.tier().take_cut_request();
-        if needs_cut || self.is_reload_due(tiering, log, settings, interval) {
+        let cut = log.partition.tier().take_cut_request();
+        if cut.is_some() || self.is_reload_due(tiering, log, settings, interval) {
             let _turn = tiering.admit(0).await;
             let manifest = log.reload(&*tiering.bucket()?.store).await?;
-            self.reloaded_at = Some(Instant::now());
-            if needs_cut {
-                cut::start_follower(tiering, log, &manifest).await?;
+            if let Some(leader_start) = cut {
+                cut::start_follower(tiering, log, &manifest, leader_start).await?;
             }
-            let log = Arc::clone(log);
-            on_disk(move || {
-                log.report_uploaded(&manifest)?;
-                Ok(log.partition.retain(WallClock.now())?)
-            })
-            .await?;
+            compare::confirm_uploaded(tiering, log, &manifest).await?;
+            self.reloaded_at = Some(Instant::now());
+            let partition = Arc::clone(&log.partition);
+            on_disk(move || Ok(partition.retain(WallClock.now())?)).await?;
         }
         Ok(interval)
     }
@@ -59,9 +61,11 @@ impl TierFollower {
         let is_over_size =
             u64::try_from(settings.local_retention_bytes).is_ok_and(|it| reader.size_bytes() > it);
         let uploads = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
-        let kept =
-            u64::try_from(settings.local_retention_ms).map_or(uploads, Duration::from_millis);
-        let pause = if is_over_size { interval } else { kept.min(uploads).max(interval) };
+        let pause = match u64::try_from(settings.local_retention_ms).map(Duration::from_millis) {
+            _ if is_over_size => interval,
+            Ok(kept) => kept.min(uploads).max(kept / RELOADS_PER_RETENTION).max(interval),
+            Err(_) => LONGEST_PAUSE,
+        };
         self.reloaded_at.is_none_or(|at| at.elapsed() >= pause)
     }
 }

@@ -1,30 +1,37 @@
 //! A leader's part in tiering, for one leader epoch: it claims the manifest, compares its log with
 //! it, and then uploads, applies retention and deletes objects.
+//!
+//! If the log and the bucket contradict each other, both may hold the only copy of acknowledged
+//! records. The leader then changes neither, unless a setting says that its log wins.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{
-    BucketOwner, Change, Fence, Reconciliation, RemoteRetention, Writer, reconcile,
+    Change, ChangeError, Fence, Manifest, Reconciliation, RemoteRetention, Writer, has_later_epoch,
+    reconcile,
 };
-use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_tier::TierWriter;
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_tier::backup::check_owner;
+use milena_tier::{TierError, TierWriter, load_manifest};
 use tokio::time::Instant;
 
+use super::audit::Auditor;
 use super::compaction::Compactor;
-use super::cut;
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
+use super::{compare, cut};
 use crate::system::clock::WallClock;
 use crate::system::entropy;
 
 /// How often the bucket is searched for objects whose upload took effect after it had failed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// How long a leader waits for the store with `milena.tier.wait.for.store=false`.
+/// How long the store must fail before a leader stops waiting, with
+/// `milena.tier.wait.for.store=false`.
 const OVERRIDE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest pause of a leader that has stopped leading to adopt the bucket.
 const STEP_BACK_PAUSE: Duration = Duration::from_millis(100);
@@ -36,10 +43,28 @@ pub(super) struct TierLeader {
     pub(super) epoch: LeaderEpoch,
     writer: Option<TierWriter>,
     is_reconciled: bool,
+    has_second_writer: bool,
+    /// Since when the store has failed a leader that waits for it.
+    failing_since: Option<Instant>,
+    /// Whether it has stopped waiting without having read the bucket.
+    has_skipped_bucket: bool,
     uploader: Uploader,
     compactor: Compactor,
+    auditor: Auditor,
     retained_at: Option<Instant>,
     swept_at: Instant,
+    delete_failed_at: Option<Instant>,
+}
+
+/// What a serving leader does before its first upload.
+#[derive(Clone, Copy, Debug)]
+enum Verdict {
+    Continue,
+    /// The bucket continues the log, which has yet to accept a record.
+    AdoptBucket,
+    /// Starts the empty manifest again at the local start.
+    Clear,
+    Cut(Offset),
 }
 
 impl TierLeader {
@@ -48,11 +73,21 @@ impl TierLeader {
             epoch,
             writer: None,
             is_reconciled: false,
+            has_second_writer: false,
+            failing_since: None,
+            has_skipped_bucket: false,
             uploader: Uploader::default(),
             compactor: Compactor::default(),
+            auditor: Auditor::default(),
             retained_at: None,
             swept_at: Instant::now(),
+            delete_failed_at: None,
         }
+    }
+
+    /// Lets other partitions compact while this one pauses.
+    pub(super) fn give_up_compaction(&mut self) {
+        self.compactor.give_up();
     }
 
     /// Does what is due, and returns the time until the next step. Without `settings`, tiering has
@@ -70,15 +105,50 @@ impl TierLeader {
             Some(settings) => self.maintain(tiering, log, settings).await,
             None => self.clear(tiering, log).await.map(|()| IDLE_PAUSE),
         };
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = &self.writer {
             log.publish(writer.manifest());
-            if matches!(&result, Err(TieringError::Bucket(error)) if error.is_fenced()) {
-                // It deletes this writer's leftovers, and then fails like the step.
-                let _ = writer.sweep().await;
-                *self = Self::new(self.epoch);
-            }
         }
-        result
+        match result {
+            Ok(pause) => Ok(pause),
+            Err(error) => Err(self.recover(tiering, log, error).await),
+        }
+    }
+
+    /// Prepares the next step after a failed one, and returns the error to report.
+    async fn recover(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+        mut error: TieringError,
+    ) -> TieringError {
+        self.compactor.give_up();
+        if let TieringError::Bucket(TierError::Rejected(ChangeError::Fenced(fence))) = error
+            && let Some(mut writer) = self.writer.take()
+        {
+            *self = Self::new(self.epoch);
+            if fence == self.fence(tiering) {
+                // One more claim stops the other writer too, which cannot know that it is the copy.
+                let _ = self.claim(tiering, log).await;
+                (self.writer, self.has_second_writer) = (None, true);
+                error = TieringError::SecondWriter;
+            } else {
+                // It deletes this writer's leftovers, and then fails like the step.
+                let _ = writer.sweep(WallClock.now()).await;
+            }
+        } else if (self.auditor.has_failed() || !self.is_reconciled)
+            && (error.is_damage() || error.is_conflict())
+        {
+            // Start again from the stored manifest, which an operator may replace.
+            (self.writer, self.is_reconciled) = (None, false);
+        } else if matches!(error, TieringError::Bucket(TierError::Damaged { .. })) {
+            self.auditor.suspect();
+        }
+        if !self.is_reconciled || self.auditor.has_failed() {
+            let log = Arc::clone(log);
+            // A log that fails here removes no segment either.
+            let _ = on_disk(move || log.distrust_bucket()).await;
+        }
+        error
     }
 
     /// Lets a replica lead whose log may be behind the bucket. The bucket wins.
@@ -88,16 +158,28 @@ impl TierLeader {
         log: &Arc<RemoteLog>,
     ) -> Result<(), TieringError> {
         let (epoch, partition) = (self.epoch, Arc::clone(&log.partition));
-        let adopting = self.adopt_bucket(tiering, log);
-        if tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
-            adopting.await?;
-        } else if !matches!(tokio::time::timeout(OVERRIDE_TIMEOUT, adopting).await, Ok(Ok(()))) {
-            tracing::warn!(
-                %partition,
-                "leading without the bucket, because milena.tier.wait.for.store is false; uploaded \
-                 records that this log lacks will be deleted"
-            );
+        // An empty log would use the offsets of all uploaded records again.
+        let is_empty = partition.is_blank() || partition.reader().offsets().log_end_offset.0 == 0;
+        if is_empty || tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
+            self.adopt_bucket(tiering, log).await?;
+        } else {
+            let started_at = Instant::now();
+            let adopted = while_store_responds(tiering, self.adopt_bucket(tiering, log)).await;
+            let failed_for = self.failing_since.get_or_insert(started_at).elapsed();
+            match adopted {
+                Some(Ok(())) => {}
+                Some(Err(error)) if failed_for < OVERRIDE_TIMEOUT => return Err(error),
+                _ => {
+                    self.has_skipped_bucket = true;
+                    tracing::warn!(
+                        %partition,
+                        "leading without the bucket, because milena.tier.wait.for.store is false; \
+                         new records will replace the uploaded ones that this log lacks"
+                    );
+                }
+            }
         }
+        self.failing_since = None;
         let replicas = Arc::clone(&tiering.replicas);
         on_disk(move || {
             replicas.stop_awaiting_bucket(&partition, epoch);
@@ -111,17 +193,26 @@ impl TierLeader {
         tiering: &Tiering,
         log: &Arc<RemoteLog>,
     ) -> Result<(), TieringError> {
-        let _turn = tiering.admit(0).await;
-        let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
+        let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
+        let writer = self.claim(tiering, log).await?;
+        let manifest = Arc::clone(writer.manifest());
         // An empty log starts where the bucket does, even if all records have expired.
-        let offset = if log.partition.is_blank() && writer.manifest().end_offset > Offset::ZERO {
-            Offset::ZERO
-        } else if let Reconciliation::Diverged(offset) = compare(log, writer).await? {
-            offset
-        } else {
-            return cut::abort_uploaded_transactions(log, writer, self.epoch).await;
+        if log.partition.is_blank() && manifest.end_offset > Offset::ZERO {
+            return cut::restart_leader(tiering, log, writer, (epoch, Offset::ZERO)).await;
+        }
+        let is_contradicted = match compare::confirm_uploaded(tiering, log, &manifest).await {
+            Err(error) if error.is_conflict() => true,
+            confirmed => confirmed.map(|()| false)?,
         };
-        cut::restart_leader(tiering, log, writer, (self.epoch, offset)).await
+        let (found, is_later) = relate(log, &manifest).await?;
+        let end = log.partition.reader().offsets().log_end_offset;
+        let offset = match found {
+            Reconciliation::StaleStart if end < manifest.end_offset => end,
+            // Records that are not just outdated stay, and the leader reports the conflict.
+            Reconciliation::Diverged(offset) if !is_contradicted && !is_later => offset,
+            _ => return cut::abort_uploaded_transactions(log, writer, epoch).await,
+        };
+        cut::restart_leader(tiering, log, writer, (epoch, offset)).await
     }
 
     async fn maintain(
@@ -136,19 +227,12 @@ impl TierLeader {
             self.uploader.observe(tiering, log);
         }
         if !self.is_reconciled {
-            let _turn = tiering.admit(0).await;
-            let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
-            let found = compare_since_start(log, writer, self.epoch).await?;
-            if matches!(found, Reconciliation::Diverged(_))
-                && step_back(tiering, log, self.epoch).await?
-            {
-                return Ok(STEP_BACK_PAUSE);
-            }
-            continue_bucket(log, writer, found).await?;
-            log.partition.tier().note_reconciled(self.epoch);
-            self.is_reconciled = true;
+            self.continue_bucket(tiering, log).await?;
         }
-        let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
+        let Some(writer) = self.writer.as_mut().filter(|_| self.is_reconciled) else {
+            return Ok(STEP_BACK_PAUSE);
+        };
+        self.auditor.step(tiering, log, writer).await?;
         let interval = tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS);
         let is_due = self.retained_at.is_none_or(|at| at.elapsed() >= interval);
         if is_due
@@ -156,10 +240,12 @@ impl TierLeader {
         {
             let _turn = tiering.admit(0).await;
             apply_retention(tiering, log, writer).await?;
-            let must_sweep = writer.needs_sweep() || self.swept_at.elapsed() >= SWEEP_INTERVAL;
-            if is_due && must_sweep {
-                writer.sweep().await?;
-                self.swept_at = Instant::now();
+            let retry_pause = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
+            if is_due && self.delete_failed_at.is_none_or(|at| at.elapsed() >= retry_pause) {
+                // A store that rejects deletions must not stop uploads.
+                let failure = delete_garbage(log, writer, &mut self.swept_at).await.err();
+                self.delete_failed_at = failure.is_some().then(Instant::now);
+                log.state.lock().delete_error = failure;
             }
             self.retained_at = Some(Instant::now());
         }
@@ -167,20 +253,21 @@ impl TierLeader {
         if !settings.is_copy_disabled {
             pause = self.uploader.step(tiering, log, writer, settings).await?.min(interval);
         }
-        if is_due || pause.is_zero() {
-            log.publish(writer.manifest());
-            let (log, manifest) = (Arc::clone(log), Arc::clone(writer.manifest()));
+        let manifest = writer.manifest();
+        let uploaded = manifest.log_start..self.auditor.intact_end.unwrap_or(manifest.end_offset);
+        let is_new = log.partition.reader().uploaded_end() != Some(uploaded.end);
+        if is_due || is_new {
+            log.publish(manifest);
+            let log = Arc::clone(log);
             on_disk(move || {
-                if log.partition.reader().uploaded_end() != Some(manifest.end_offset) {
-                    log.report_uploaded(&manifest)?;
+                if is_new {
+                    log.set_uploaded(uploaded)?;
                 }
                 Ok(log.partition.retain(WallClock.now())?)
             })
             .await?;
         }
-        if is_due {
-            self.compactor.begin_if_due(tiering, log, writer.manifest());
-        }
+        self.compactor.begin_if_due(tiering, log, writer.manifest(), is_due).await?;
         if self.compactor.is_running() {
             let wait = tiering.copy_quota.wait(tiering.copy_rate());
             if wait.is_zero() {
@@ -191,130 +278,210 @@ impl TierLeader {
         Ok(pause)
     }
 
+    /// Claims the manifest, and takes one step towards a bucket that is a prefix of the log.
+    async fn continue_bucket(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+    ) -> Result<(), TieringError> {
+        if self.has_second_writer && !tiering.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET) {
+            return Err(TieringError::SecondWriter);
+        }
+        self.has_second_writer = false;
+        let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
+        if self.writer.is_none() {
+            // A leader that could not upload anyway must not fence one that can.
+            let stored = log.reload(&*tiering.bucket()?.store).await?;
+            if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
+                judge(tiering, log, &stored, epoch).await?;
+            }
+        }
+        let has_skipped_bucket = self.has_skipped_bucket;
+        let writer = self.claim(tiering, log).await?;
+        let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
+        match judge(tiering, log, &manifest, epoch).await? {
+            Verdict::Continue => {
+                let local_start = partition.reader().offsets().local_start_offset;
+                let auditor = Auditor::new(local_start < manifest.end_offset);
+                on_disk(move || Ok(partition.raise_log_start(manifest.log_start)?)).await?;
+                log.partition.tier().note_reconciled(epoch);
+                (self.is_reconciled, self.auditor) = (true, auditor);
+            }
+            Verdict::AdoptBucket => {
+                if has_skipped_bucket {
+                    partition.tier().forget_cleared();
+                }
+                self.has_skipped_bucket = false;
+                let replicas = Arc::clone(&tiering.replicas);
+                if !on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await? {
+                    // It has adopted the bucket already, which has grown since.
+                    self.has_second_writer = true;
+                    return Err(TieringError::SecondWriter);
+                }
+            }
+            Verdict::Clear => {
+                let log_start = partition.reader().offsets().local_start_offset;
+                writer.commit(&Change::Clear { log_start }).await?;
+            }
+            Verdict::Cut(end_offset) => {
+                let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+                let keep_until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
+                writer.cut(end_offset, keep_until).await?;
+                let loss = format!(
+                    "uploaded offsets {} to {} were replaced, because the leader has other records \
+                     there; {} lists them for milena.tier.deleted.topic.retention.ms",
+                    end_offset.max(manifest.log_start),
+                    manifest.end_offset.plus(-1),
+                    milena_tier::layout::kept_manifest_key(log.id(), keep_until)
+                );
+                on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes the objects of a partition whose tiering is turned off.
     async fn clear(&mut self, tiering: &Tiering, log: &RemoteLog) -> Result<(), TieringError> {
         (self.is_reconciled, self.compactor) = (false, Compactor::default());
+        (self.uploader, self.has_second_writer) = (Uploader::default(), false);
         let Ok(bucket) = tiering.bucket() else { return Ok(()) };
         let _turn = tiering.admit(0).await;
         if self.writer.is_none() && log.reload(&*bucket.store).await?.sequence == 0 {
             return Ok(());
         }
-        let writer = claim(&mut self.writer, tiering, log, self.epoch).await?;
-        // The start stays, because tiering may resume with the records that are on the disk.
-        let log_start = writer.manifest().log_start;
-        writer.commit(&Change::Clear { log_start }).await?;
-        log.delete_removed(writer).await?;
-        writer.sweep().await?;
-        Ok(())
+        let writer = self.claim(tiering, log).await?;
+        // The manifest says nothing about the log with which tiering may resume.
+        writer.commit(&Change::Clear { log_start: Offset::ZERO }).await?;
+        writer.sweep(WallClock.now()).await?;
+        log.delete_removed(writer).await
+    }
+
+    fn fence(&self, tiering: &Tiering) -> Fence {
+        Fence { incarnation: tiering.owner().incarnation, leader_epoch: self.epoch }
+    }
+
+    /// Returns the writer, after claiming the manifest if there is none.
+    async fn claim(
+        &mut self,
+        tiering: &Tiering,
+        log: &RemoteLog,
+    ) -> Result<&mut TierWriter, TieringError> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => {
+                let (store, known) = (tiering.probed_store().await?, log.manifest());
+                // A manifest fences its writers, but nothing else guards the creation of one.
+                let is_new = match known.as_deref().filter(|known| known.sequence > 0) {
+                    Some(known) => load_manifest(&*store, log.id(), Some(known)).await?.is_none(),
+                    None => true,
+                };
+                if is_new {
+                    check_owner(&*store, tiering.owner()).await?;
+                }
+                let writer = Writer { fence: self.fence(tiering), id: entropy::random_u64() };
+                let claimed =
+                    TierWriter::claim(store, log.id(), log.partition.topic(), writer).await?;
+                log.publish_after(&known, claimed.manifest());
+                claimed
+            }
+        };
+        Ok(self.writer.insert(writer))
     }
 }
 
-/// Returns the writer, after claiming the manifest if there is none.
-async fn claim<'w>(
-    slot: &'w mut Option<TierWriter>,
-    tiering: &Tiering,
-    log: &RemoteLog,
-    leader_epoch: LeaderEpoch,
-) -> Result<&'w mut TierWriter, TieringError> {
-    if let Some(writer) = slot {
-        return Ok(writer);
+/// Runs `work` until the store has responded to no request of this broker for
+/// [`OVERRIDE_TIMEOUT`]. Waiting behind other partitions is no failure of the store.
+async fn while_store_responds<T>(tiering: &Tiering, work: impl Future<Output = T>) -> Option<T> {
+    let responses = || tiering.store().map_or(0, |store| store.counts().responses());
+    let mut work = pin!(work);
+    loop {
+        let before = responses();
+        match tokio::time::timeout(OVERRIDE_TIMEOUT, &mut work).await {
+            Ok(done) => return Some(done),
+            Err(_) if responses() == before => return None,
+            Err(_) => {}
+        }
     }
-    let store = tiering.probed_store().await?;
-    let owner = BucketOwner::of(&tiering.replicas.image()).unwrap_or_default();
-    // A manifest fences its writers, but nothing else guards the creation of one.
-    if log.manifest().is_none_or(|manifest| manifest.sequence == 0) {
-        check_owner(&*store, owner).await?;
-    }
-    let fence = Fence { incarnation: owner.incarnation, leader_epoch };
-    let writer = Writer { fence, id: entropy::random_u64() };
-    let claimed = TierWriter::claim(store, log.id(), log.partition.topic(), writer).await?;
-    log.publish(claimed.manifest());
-    Ok(slot.insert(claimed))
 }
 
-/// Compares the log with the claimed manifest.
-async fn compare(
+/// Compares the epochs of the log with a manifest. Also returns whether the log has a later one.
+async fn relate(
     log: &Arc<RemoteLog>,
-    writer: &TierWriter,
-) -> Result<Reconciliation, TieringError> {
-    let (log, manifest) = (Arc::clone(log), Arc::clone(writer.manifest()));
+    manifest: &Arc<Manifest>,
+) -> Result<(Reconciliation, bool), TieringError> {
+    let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
     on_disk(move || {
-        log.report_uploaded(&manifest)?;
-        Ok(log.with_local_log(|local| reconcile(&manifest, local)))
+        Ok(log.with_local_log(|it| (reconcile(&manifest, it), has_later_epoch(&manifest, it))))
     })
     .await
 }
 
-/// Compares the log of a serving leader with the manifest. A single node keeps its leader epoch
-/// over a restart, so after a start from an old copy the epochs can match although the records
-/// differ. But before its first upload, no record of this leadership can be in the bucket.
-async fn compare_since_start(
-    log: &Arc<RemoteLog>,
-    writer: &TierWriter,
-    epoch: LeaderEpoch,
-) -> Result<Reconciliation, TieringError> {
-    let (found, partition) = (compare(log, writer).await?, &log.partition);
-    let (start, end) = (partition.leadership_start(), writer.manifest().end_offset);
-    let is_ahead = !partition.tier().is_reconciled(epoch)
-        && start.max(partition.reader().offsets().log_start_offset) < end
-        && !writer.manifest().objects.is_empty();
-    Ok(match found {
-        Reconciliation::Diverged(offset) if is_ahead => Reconciliation::Diverged(offset.min(start)),
-        Reconciliation::Continue if is_ahead => Reconciliation::Diverged(start),
-        found => found,
-    })
-}
-
-/// Makes a leader wait for the bucket, unless it has accepted records. Returns whether it did.
-/// Nothing else shows that a node has started from an old copy of its disk.
-async fn step_back(
+/// Compares the log of a serving leader with a manifest.
+///
+/// # Errors
+/// If offsets are in neither tier, or both have records that no setting gives up.
+async fn judge(
     tiering: &Tiering,
-    log: &RemoteLog,
-    epoch: LeaderEpoch,
-) -> Result<bool, TieringError> {
-    let (replicas, partition) = (Arc::clone(&tiering.replicas), Arc::clone(&log.partition));
-    on_disk(move || {
-        let end = partition.reader().offsets().log_end_offset;
-        let has_accepted = partition.leadership_start() < end;
-        Ok(!has_accepted && replicas.await_bucket(&partition, epoch))
-    })
-    .await
-}
-
-/// Makes the bucket a prefix of the log of a leader that may have acknowledged records.
-async fn continue_bucket(
     log: &Arc<RemoteLog>,
-    writer: &mut TierWriter,
-    found: Reconciliation,
-) -> Result<(), TieringError> {
-    let partition = Arc::clone(&log.partition);
-    let offsets = partition.reader().offsets();
-    match found {
-        Reconciliation::Continue => {}
+    manifest: &Arc<Manifest>,
+    epoch: LeaderEpoch,
+) -> Result<Verdict, TieringError> {
+    let may_overwrite = tiering.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
+    match compare::confirm_uploaded(tiering, log, manifest).await {
+        Err(TieringError::Contradicted(offset)) if may_overwrite => {
+            return compare::agreed_end(tiering, log, manifest, offset).await.map(Verdict::Cut);
+        }
+        confirmed => confirmed?,
+    }
+    let ((found, is_later), partition) = (relate(log, manifest).await?, &log.partition);
+    let (offsets, start) = (partition.reader().offsets(), partition.leadership_start());
+    // A single node keeps its leader epoch over a restart. But before its first upload, no record
+    // of this leadership can be in the bucket, whether or not its batches could be compared.
+    let is_starting = !partition.tier().is_reconciled(epoch);
+    let is_ahead = is_starting
+        && start.max(offsets.log_start_offset) < manifest.end_offset
+        && !manifest.objects.is_empty();
+    let offset = match found {
+        Reconciliation::Diverged(offset) if is_ahead => offset.min(start),
+        Reconciliation::Diverged(offset) => offset,
+        Reconciliation::Continue if is_ahead => start,
+        Reconciliation::Continue => return Ok(Verdict::Continue),
+        Reconciliation::StaleStart => return Ok(Verdict::Clear),
         Reconciliation::Missing { base_offset, end_offset } => {
             return Err(TieringError::Missing(base_offset..end_offset));
         }
+    };
+    let prefers_availability = !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE);
+    if is_starting && offset >= offsets.log_end_offset && start == offsets.log_end_offset {
+        Ok(Verdict::AdoptBucket)
+    } else if manifest.objects.is_empty() {
+        Ok(Verdict::Clear)
+    } else if partition.is_only_remote(offset) {
         // Cutting there would delete records that only the bucket has.
-        Reconciliation::Diverged(offset) if partition.is_only_remote(offset) => {
-            return Err(TieringError::Missing(offset..offsets.local_start_offset));
-        }
-        Reconciliation::Diverged(end_offset) => {
-            let last = writer.manifest().end_offset.plus(-1);
-            writer.commit(&Change::Cut { end_offset }).await?;
-            let loss = format!(
-                "uploaded offsets {end_offset} to {last} were deleted from the bucket, because \
-                 the leader has other records there"
-            );
-            let reporter = Arc::clone(&partition);
-            on_disk(move || Ok(reporter.report_tier_loss(&loss)?)).await?;
-        }
+        Err(TieringError::Missing(offset..offsets.local_start_offset))
+    } else if may_overwrite || (prefers_availability && is_later && offset > manifest.log_start) {
+        Ok(Verdict::Cut(offset))
+    } else {
+        Err(TieringError::Contradicted(offset))
     }
-    let start = writer.manifest().log_start;
-    on_disk(move || Ok(partition.raise_log_start(start)?)).await
 }
 
-/// Raises the log start by `retention.bytes` and `retention.ms`, and deletes the objects below the
-/// start that all replicas have confirmed.
+/// Deletes the objects that have left the manifest, and from time to time all unlisted ones.
+async fn delete_garbage(
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+    swept_at: &mut Instant,
+) -> Result<(), TieringError> {
+    log.publish(writer.manifest());
+    let (now, mut swept) = (WallClock.now(), Ok(()));
+    if writer.needs_sweep(now) || swept_at.elapsed() >= SWEEP_INTERVAL {
+        swept = writer.sweep(now).await.map(|_| *swept_at = Instant::now());
+    }
+    log.delete_removed(writer).await.and(swept.map_err(TieringError::from))
+}
+
+/// Raises the log start by `retention.bytes` and `retention.ms`, and removes the objects below the
+/// start that all replicas have confirmed from the manifest.
 async fn apply_retention(
     tiering: &Tiering,
     log: &RemoteLog,
@@ -344,5 +511,5 @@ async fn apply_retention(
     if let Some(log_start) = confirmed.filter(|start| *start > writer.manifest().log_start) {
         writer.commit(&Change::Expire { log_start }).await?;
     }
-    log.delete_removed(writer).await
+    Ok(())
 }

@@ -9,6 +9,9 @@
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
 //! | `driver` | runs one task for each tiered partition |
 //! | `leader` | claims a manifest, applies retention, and deletes objects |
+//! | `compare` | checks that the bucket has the records of a log, and not another's |
+//! | `audit` | checks that it still has them, and uploads them again |
+//! | `flush` | uploads everything at once |
 //! | `upload` | copies records from the log into the bucket |
 //! | `compaction` | compacts the objects in the bucket |
 //! | `follower` | learns what is uploaded, so that local retention can remove it |
@@ -16,10 +19,13 @@
 //! | `repair` | reads uploaded batches for the repair of a local segment |
 //! | `error` | why a step has failed |
 
+mod audit;
 mod compaction;
+mod compare;
 mod cut;
 mod driver;
 mod error;
+mod flush;
 mod follower;
 mod leader;
 mod quota;

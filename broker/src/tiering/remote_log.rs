@@ -1,6 +1,7 @@
 //! What a broker knows about one of its partitions in the bucket.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,8 +10,8 @@ use arc_swap::ArcSwapOption;
 use milena_cluster::tier::{EpochStart, LocalLog, Manifest, TierPartition};
 use milena_protocol::ids::Offset;
 use milena_storage::EpochEntry;
-use milena_tier::TierWriter;
 use milena_tier::store::Store;
+use milena_tier::{TierError, TierWriter};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -19,6 +20,9 @@ use super::error::TieringError;
 use crate::replicas::partition::Partition;
 use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::tier_status::{PartitionTierStatus, TransferCounts};
+
+/// How long a failed read is reported if nobody reads that offset again.
+const FAILED_READ_MEMORY: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
 pub(super) struct TransferMeter([AtomicU64; 3]);
@@ -44,6 +48,14 @@ pub(super) struct RemoteLogState {
     pub(super) error: Option<TieringError>,
     /// The failure of the last remote read, until one succeeds.
     pub(super) read_error: Option<TieringError>,
+    /// The last failed read that met no damage, with its offset. Other offsets may be readable.
+    failed_read: Option<(Offset, Instant, TieringError)>,
+    /// The first lost or unreadable object that the leader's last audit has found.
+    pub(super) audit: Option<TieringError>,
+    /// Why the leader cannot delete objects.
+    pub(super) delete_error: Option<TieringError>,
+    /// The records below this offset are uploaded without delay.
+    pub(super) flush_end: Offset,
     /// The offset at which a reader met damage.
     pub(super) damage: Option<(Offset, TieringError)>,
     /// The offsets that background tasks are loading for readers.
@@ -100,6 +112,13 @@ impl RemoteLog {
         });
     }
 
+    /// Like [`Self::publish`], for a manifest that was read after `known`. That may have had a
+    /// higher sequence, if an operator has replaced it.
+    pub(super) fn publish_after(&self, known: &Option<Arc<Manifest>>, manifest: &Arc<Manifest>) {
+        self.manifest.compare_and_swap(known, Some(Arc::clone(manifest)));
+        self.publish(manifest);
+    }
+
     /// Reads the manifest from the store. Concurrent callers share a request.
     pub(super) async fn reload(&self, store: &dyn Store) -> Result<Arc<Manifest>, TieringError> {
         let called_at = Instant::now();
@@ -107,7 +126,10 @@ impl RemoteLog {
         if reloaded_at.is_none_or(|at| at <= called_at) {
             let (started_at, known) = (Instant::now(), self.manifest());
             let loaded = milena_tier::load_manifest(store, self.id(), known.as_deref()).await?;
-            self.publish(&Arc::new(loaded.unwrap_or_else(|| Manifest::empty(self.id()))));
+            match loaded {
+                Some(loaded) => self.publish_after(&known, &Arc::new(loaded)),
+                None => self.publish(&Arc::new(Manifest::empty(self.id()))),
+            }
             *reloaded_at = Some(started_at);
         }
         Ok(self.manifest().unwrap_or_default())
@@ -140,19 +162,30 @@ impl RemoteLog {
         })
     }
 
-    /// Reports to the log what it shares with a manifest, so that local retention may remove it.
-    /// Blocks.
-    pub(super) fn report_uploaded(&self, manifest: &Manifest) -> Result<(), TieringError> {
-        let start = self.partition.start_handle();
-        // What has left the disk was uploaded. Its epochs are needed for the comparison.
+    /// Takes the start and the epochs of what has left the disk from a stored manifest, if the log
+    /// has lost them. Blocks.
+    pub(super) fn recover_epochs(&self, manifest: &Manifest) -> Result<(), TieringError> {
         let offloaded = self.partition.reader().offsets().local_start_offset;
-        let known = self.partition.reader().uploaded_end().unwrap_or(Offset::ZERO);
-        if known < offloaded && manifest.sequence > 0 {
+        if self.partition.reader().uploaded_end().unwrap_or(Offset::ZERO) < offloaded {
             let uploaded = manifest.log_start..offloaded.min(manifest.end_offset);
-            start.set_uploaded(uploaded, &epoch_entries(manifest))?;
+            self.partition.start_handle().set_uploaded(uploaded, &epoch_entries(manifest))?;
         }
-        let end = self.with_local_log(|log| milena_cluster::tier::uploaded_end(manifest, log));
-        Ok(start.set_uploaded(manifest.log_start..end, &[])?)
+        Ok(())
+    }
+
+    /// Lets local retention remove records that the bucket is known to have. Blocks.
+    pub(super) fn set_uploaded(&self, range: Range<Offset>) -> Result<(), TieringError> {
+        Ok(self.partition.start_handle().set_uploaded(range, &[])?)
+    }
+
+    /// Keeps all records on the disk until the next [`Self::set_uploaded`]. Blocks.
+    pub(super) fn distrust_bucket(&self) -> Result<(), TieringError> {
+        let (offsets, known) =
+            (self.partition.reader().offsets(), self.partition.reader().uploaded_end());
+        match known > Some(offsets.local_start_offset) {
+            true => self.set_uploaded(offsets.log_start_offset..offsets.local_start_offset),
+            false => Ok(()),
+        }
     }
 
     /// Records the result of a remote read at an offset.
@@ -161,11 +194,15 @@ impl RemoteLog {
         let Some(error) = failure else {
             state.read_error = None;
             state.damage.take_if(|(at, _)| *at == offset);
+            state.failed_read.take_if(|(at, ..)| *at == offset);
             return;
         };
         self.fetch.count(None);
         if !error.is_damage() {
             state.read_error = Some(error.clone());
+            if matches!(error, TieringError::Bucket(TierError::Store(_))) {
+                state.failed_read = Some((offset, Instant::now(), error.clone()));
+            }
             if state.read_warning.is_news() {
                 tracing::warn!(%partition, %error, "cannot read from the remote tier; retrying");
             }
@@ -193,7 +230,11 @@ impl RemoteLog {
         state.damage.take_if(|(offset, _)| *offset < offsets.log_start_offset);
         let lag =
             state.pending_since.filter(|_| is_leader).map_or(Duration::ZERO, |it| it.elapsed());
-        let lost = state.error.as_ref().filter(|error| error.is_damage());
+        state.failed_read.take_if(|(_, at, _)| at.elapsed() > FAILED_READ_MEMORY);
+        let audit = state.audit.as_ref().filter(|_| is_leader);
+        let lost = state.error.iter().chain(audit).find(|error| error.is_damage());
+        let unreadable = state.failed_read.as_ref().map(|it| &it.2);
+        let unreadable = unreadable.or(audit.filter(|error| !error.is_damage()));
         PartitionTierStatus {
             topic: partition.topic().clone(),
             index: partition.index(),
@@ -211,6 +252,13 @@ impl RemoteLog {
             lag_ms: lag.as_millis() as u64,
             error: state.error.as_ref().map(ToString::to_string),
             damage: state.damage.as_ref().map(|it| &it.1).or(lost).map(ToString::to_string),
+            unreadable: unreadable.map(ToString::to_string),
+            delete_error: state
+                .delete_error
+                .as_ref()
+                .filter(|_| is_leader)
+                .map(ToString::to_string),
+            is_in_conflict: state.error.as_ref().is_some_and(TieringError::is_conflict),
             is_awaiting_bucket: partition.tier().awaited_epoch().is_some(),
             copy: self.copy.counts(),
             fetch: self.fetch.counts(),

@@ -1,16 +1,17 @@
 //! The object store of a node, and the tiered partitions of its broker.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys, topic_keys,
 };
-use milena_protocol::ids::NodeId;
+use milena_cluster::tier::BucketOwner;
+use milena_protocol::ids::{NodeId, PartitionIndex};
 use milena_protocol::partition::TopicIdPartition;
 use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
 use milena_tier::{TierError, TierReader};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::error::TieringError;
@@ -25,8 +26,12 @@ use crate::telemetry::tier_status::PartitionTierStatus;
 const UPLOAD_BUDGET_MIB: usize = 256;
 /// The least that an operation takes from that budget, which bounds the concurrent requests.
 const LEAST_SHARE_MIB: u64 = 4;
+/// The memory of compaction is divided into this many shares, so that small passes run together.
+pub(super) const COMPACTION_SHARES: u32 = 16;
 
 pub(super) struct Bucket {
+    url: StoreUrl,
+    credentials: Mutex<Credentials>,
     pub(super) store: Arc<CountedStore>,
     pub(super) reader: TierReader,
     probed: OnceCell<()>,
@@ -42,7 +47,9 @@ pub struct Tiering {
     pub(super) copy_quota: TransferQuota,
     pub(super) fetch_quota: TransferQuota,
     budget: Semaphore,
-    pub(super) compaction_turn: Arc<Semaphore>,
+    pub(super) compaction_shares: Arc<Semaphore>,
+    /// For each group coordinator, a hash of the offsets that it has last saved.
+    pub saved_offsets: tokio::sync::Mutex<BTreeMap<PartitionIndex, u64>>,
 }
 
 impl Tiering {
@@ -65,7 +72,8 @@ impl Tiering {
             copy_quota: TransferQuota::default(),
             fetch_quota: TransferQuota::default(),
             budget: Semaphore::new(UPLOAD_BUDGET_MIB),
-            compaction_turn: Arc::new(Semaphore::new(1)),
+            compaction_shares: Arc::new(Semaphore::new(COMPACTION_SHARES as usize)),
+            saved_offsets: tokio::sync::Mutex::default(),
         }))
     }
 
@@ -85,6 +93,26 @@ impl Tiering {
         let name = self.node.to_string();
         bucket.probed.get_or_try_init(|| store::probe(&*bucket.store, &name)).await?;
         Ok(bucket.store.clone())
+    }
+
+    /// Uses the keys of the current configuration for later requests, if they have changed.
+    ///
+    /// # Errors
+    /// If they are malformed. The earlier ones stay in use.
+    pub fn refresh_credentials(&self, resolver: &ConfigResolver<'_>) -> Result<(), TierError> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        let secret = resolver.broker(broker_keys::MILENA_TIER_SECRET_ACCESS_KEY);
+        let credentials = Credentials {
+            key_id: resolver.broker(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
+            secret: secret.map(|secret| secret.reveal().clone()),
+        };
+        let mut current = bucket.credentials.lock();
+        if *current != credentials {
+            bucket.store.replace(store::open(&bucket.url, &credentials)?);
+            *current = credentials;
+            tracing::info!("using new keys for the object store");
+        }
+        Ok(())
     }
 
     /// Describes the tiered partitions of this broker, ordered by name. May read the disk.
@@ -115,6 +143,10 @@ impl Tiering {
 
     pub(super) fn bucket(&self) -> Result<&Bucket, TieringError> {
         self.bucket.as_ref().ok_or(TieringError::NoStore)
+    }
+
+    pub(super) fn owner(&self) -> BucketOwner {
+        BucketOwner::of(&self.replicas.image()).unwrap_or_default()
     }
 
     pub(super) fn find(&self, partition: &Partition) -> Option<Arc<RemoteLog>> {
@@ -158,7 +190,8 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
         key_id: config.get(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
         secret: secret.map(|secret| secret.reveal().clone()),
     };
-    let store = Arc::new(CountedStore::new(store::open(&StoreUrl::parse(url)?, &credentials)?));
+    let url = StoreUrl::parse(url)?;
+    let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
     let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
-    Ok(Bucket { store, reader, probed: OnceCell::new() })
+    Ok(Bucket { url, credentials: Mutex::new(credentials), store, reader, probed: OnceCell::new() })
 }

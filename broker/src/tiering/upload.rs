@@ -1,10 +1,11 @@
 //! Copies a leader's records into the bucket, one object at a time.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{AbortedRange, Change, UploadBacklog, UploadPlan, UploadPolicy};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
@@ -18,6 +19,8 @@ use crate::system::clock::WallClock;
 
 /// Under a quota, an object holds what the quota allows in a second, but at least this much.
 const LEAST_THROTTLED_BYTES: u64 = 1 << 20;
+/// The pause of a flush whose records are being synced.
+const SYNC_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct Uploader {
@@ -46,22 +49,34 @@ impl Uploader {
         topic: TopicTiering,
     ) -> Result<Duration, TieringError> {
         let rate = tiering.copy_rate();
+        let interval = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
+        let has_compaction_deadline = tiering.resolve(|resolver| {
+            let name = log.partition.topic();
+            let lag_ms = || resolver.topic(name, topic_keys::MAX_COMPACTION_LAG_MS).unsigned_abs();
+            resolver.topic(name, topic_keys::CLEANUP_POLICY).compact
+                && Duration::from_millis(lag_ms()) < interval
+        });
         let policy = UploadPolicy {
             topic,
-            interval: tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS),
+            interval,
+            has_compaction_deadline,
             task_interval: tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
             object_bytes: rate.unsigned_abs().clamp(LEAST_THROTTLED_BYTES, MAX_OBJECT_BYTES as u64),
         };
         let (from, offsets) = (writer.manifest().end_offset, log.partition.reader().offsets());
         // Only what is synced: after a power loss the log must not be shorter than the bucket.
         let upper = log.partition.last_stable_offset().min(offsets.flushed_offset);
+        let is_flushing = from < log.state.lock().flush_end;
         if from >= upper || from < offsets.local_start_offset {
-            return Ok(policy.check_interval());
+            let awaits_sync = is_flushing && upper < log.partition.last_stable_offset();
+            return Ok(if awaits_sync { SYNC_PAUSE } else { policy.check_interval() });
         }
         let reader = Arc::clone(log.partition.reader());
         let bytes = on_disk(move || Ok(reader.bytes_between(from, upper))).await?;
         let now = tiering.replicas.shared().clock().now();
-        let Some(plan) = self.backlog.plan(now, &policy, from..upper, bytes) else {
+        let flush = is_flushing.then_some(UploadPlan { upper, max_bytes: policy.object_bytes });
+        let Some(plan) = flush.or_else(|| self.backlog.plan(now, &policy, from..upper, bytes))
+        else {
             return Ok(policy.check_interval());
         };
         let _turn = tiering.admit(plan.max_bytes.min(bytes)).await;
@@ -118,6 +133,18 @@ impl Uploader {
         self.producers = Some((object.end_offset, producers));
         Ok(object.records_bytes)
     }
+}
+
+/// Reads the content of an object that has been uploaded before. Blocks.
+pub(super) fn read_again(
+    reader: &LogReader,
+    offsets: Range<Offset>,
+) -> Result<ObjectContent, TieringError> {
+    let plan = UploadPlan { upper: offsets.end, max_bytes: i32::MAX as u64 };
+    let content = read_content(reader, offsets.start, plan)?;
+    let producers = Some(reader.producers_at(offsets.end)?.encode().into());
+    // Compaction on the disk may have removed the last batches.
+    Ok(ObjectContent { end_offset: offsets.end, producers, ..content })
 }
 
 /// Reads the whole batches of the next object, as views of the log. Blocks.

@@ -1,6 +1,7 @@
 //! `milena tier …` and `milena restore`: one file per command.
 
 mod bucket;
+mod flush;
 pub mod restore;
 mod status;
 mod verify;
@@ -17,6 +18,12 @@ pub enum TierCommand {
     /// Show the size and upload lag of tiered topics, requests to the store, and failures.
     #[command(after_help = "Example:\n  milena tier status")]
     Status(status::Status),
+    /// Upload all committed records and group offsets now, and wait until they are in the bucket.
+    #[command(after_help = "\
+Examples:
+  milena tier flush
+  milena tier flush orders --timeout 10m")]
+    Flush(flush::Flush),
     /// Check the objects in a bucket against their manifests and checksums, without a broker.
     #[command(after_help = "\
 Examples:
@@ -32,6 +39,7 @@ Examples:
 pub fn run(command: TierCommand, out: &mut impl Write) -> Result<(), CliError> {
     match command {
         TierCommand::Status(arguments) => status::run(&arguments, out),
+        TierCommand::Flush(arguments) => flush::run(&arguments, out),
         TierCommand::Verify(arguments) => verify::run(&arguments, out),
     }
 }

@@ -20,6 +20,17 @@ use crate::output::{CliError, counted, format_bytes, format_count, write_json};
 use crate::table::{Table, printable};
 
 const FENCE_ARGUMENT: &str = "--fence-old-cluster";
+/// What no bucket has.
+const NEVER_RESTORED: [&str; 8] = [
+    "records that were not uploaded",
+    "the positions of share groups",
+    "the state of transactional ids",
+    "delegation tokens",
+    "the cluster id",
+    "the CA",
+    "feature levels",
+    "configuration files",
+];
 
 /// The arguments of `milena restore`.
 #[derive(Args, Clone, Debug)]
@@ -156,6 +167,7 @@ fn write_report(
             "groups": groups,
             "lowered_group_offsets": report.lowered_offset_count,
             "missing": report.missing,
+            "never_restored": NEVER_RESTORED,
         });
         return Ok(write_json(&json, out)?);
     }
@@ -181,5 +193,6 @@ fn write_report(
     for missing in &report.missing {
         writeln!(out, "  {}", printable(missing.clone()))?;
     }
+    writeln!(out, "\nNever restored: {}.", NEVER_RESTORED.join(", "))?;
     Ok(())
 }

@@ -76,7 +76,8 @@ fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliErro
          {failed} failed"
     )?;
     let problems = &report.problems;
-    for (partition, reason) in problems.damage.iter().chain(&problems.uploads) {
+    let kinds = [&problems.damage, &problems.unreadable, &problems.conflicts, &problems.uploads];
+    for (partition, reason) in kinds.into_iter().flatten() {
         print_failure(printable(format!("{partition}: {reason}")));
     }
     for (partition, reason) in &problems.unavailable {

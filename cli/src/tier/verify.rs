@@ -11,7 +11,7 @@ use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{
     PartitionCheck, VerifyDepth, load_cluster, missing_manifest, stored_partitions, stored_topics,
-    verify_partition,
+    verify_offsets, verify_partition,
 };
 use milena_tier::store::Store;
 use serde::Serialize;
@@ -95,6 +95,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
     let mut expected: BTreeMap<Uuid, usize> = BTreeMap::new();
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
+            verified.damage.extend(verify_offsets(&**store, cluster.owner).await?);
             let saved = cluster.metadata;
             known.extend(saved.topics.iter().map(|it| (it.id, ("live", it.name.to_string()))));
             let tiered = saved.topics.iter().filter(|topic| topic.is_tiered());

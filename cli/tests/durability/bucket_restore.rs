@@ -306,7 +306,7 @@ fn a_restore_warns_that_znodes_are_missing_and_that_acls_need_security_settings(
     let directory = site.path("new").display().to_string();
     let line = format!("restore {} --log-dir {directory} --fence-old-cluster", site.url);
     let printed = succeeded(site.run(None, &line, ""));
-    assert!(printed.contains("Add --secure"), "{printed}");
+    assert!(printed.contains("Add --secure") && printed.contains("share groups"), "{printed}");
 }
 
 #[test]
@@ -366,4 +366,111 @@ fn a_write_that_takes_effect_after_the_purge_leaves_no_orphan() {
     fs::create_dir_all(topic.join("0")).unwrap();
     fs::write(&late, "late").unwrap();
     until("the late object is gone", || !late.exists());
+}
+
+#[test]
+fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tiering() {
+    for is_cleared in [true, false] {
+        let site = Site::new();
+        let old = site.start_cluster("old", &FREQUENT_TASKS);
+        site.fill(&old);
+        site.out(&old, "topic trim orders --before 3");
+        until("the expiry", || site.saved()["topics"][0]["offsets"] == 0);
+        if !is_cleared {
+            fs::rename(site.path("bucket"), site.path("away")).unwrap();
+        }
+        let off = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+        site.out(&old, &format!("topic alter orders {off}"));
+        if !is_cleared {
+            site.out(&old, "topic alter orders --set remote.log.delete.on.disable=false");
+            fs::rename(site.path("away"), site.path("bucket")).unwrap();
+        }
+        until("the change is saved", || site.saved()["topics"][0]["tiered"] == false);
+        old.kill();
+        site.restore("new");
+        let new = site.start("new", &[]);
+        succeeded(site.run(Some(&new), "topic produce orders", "d\ne\n"));
+        site.out(&new, "topic alter orders --set remote.storage.enable=true");
+        until("the upload", || {
+            assert_eq!(site.records(&new), "0=d,1=e,");
+            site.saved()["topics"][0]["offsets"] == 2
+        });
+    }
+}
+
+const FREQUENT_TASKS: [&str; 1] = ["remote.log.manager.task.interval.ms=100"];
+
+/// Starts a copy of a running node, which uploads a fourth record.
+fn start_copy(site: &Site, original: &Process) -> Process {
+    original.pause();
+    let paths = ["original", "copy"].map(|name| site.path(name));
+    assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+    let copy = site.start("copy", &FREQUENT_TASKS);
+    succeeded(site.run(Some(&copy), "topic produce orders", "drill\n"));
+    until("the copy's upload", || site.saved()["topics"][0]["offsets"] == 4);
+    original.resume();
+    copy
+}
+
+#[test]
+fn an_idle_leader_notices_a_copy_and_does_not_adopt_its_records() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("original", &[]));
+    let original = site.start("original", &[]);
+    // It returns once the leader has compared its log with the bucket.
+    site.out(&original, "tier flush");
+    drop(start_copy(&site, &original));
+    until("a report", || site.problems(&original).contains("orders-0: "));
+    site.out(&original, "cluster config set milena.tier.overwrite.bucket=true");
+    until("the original's records", || site.saved()["topics"][0]["offsets"] == 3);
+    assert_eq!(site.records(&original), "0=a,1=b,2=c,");
+}
+
+#[test]
+fn a_copy_of_a_node_replaces_no_record_of_the_original() {
+    let site = Site::new();
+    let original = site.start_cluster("original", &FREQUENT_TASKS);
+    site.fill(&original);
+    site.out(&original, "topic alter orders --set local.retention.bytes=0");
+    let copy = start_copy(&site, &original);
+    succeeded(site.run(Some(&original), "topic produce orders", "real\n"));
+    let until_reported = |node: &Process, records: &str| {
+        until("a failing health check", || {
+            assert_eq!(site.records(node), records);
+            let health = site.run(Some(node), "cluster health", "");
+            !health.status.success()
+                && String::from_utf8_lossy(&health.stdout).contains("second writer")
+        });
+    };
+    let real = "0=a,1=b,2=c,3=real,";
+    until_reported(&original, real);
+    until_reported(&copy, "0=a,1=b,2=c,3=drill,");
+    drop((original, copy));
+    // The epochs and offsets match now, and only the records differ.
+    let original = site.start("original", &FREQUENT_TASKS);
+    until_reported(&original, real);
+    site.out(&original, "cluster config set milena.tier.overwrite.bucket=true");
+    site.out(&original, "tier flush");
+    original.kill();
+    site.restore("new");
+    assert_eq!(site.records(&site.start("new", &[])), real);
+}
+
+#[test]
+fn damaged_group_offsets_fail_verify_and_are_saved_again() {
+    let site = Site::new();
+    let node = site.start_cluster("node", &[]);
+    site.fill(&node);
+    site.out(&node, "topic consume orders --group billing --offset beginning --count 2");
+    until("the offsets are saved", || site.saved()["groups"] == 1);
+    node.pause();
+    let first = |folder: PathBuf| {
+        let mut entries = fs::read_dir(folder).unwrap().map(Result::unwrap);
+        entries.find(|it| !it.file_name().to_string_lossy().starts_with('.')).unwrap().path()
+    };
+    fs::write(first(first(site.path("bucket/cluster/offsets"))), "damaged").unwrap();
+    let is_intact = || site.run(None, &format!("tier verify {}", site.url), "").status.success();
+    assert!(!is_intact());
+    node.resume();
+    until("they are saved again", is_intact);
 }

@@ -125,6 +125,27 @@ impl TopicTiering {
         image.topics().map(|topic| topic.name().as_str()).find(is_enabled)
     }
 
+    /// Applies `milena.tier.new.topics` to the overrides of a topic that is being created.
+    ///
+    /// # Errors
+    /// The message for the client, if the topic's other settings contradict tiering.
+    pub fn apply_default(
+        resolver: &ConfigResolver<'_>,
+        topic: &str,
+        overrides: &mut ConfigOverrides,
+    ) -> Result<(), String> {
+        let key = keys::REMOTE_STORAGE_ENABLE.name();
+        if !resolver.broker(broker_keys::MILENA_TIER_NEW_TOPICS)
+            || !is_available(resolver)
+            || INTERNAL_TOPICS.contains(&topic)
+            || overrides.contains_key(key)
+        {
+            return Ok(());
+        }
+        overrides.insert(key.into(), "true".into());
+        check_enabled(TopicValues { resolver, overrides })
+    }
+
     /// Checks a change of a topic's overrides.
     ///
     /// # Errors
@@ -135,8 +156,7 @@ impl TopicTiering {
         after: &ConfigOverrides,
     ) -> Result<(), String> {
         let has_url = resolver.broker(broker_keys::MILENA_TIER_URL).is_some();
-        let is_available = Self::has_bucket(resolver.image)
-            || (has_url && resolver.image.milena_version() >= OWN_FORMATS_LEVEL);
+        let is_available = is_available(resolver);
         let has_kafka_switch = resolver.broker(broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let values = TopicValues { resolver, overrides: after };
         let was_enabled =
@@ -163,6 +183,12 @@ impl TopicTiering {
             (_, true) => check_enabled(values),
         }
     }
+}
+
+fn is_available(resolver: &ConfigResolver<'_>) -> bool {
+    TopicTiering::has_bucket(resolver.image)
+        || (resolver.broker(broker_keys::MILENA_TIER_URL).is_some()
+            && resolver.image.milena_version() >= OWN_FORMATS_LEVEL)
 }
 
 fn check_enabled(values: TopicValues<'_>) -> Result<(), String> {

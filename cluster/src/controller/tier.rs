@@ -36,6 +36,7 @@ impl Controller {
         let mut records = Vec::new();
         if BucketOwner::of(&self.image).is_none() {
             records.push(BucketOwner { incarnation: 0, id: fresh_id }.record());
+            records.push(tier::unused_record(true));
         }
         let grace_ms = self.resolver().broker(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
         for deleted in DeletedTopic::all(&self.image) {
@@ -58,6 +59,13 @@ impl Controller {
         }
         records.truncate(MAX_RECORDS);
         ControllerDecision { records, response: () }
+    }
+
+    /// Ends [`tier::is_bucket_unused`].
+    #[must_use]
+    pub fn note_bucket_used(&self) -> ControllerDecision<()> {
+        let record = tier::is_bucket_unused(&self.image).then(|| tier::unused_record(false));
+        ControllerDecision { records: record.into_iter().collect(), response: () }
     }
 
     /// Sets or clears [`tier::controller_failure`].

@@ -14,7 +14,7 @@ use milena_protocol::metadata_record::{
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use super::mutation_quota::MutationQuota;
 use crate::balance::ledger;
-use crate::configs::{ConfigDescription, broker_keys, describe_topic_with};
+use crate::configs::{ConfigDescription, TopicTiering, broker_keys, describe_topic_with};
 use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
@@ -455,7 +455,9 @@ impl TopicCreation<'_> {
             self.taken.extend(metric_name.map(|name| (name, topic.name.clone())));
             return Ok(restored);
         }
-        let configs = self.controller.topic_overrides(&topic.configs)?;
+        let mut configs = self.controller.topic_overrides(&topic.configs)?;
+        TopicTiering::apply_default(&self.controller.resolver(), &topic.name, &mut configs)
+            .map_err(|message| ControllerError::new(ErrorCode::INVALID_CONFIG, message))?;
         let assignments =
             if topic.assignments.is_empty() { self.place(topic)? } else { self.given(topic)? };
         self.quota.spend(assignments.len())?;

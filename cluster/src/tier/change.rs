@@ -34,8 +34,9 @@ pub enum Change {
     Replace { old: Vec<ObjectId>, new: Vec<TierObject>, compacted_end: Offset },
     /// Removes the records from `end_offset` on, which the leader's log contradicts.
     Cut { end_offset: Offset },
-    /// Removes all objects because tiering is switched off. The manifest itself stays: with a new
-    /// one the generations would start again, and an old writer would sweep its objects.
+    /// Removes all objects, and starts again at `log_start`, which may be lower. The manifest
+    /// itself stays: with a new one the generations would start again, and an old writer would
+    /// sweep its objects.
     Clear { log_start: Offset },
     /// Notes the transactions that a leader aborts when it restarts its log at the manifest's end.
     Abort { transactions: Vec<AbortedRange> },
@@ -66,13 +67,18 @@ pub enum ChangeError {
 }
 
 impl Manifest {
+    /// Whether this writer has made the last claim.
+    #[must_use]
+    pub fn is_claimed_by(&self, writer: Writer) -> bool {
+        self.sequence > 0 && (self.fence, self.writer_id) == (writer.fence, writer.id)
+    }
+
     /// Returns the manifest that follows this one, or `None` if this one already has the change.
     ///
     /// # Errors
     /// If the writer is fenced, or the change does not fit this manifest.
     pub fn apply(&self, writer: Writer, change: &Change) -> Result<Option<Self>, ChangeError> {
-        let is_owner =
-            self.sequence > 0 && (self.fence, self.writer_id) == (writer.fence, writer.id);
+        let is_owner = self.is_claimed_by(writer);
         let may_claim = matches!(change, Change::Claim { .. })
             && (self.sequence == 0 || self.fence <= writer.fence);
         if !is_owner && !may_claim {
@@ -94,7 +100,9 @@ impl Manifest {
             Change::Cut { end_offset } => next.cut(*end_offset),
             Change::Clear { log_start } => {
                 next.cut(next.log_start);
-                next.expire(*log_start);
+                (next.log_start, next.end_offset) = (*log_start, *log_start);
+                next.compacted_end = next.compacted_end.min(*log_start);
+                next.aborted.clear();
             }
             Change::Abort { transactions } => {
                 next.aborted.extend(transactions.iter().filter(|it| !self.aborted.contains(it)));

@@ -1,7 +1,7 @@
 //! Compares a local log with the manifest.
 //!
-//! Two logs that have the same leader epoch at an offset are equal up to that offset, so the epoch
-//! histories suffice.
+//! Two logs that have the same leader epoch at an offset are equal up to that offset, unless a copy
+//! of a node has written one of them. The broker therefore also compares the last shared batch.
 
 use std::ops::Range;
 
@@ -30,9 +30,13 @@ pub enum Reconciliation {
     /// The bucket has records that the log lacks or contradicts, from this offset on.
     ///
     /// A leader that has not accepted a record yet empties its log and restarts it at the
-    /// manifest's end. Any other must keep what it has acknowledged, and commits
-    /// [`super::Change::Cut`] with this offset.
+    /// manifest's end. Any other keeps what it has acknowledged, and uploads nothing until an
+    /// operator lets it commit [`super::Change::Cut`] with this offset.
     Diverged(Offset),
+    /// The manifest has no records, and starts above records on the disk. Nothing shows that those
+    /// are the ones that it has expired: a topic that is restored without tiering uses its offsets
+    /// again. The leader commits [`super::Change::Clear`] with its local start.
+    StaleStart,
     /// These offsets are neither in the bucket nor on the disk.
     Missing { base_offset: Offset, end_offset: Offset },
 }
@@ -41,6 +45,9 @@ pub enum Reconciliation {
 /// the leader has claimed: until then, an earlier leader can still commit.
 #[must_use]
 pub fn reconcile(manifest: &Manifest, log: &LocalLog<'_>) -> Reconciliation {
+    if manifest.objects.is_empty() && log.local_start < manifest.log_start.min(log.end_offset) {
+        return Reconciliation::StaleStart;
+    }
     if log.log_start < manifest.end_offset {
         let common = common_end(manifest, log.epochs, log.end_offset);
         if common < manifest.end_offset {
@@ -58,7 +65,16 @@ pub fn reconcile(manifest: &Manifest, log: &LocalLog<'_>) -> Reconciliation {
 /// may delete local segments that end at or below it.
 #[must_use]
 pub fn uploaded_end(manifest: &Manifest, log: &LocalLog<'_>) -> Offset {
-    common_end(manifest, log.epochs, log.end_offset)
+    let common = common_end(manifest, log.epochs, log.end_offset);
+    // Without a shared record, the manifest may describe another log.
+    if common > manifest.log_start { common } else { common.min(log.local_start) }
+}
+
+/// Whether the log has records of a later leader than any in the bucket.
+#[must_use]
+pub fn has_later_epoch(manifest: &Manifest, log: &LocalLog<'_>) -> bool {
+    let own = epoch_ranges(log.epochs, log.end_offset).last();
+    own.zip(manifest.epochs.last()).is_some_and(|((own, _), stored)| own > stored.epoch)
 }
 
 /// The end of the records that the manifest shares with a log.

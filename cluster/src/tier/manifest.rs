@@ -1,7 +1,7 @@
 //! The manifest of a partition: which objects hold which offsets.
 //!
-//! Its objects cover `log_start..end_offset` without a gap or an overlap. Its fence, generation and
-//! log start never fall.
+//! Its objects cover `log_start..end_offset` without a gap or an overlap. Its fence and generation
+//! never fall, and its log start only with [`super::Change::Clear`].
 
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 

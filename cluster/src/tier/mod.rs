@@ -18,14 +18,15 @@ mod schedule;
 mod tests;
 
 pub use change::{Change, ChangeError, Writer};
-pub use lineage::{LocalLog, Reconciliation, reconcile, uploaded_end};
+pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};
 pub use manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
 };
 pub use registry::{
-    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, missing_replicas,
+    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, is_bucket_unused,
+    missing_replicas,
 };
-pub(crate) use registry::{failure_record, replicas_record};
+pub(crate) use registry::{failure_record, replicas_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};

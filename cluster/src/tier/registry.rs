@@ -6,6 +6,7 @@
 //! | key | value |
 //! |---|---|
 //! | `owner` | the [`BucketOwner`], as `incarnation:id` |
+//! | `unused` | present until the owner has saved its metadata in a bucket for the first time |
 //! | `failure` | why the active controller cannot do its work in the bucket |
 //! | `deleted.<topic id>` | a [`DeletedTopic`] whose objects still exist, as JSON |
 //! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
@@ -26,6 +27,7 @@ pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
 pub(super) const RESOURCE_TYPE: i8 = BUCKET_RESOURCE_TYPE;
 pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = BUCKET_OWNER_KEY;
+const UNUSED: &str = "unused";
 const FAILURE: &str = "failure";
 const REPLICAS: &str = "replicas.";
 /// The limit of a string in a metadata record.
@@ -52,6 +54,16 @@ impl BucketOwner {
     pub(crate) fn record(self) -> MetadataRecord {
         entry(OWNER.to_owned(), Some(format!("{}:{}", self.incarnation, self.id)))
     }
+}
+
+/// Whether the cluster has never saved anything, so that its bucket is expected to be empty.
+#[must_use]
+pub fn is_bucket_unused(image: &MetadataImage) -> bool {
+    image.config_entry(RESOURCE_TYPE, "", UNUSED).is_some()
+}
+
+pub(crate) fn unused_record(is_unused: bool) -> MetadataRecord {
+    entry(UNUSED.to_owned(), is_unused.then(|| "true".to_owned()))
 }
 
 /// Why the active controller cannot do its work in the bucket. It is in the metadata because health

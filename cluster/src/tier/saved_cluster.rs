@@ -9,7 +9,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 
 use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
-use crate::configs::{self, ConfigResolver};
+use crate::configs::{self, ConfigResolver, broker_keys};
 use crate::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
 use crate::metadata::snapshot::image_records;
 
@@ -93,8 +93,12 @@ impl SavedMetadata {
             registry::RESOURCE_TYPE => config.name.starts_with(registry::DELETED),
             // A negative id holds entries that a new cluster creates for itself.
             ConfigResource::BROKER if !config.resource_name.starts_with('-') => {
-                let is_public =
-                    configs::broker(&config.name).is_some_and(|key| !key.is_sensitive());
+                if config.name == broker_keys::MILENA_TIER_OVERWRITE_BUCKET.name() {
+                    return;
+                }
+                // Without its secret, the key id would lock a restored cluster out of the bucket.
+                let is_public = config.name != broker_keys::MILENA_TIER_ACCESS_KEY_ID.name()
+                    && configs::broker(&config.name).is_some_and(|key| !key.is_sensitive());
                 let is_saved = is_public && config.resource_name.is_empty();
                 if !is_saved && !self.omitted_settings.contains(&config.name) {
                     self.omitted_settings.push(config.name.clone());

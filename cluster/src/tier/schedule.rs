@@ -14,6 +14,11 @@ use crate::time::MonotonicTime;
 const MAX_MARKS: usize = 128;
 /// Uploads start this fraction of the interval early: all partitions can be due at the same time.
 const UPLOAD_MARGIN_DIVISOR: u32 = 5;
+/// Local retention hastens the upload of less than this only after [`SMALL_BACKLOG_TASKS`] task
+/// intervals, by default no sooner than the upload interval does. It would free little space, and
+/// multiply the requests.
+const SMALL_BACKLOG_BYTES: u64 = 4 << 20;
+const SMALL_BACKLOG_TASKS: u32 = 8;
 const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
 
 /// The settings that decide when records are uploaded.
@@ -26,6 +31,8 @@ pub struct UploadPolicy {
     pub task_interval: Duration,
     /// The size of a full object.
     pub object_bytes: u64,
+    /// Whether `max.compaction.lag.ms` requires records to reach the bucket within `interval`.
+    pub has_compaction_deadline: bool,
 }
 
 impl UploadPolicy {
@@ -99,9 +106,11 @@ impl UploadBacklog {
         let blocks_retention = exceeds(bytes, topic.local_retention_bytes)
             || exceeds(age.as_millis() as u64, topic.local_retention_ms);
         let margin = policy.check_interval() + policy.interval / UPLOAD_MARGIN_DIVISOR;
+        let is_small = bytes < SMALL_BACKLOG_BYTES && !policy.has_compaction_deadline;
+        let retention_wait = policy.task_interval * if is_small { SMALL_BACKLOG_TASKS } else { 1 };
         let is_due = now.since(oldest.unseen_at) + margin >= policy.interval
             || self.inherited_end > Some(ready.start)
-            || (blocks_retention && age >= policy.task_interval);
+            || (blocks_retention && age >= retention_wait);
         if !is_due && bytes < policy.object_bytes {
             return None;
         }
@@ -171,20 +180,19 @@ pub struct RemoteCompaction {
 }
 
 impl RemoteCompaction {
-    /// Returns the objects of the next pass, which all end at or below `local_start`; none if no
+    /// Returns the objects of the next pass, which all end at or below `upper`; none if no
     /// pass is due. `has_expired` says that a tombstone may have passed its horizon.
     #[must_use]
     pub fn plan(
         self,
         manifest: &Manifest,
-        local_start: Offset,
+        upper: Offset,
         has_expired: bool,
         now: Timestamp,
     ) -> &[TierObject] {
         let age = |object: &TierObject| now.0.saturating_sub(object.max_timestamp.0);
         let is_cleanable = |object: &&TierObject| {
-            object.end_offset <= local_start
-                && (self.min_lag_ms == 0 || age(object) >= self.min_lag_ms)
+            object.end_offset <= upper && (self.min_lag_ms == 0 || age(object) >= self.min_lag_ms)
         };
         let objects = &manifest.objects[..manifest.objects.iter().take_while(is_cleanable).count()];
         let dirty =
@@ -213,6 +221,7 @@ mod tests {
         interval: Duration::from_secs(300),
         task_interval: Duration::from_secs(30),
         object_bytes: 1000,
+        has_compaction_deadline: false,
     };
 
     /// Plans at a time in seconds, with offsets 0 to 9 from second 1 and 10 to 19 from second 100.
@@ -242,9 +251,22 @@ mod tests {
     }
 
     #[test]
-    fn local_retention_shortens_the_wait() {
+    fn local_retention_shortens_the_wait_only_of_a_large_backlog() {
         let topic = TopicTiering { local_retention_ms: 1000, ..POLICY.topic };
-        assert_eq!((plan(topic, 30, 1), plan(topic, 31, 1)), (None, Some((20, 1000))));
+        let policy = UploadPolicy { topic, object_bytes: 64 << 20, ..POLICY };
+        let mut backlog = UploadBacklog::default();
+        backlog.observe(MonotonicTime(0), Offset(0)..Offset(0));
+        backlog.observe(MonotonicTime(1000), Offset(0)..Offset(10));
+        let first_upload = |policy: &UploadPolicy, bytes| {
+            (1..300).find(|second| {
+                let now = MonotonicTime(second * 1000);
+                backlog.plan(now, policy, Offset(0)..Offset(10), bytes).is_some()
+            })
+        };
+        assert_eq!(first_upload(&policy, SMALL_BACKLOG_BYTES), Some(31));
+        assert_eq!(first_upload(&policy, 1), first_upload(&POLICY, 1));
+        let compacted = UploadPolicy { has_compaction_deadline: true, ..policy };
+        assert_eq!(first_upload(&compacted, 1), Some(31));
     }
 
     #[test]

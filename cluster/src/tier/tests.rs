@@ -116,3 +116,21 @@ fn logs_are_compared_by_their_epochs() {
     let missing = Reconciliation::Missing { base_offset: Offset(20), end_offset: Offset(22) };
     assert_eq!(decide(0, 22, 25, &same), missing);
 }
+
+#[test]
+fn the_start_of_an_empty_manifest_says_nothing_about_records_on_the_disk() {
+    let expired = commit(&uploaded(), &Change::Expire { log_start: Offset(20) });
+    let epochs = history(&[(10_004, 0)]);
+    for end in [5, 25].map(Offset) {
+        let log = LocalLog {
+            log_start: Offset(0),
+            local_start: Offset(0),
+            end_offset: end,
+            epochs: &epochs,
+        };
+        assert_eq!(reconcile(&expired, &log), Reconciliation::StaleStart);
+        assert_eq!(uploaded_end(&expired, &log), Offset(0));
+    }
+    let cleared = commit(&expired, &Change::Clear { log_start: Offset(0) });
+    assert_eq!((cleared.log_start, cleared.end_offset), (Offset(0), Offset(0)));
+}

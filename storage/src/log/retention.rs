@@ -4,8 +4,9 @@
 //! start offset, then size, then time; never beyond the high watermark. A plan may include the
 //! active segment if it is too old or all its records are deleted; a new one is then rolled first.
 //!
-//! A tiered log also removes uploaded segments by its local retention. It deletes records by size
-//! or time only while the remote tier has no older ones, which would be deleted with them.
+//! A tiered log also removes uploaded segments by its local retention. Older records in the remote
+//! tier are deleted with a segment's records, so while there are any, a segment expires only when
+//! they certainly have too. This frees the disk even if the remote tier cannot be read.
 
 use milena_protocol::ids::{Offset, Timestamp};
 
@@ -54,7 +55,8 @@ pub(crate) fn load_timestamps(state: &LogState, now: Timestamp) {
     let segments = state.segments.load_full();
     for segment in segments.iter().take(segments.len().saturating_sub(1)) {
         let largest = segment.largest(&state.environment);
-        if !largest.is_ok_and(|it| now.0.saturating_sub(it.timestamp.0) > retention_ms) {
+        let is_recent = |at: Timestamp| (0..=retention_ms).contains(&now.0.saturating_sub(at.0));
+        if !largest.is_ok_and(|it| !is_recent(it.timestamp)) {
             break;
         }
     }
@@ -84,22 +86,38 @@ pub(crate) fn plan(
         let is_older = |limit_ms: i64| -> Result<bool, StorageError> {
             Ok(limit_ms >= 0 && age(state, tail, segment, is_active, now)? > limit_ms)
         };
+        let file_age = || segment.modified_at().map_or(0, |at| now.0.saturating_sub(at.0));
+        // As in Kafka, a timestamp in the future must not keep an uploaded segment on the disk.
+        let is_locally_older = |limit_ms: i64| -> Result<bool, StorageError> {
+            let age = || age(state, tail, segment, is_active, now);
+            Ok(limit_ms >= 0 && age().map(|age| if age < 0 { file_age() } else { age })? > limit_ms)
+        };
         let deletes = config.cleanup.delete && !has_remote_prefix;
+        let is_uploaded = end <= state.remote.uploaded_end();
+        let deletes_prefix = config.cleanup.delete && has_remote_prefix && !is_uploaded;
         let reason = if end <= state.log_start() {
             RetentionReason::LogStart
-        } else if deletes && !is_active && is_over_size(config.retention_bytes) {
+        } else if (deletes || deletes_prefix) && !is_active && is_over_size(config.retention_bytes)
+        {
             RetentionReason::Size
         } else if deletes && is_older(config.retention_ms)? {
             RetentionReason::Time
+        } else if deletes_prefix
+            && is_older(config.retention_ms)?
+            && file_age() > config.retention_ms
+        {
+            // The older records may have later timestamps, but were written before this file.
+            RetentionReason::Time
         } else if let Some(local) = config.local_retention
-            && end <= state.remote.uploaded_end()
-            && (is_over_size(local.bytes) || is_older(local.ms)?)
+            && is_uploaded
+            && (is_over_size(local.bytes) || is_locally_older(local.ms)?)
         {
             has_remote_prefix = true;
             RetentionReason::Uploaded
         } else {
             break;
         };
+        has_remote_prefix &= !reason.deletes_records();
         plan.push(RemovedSegment { base_offset: segment.base_offset, bytes, reason });
         left_bytes = bytes_after;
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::record::control::ControlType;
+use milena_protocol::record::{BatchBuilder, BatchOptions};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     EpochEntry, LocalRetention, Log, LogConfig, LogCut, ProducerSnapshot, ReadLimit, RealDisk,
@@ -196,4 +197,45 @@ fn a_cut_of_a_new_log_can_be_repeated_after_a_power_loss_at_any_step() {
         log.start_at_cut(&cut_without_producers(), NOW).unwrap();
         assert_eq!(starts(&log), (1, 5), "step {step}");
     }
+}
+
+/// A time that is compared with the modification times of files.
+fn seconds_from_now(seconds: i64) -> Timestamp {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+    Timestamp(now.as_millis() as i64 + seconds * 1000)
+}
+
+#[test]
+fn total_retention_frees_the_disk_while_the_remote_tier_is_unknown() {
+    let by_size = LogConfig { retention_ms: -1, retention_bytes: 1, ..tiered() };
+    for (config, expected) in [(tiered(), (4, 4)), (by_size, (3, 3))] {
+        let root = tempfile::tempdir().unwrap();
+        let directory = open_directory(root.path(), Arc::new(RealDisk));
+        let mut log = open_log(&directory, config.clone());
+        fill(&mut log);
+        log.start_handle().set_uploaded(Offset(0)..Offset(1), &[]).unwrap();
+        log.set_config(LogConfig { retention_bytes: -1, ..config.clone() });
+        log.apply_retention(NOW).unwrap();
+        assert_eq!(starts(&log), (0, 1));
+        log.set_config(config);
+        log.apply_retention(seconds_from_now(60)).unwrap();
+        assert_eq!(starts(&log), expected);
+    }
+}
+
+#[test]
+fn a_timestamp_in_the_future_does_not_keep_an_uploaded_segment_on_the_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let local_retention = Some(LocalRetention { bytes: -1, ms: 1000 });
+    let timestamp_after_max_ms = i64::MAX;
+    let config = LogConfig { local_retention, timestamp_after_max_ms, ..LogConfig::default() };
+    let mut log = open_log(&directory, config);
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.append(seconds_from_now(1800), None, Some(b"early"), &[]);
+    log.append_as_leader(&builder.build().unwrap(), context(0)).unwrap();
+    log.update_high_watermark(Offset(1));
+    log.start_handle().set_uploaded(Offset(0)..Offset(1), &[]).unwrap();
+    log.apply_retention(seconds_from_now(60)).unwrap();
+    assert_eq!(starts(&log), (0, 1));
 }

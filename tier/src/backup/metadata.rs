@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use milena_cluster::tier::{BucketOwner, SavedCluster};
 
+use super::verify::{stored_partitions, stored_topics};
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::backup;
-use crate::layout::METADATA;
+use crate::layout::{self, METADATA};
 use crate::store::{Condition, Store};
 
 /// A cluster's first leaders start while its controller saves the metadata for the first time.
@@ -22,12 +23,31 @@ pub async fn load_cluster(store: &dyn Store) -> Result<Option<SavedCluster>, Tie
     Ok(load_for_update(store).await?.0)
 }
 
-/// Replaces the saved metadata, also if it is this cluster's and damaged.
+/// Whether [`save_cluster`] may write to a bucket that has nothing of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EmptyBucket {
+    Adopt,
+    /// For a cluster that has saved something before. It may be a mount point without its file
+    /// system, where records would vanish when that returns.
+    Reject,
+}
+
+/// Replaces the saved metadata, also if it is this cluster's and damaged or lost.
 ///
 /// # Errors
-/// [`TierError::Configuration`] if the bucket belongs to another cluster or has later metadata.
-pub async fn save_cluster(store: &dyn Store, cluster: &SavedCluster) -> Result<(), TierError> {
+/// [`TierError::Configuration`] if the bucket is not this cluster's, or has later metadata.
+pub async fn save_cluster(
+    store: &dyn Store,
+    cluster: &SavedCluster,
+    empty: EmptyBucket,
+) -> Result<(), TierError> {
     let Some((bytes, version)) = unless_missing(store.get(METADATA).await)? else {
+        if empty == EmptyBucket::Reject && !has_traces_of(store, cluster).await? {
+            let reason = "the bucket has nothing of what this cluster has saved; mount it or \
+                          correct milena.tier.url, or set milena.tier.overwrite.bucket=true to \
+                          fill it again";
+            return Err(TierError::Configuration(reason.to_owned()));
+        }
         return replace(store, cluster, Condition::Absent).await;
     };
     let range = backup::OWNER_RANGE.start as usize..backup::OWNER_RANGE.end as usize;
@@ -49,6 +69,24 @@ pub async fn save_cluster(store: &dyn Store, cluster: &SavedCluster) -> Result<(
         }
         Err(error) => Err(error),
     }
+}
+
+/// Whether the bucket has group offsets or a manifest of this cluster. Both are created only after
+/// [`check_owner`], unlike other objects.
+async fn has_traces_of(store: &dyn Store, cluster: &SavedCluster) -> Result<bool, TierError> {
+    if !store.list(&layout::offsets_folder(cluster.owner)).await?.objects.is_empty() {
+        return Ok(true);
+    }
+    let stored = stored_topics(store).await?;
+    for topic in cluster.metadata.topics.iter().filter(|it| stored.binary_search(&it.id).is_ok()) {
+        for partition in stored_partitions(store, topic.id).await? {
+            let objects = store.list(&layout::partition_folder(partition)).await?.objects;
+            if objects.iter().any(|(name, _)| name == layout::MANIFEST) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Checks that the bucket has the metadata of this cluster. A node with a wrong URL, or of a
@@ -74,7 +112,8 @@ pub async fn check_owner(store: &dyn Store, owner: BucketOwner) -> Result<(), Ti
         }
     }
     Err(TierError::Configuration(format!(
-        "{METADATA} is not in the bucket; milena.tier.url must be the same on all nodes"
+        "{METADATA} is not in the bucket; it must be mounted, and milena.tier.url must be the same \
+         on all nodes"
     )))
 }
 

@@ -6,8 +6,8 @@ mod purge;
 mod restore;
 mod verify;
 
-pub use metadata::{check_owner, load_cluster, save_cluster};
-pub use offsets::{delete_stale_offsets, save_offsets};
+pub use metadata::{EmptyBucket, check_owner, load_cluster, save_cluster};
+pub use offsets::{delete_stale_offsets, save_offsets, verify_offsets};
 pub use purge::purge_topic;
 pub use restore::{RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore};
 pub use verify::{

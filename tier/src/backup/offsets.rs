@@ -29,6 +29,7 @@ pub async fn save_offsets(
     let condition = match store.get(&key).await {
         Ok((bytes, version)) => match backup::decode_offsets(&key, &bytes) {
             Ok((stored, _)) if stored > epoch => return Ok(()),
+            Ok((stored, saved)) if stored == epoch && saved == offsets => return Ok(()),
             _ => Condition::Unchanged(version),
         },
         Err(error) if error.kind != StoreErrorKind::NotFound => return Err(error.into()),
@@ -65,6 +66,19 @@ pub(super) async fn save_inherited(
     let parts = vec![backup::encode_offsets(LeaderEpoch::NONE, offsets)];
     store.put(&key, parts, Condition::Always).await?;
     Ok(())
+}
+
+/// Describes the damaged objects among the offsets of an owner.
+///
+/// # Errors
+/// If a request fails.
+pub async fn verify_offsets(
+    store: &dyn Store,
+    owner: BucketOwner,
+) -> Result<Vec<String>, TierError> {
+    let mut damage = Vec::new();
+    load_offsets(store, owner, &mut damage).await?;
+    Ok(damage)
 }
 
 /// Reads all offsets of an owner. Damaged objects are skipped and added to `missing`.

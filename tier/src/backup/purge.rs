@@ -13,7 +13,7 @@ use crate::store::Store;
 /// If a request fails.
 pub async fn purge_topic(store: &dyn Store, topic_id: Uuid) -> Result<usize, TierError> {
     let topic = layout::topic_folder(topic_id);
-    let mut count = 0;
+    let (mut count, mut result) = (0, Ok(()));
     for partition in store.list(&topic).await?.folders {
         let folder = format!("{topic}/{partition}");
         let mut objects = store.list(&folder).await?.objects;
@@ -21,8 +21,9 @@ pub async fn purge_topic(store: &dyn Store, topic_id: Uuid) -> Result<usize, Tie
         objects.sort_by_key(|(name, _)| layout::parse_object_name(name).is_some());
         let keys: Vec<String> =
             objects.iter().map(|(name, _)| format!("{folder}/{name}")).collect();
-        store.delete(&keys).await?;
+        result = result.and(store.delete(&keys).await);
         count += keys.len();
     }
+    result?;
     Ok(count)
 }

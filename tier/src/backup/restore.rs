@@ -167,7 +167,7 @@ async fn check_partitions(
         let mut is_created = false;
         if let Some(writer) = writer {
             match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {
-                Err(error) if !verify::is_damage(&error) => return Err(error),
+                Err(error) if !error.is_damage() => return Err(error),
                 Err(_) => {}
                 Ok(claimed) => is_created = claimed.manifest().sequence == 1,
             }

@@ -72,7 +72,7 @@ pub async fn verify_partition(
 ) -> Result<PartitionCheck, TierError> {
     let mut check = PartitionCheck::default();
     let manifest = match load_manifest(&**store, partition, None).await {
-        Err(error) if is_damage(&error) => {
+        Err(error) if error.is_damage() => {
             check.damage.push(error.to_string());
             return Ok(check);
         }
@@ -99,7 +99,7 @@ pub async fn verify_partition(
             Some(_) if depth == VerifyDepth::Sizes => continue,
             Some(_) => match reader.verify(partition, object).await {
                 Ok(()) => continue,
-                Err(error) if is_damage(&error) => error.to_string(),
+                Err(error) if error.is_damage() => error.to_string(),
                 Err(error) => return Err(error),
             },
         };
@@ -123,10 +123,6 @@ pub async fn verify_partition(
     check.unlisted_count = sizes.len();
     check.manifest = Some(manifest);
     Ok(check)
-}
-
-pub(super) fn is_damage(error: &TierError) -> bool {
-    error.is_not_found() || matches!(error, TierError::Damaged { .. })
 }
 
 /// Describes a partition of a tiered topic that has left no trace in the bucket.

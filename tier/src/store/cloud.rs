@@ -9,8 +9,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::{StreamExt as _, stream};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
@@ -41,6 +42,7 @@ pub(super) struct CloudStore {
     client: Box<dyn ObjectStore>,
     bucket: Bucket,
     buffers: BufferPool,
+    transport: Transport,
 }
 
 impl fmt::Debug for CloudStore {
@@ -51,13 +53,34 @@ impl fmt::Debug for CloudStore {
 
 impl CloudStore {
     pub(super) fn open(bucket: &Bucket, credentials: &Credentials) -> Result<Self, TierError> {
+        let transport = Transport::default();
         let client = match bucket.provider {
-            Provider::S3 => open_s3(bucket, credentials),
-            Provider::Google => open_google(bucket, credentials),
-            Provider::Azure => open_azure(bucket, credentials),
+            Provider::S3 => open_s3(bucket, credentials, transport.clone()),
+            Provider::Google => open_google(bucket, credentials, transport.clone()),
+            Provider::Azure => open_azure(bucket, credentials, transport.clone()),
         };
         let client = client.map_err(TierError::Configuration)?;
-        Ok(Self { client, bucket: bucket.clone(), buffers: BufferPool::default() })
+        Ok(Self { client, bucket: bucket.clone(), buffers: BufferPool::default(), transport })
+    }
+
+    /// Reads an object back, for a store that does not verify checksums itself.
+    async fn verify_write(&self, key: &str, sent: &PutPayload) -> Result<(), StoreError> {
+        let unverified = |reason: &str| {
+            let reason = format!("the write cannot be verified: {reason}");
+            StoreError::new(StoreErrorKind::Unavailable, key, reason)
+        };
+        let failed = |error| unverified(&convert_error(key, &error).reason);
+        let found = self.client.get_opts(&self.path(key), GetOptions::default()).await;
+        let mut chunks = found.map_err(failed)?.into_stream();
+        let [mut stored, mut expected] = [CrcAlgorithm::Crc64Nvme; 2].map(Digest::new);
+        while let Some(chunk) = chunks.next().await {
+            stored.update(&chunk.map_err(failed)?);
+        }
+        sent.iter().for_each(|part| expected.update(part));
+        match stored.finalize() == expected.finalize() {
+            true => Ok(()),
+            false => Err(unverified("the store has other bytes than were sent")),
+        }
     }
 
     fn path(&self, key: &str) -> Path {
@@ -65,11 +88,15 @@ impl CloudStore {
     }
 }
 
-fn open_s3(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+fn open_s3(
+    bucket: &Bucket,
+    keys: &Credentials,
+    transport: Transport,
+) -> Result<Box<dyn ObjectStore>, String> {
     let builder = configure_s3(AmazonS3Builder::from_env(), bucket, keys)?;
     let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
-    // Hashing a payload would cost more than the rest of an upload. Readers verify checksums.
-    let builder = builder.with_unsigned_payload(true).with_http_connector(Transport::default());
+    // SHA-256 of a payload would cost more than the rest of an upload.
+    let builder = builder.with_unsigned_payload(true).with_http_connector(transport);
     let store = builder.build().map_err(|_| "S3 needs both an access key id and its secret")?;
     Ok(Box::new(store))
 }
@@ -86,7 +113,13 @@ fn configure_s3(
     // address still applies, or nodes and commands would use different stores.
     if keys.secret.is_some() {
         let environment = std::mem::take(&mut builder);
-        for key in [Key::Region, Key::Endpoint, Key::S3Endpoint, Key::VirtualHostedStyleRequest] {
+        for key in [
+            Key::Region,
+            Key::Endpoint,
+            Key::S3Endpoint,
+            Key::VirtualHostedStyleRequest,
+            Key::Checksum,
+        ] {
             if let Some(value) = environment.get_config_value(&key) {
                 builder = builder.with_config(key, value);
             }
@@ -102,6 +135,9 @@ fn configure_s3(
             builder = builder.with_config(key, value);
         }
     }
+    if builder.get_config_value(&Key::Checksum).is_none() {
+        builder = builder.with_checksum_algorithm(Checksum::CRC64NVME);
+    }
     let value = |key| builder.get_config_value(&key);
     let in_headers = [Key::AccessKeyId, Key::Token, Key::Region].map(value);
     if !in_headers.iter().flatten().all(|text| text.bytes().all(|it| it.is_ascii_graphic())) {
@@ -114,7 +150,11 @@ fn configure_s3(
     Ok(builder)
 }
 
-fn open_google(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+fn open_google(
+    bucket: &Bucket,
+    keys: &Credentials,
+    transport: Transport,
+) -> Result<Box<dyn ObjectStore>, String> {
     use GoogleConfigKey as Key;
     let mut builder = match &keys.secret {
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
@@ -128,11 +168,15 @@ fn open_google(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStor
         .any(|key| builder.get_config_value(key).is_some());
     check_endpoint(bucket, bucket.endpoint.clone(), has_keys, "GOOGLE_APPLICATION_CREDENTIALS")?;
     let builder = builder.with_bucket_name(&bucket.name).with_retry(RETRIES);
-    let store = builder.with_http_connector(Transport::default()).build();
+    let store = builder.with_http_connector(transport).build();
     Ok(Box::new(store.map_err(|_| "the Google credentials cannot be read, or are no JSON key")?))
 }
 
-fn open_azure(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore>, String> {
+fn open_azure(
+    bucket: &Bucket,
+    keys: &Credentials,
+    transport: Transport,
+) -> Result<Box<dyn ObjectStore>, String> {
     use AzureConfigKey as Key;
     let mut builder = match keys.secret {
         Some(_) => MicrosoftAzureBuilder::new(),
@@ -161,7 +205,7 @@ fn open_azure(bucket: &Bucket, keys: &Credentials) -> Result<Box<dyn ObjectStore
     let has_keys = sources.into_iter().any(|key| value(key).is_some());
     check_endpoint(bucket, value(Key::Endpoint), has_keys, "AZURE_STORAGE_ACCOUNT_KEY")?;
     let builder = builder.with_container_name(&bucket.name).with_retry(RETRIES);
-    let store = builder.with_http_connector(Transport::default()).build();
+    let store = builder.with_http_connector(transport).build();
     Ok(Box::new(store.map_err(|_| "the Azure account key or SAS token is malformed")?))
 }
 
@@ -236,7 +280,7 @@ impl Store for CloudStore {
         };
         Box::pin(async move {
             let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
-            let written = self.client.put_opts(&self.path(key), payload, mode.into()).await;
+            let written = self.client.put_opts(&self.path(key), payload.clone(), mode.into()).await;
             let written = written.map_err(|error| match convert_error(key, &error) {
                 // A gateway without its store responds so. It does not mean that records are lost.
                 error if error.kind == StoreErrorKind::NotFound => {
@@ -245,6 +289,9 @@ impl Store for CloudStore {
                 }
                 error => error,
             })?;
+            if !self.transport.are_writes_confirmed() {
+                self.verify_write(key, &payload).await?;
+            }
             Ok(version(written.e_tag, written.version))
         })
     }
@@ -255,13 +302,18 @@ impl Store for CloudStore {
             let paths: Vec<object_store::Result<Path>> =
                 keys.iter().map(|key| Ok(self.path(key))).collect();
             let mut results = self.client.delete_stream(stream::iter(paths).boxed());
+            let mut denied = Ok(());
             while let Some(result) = results.next().await {
-                match result.map_err(|error| convert_error(first, &error)) {
-                    Err(error) if error.kind != StoreErrorKind::NotFound => return Err(error),
-                    _ => {}
+                let Err(error) = result.map_err(|error| convert_error(first, &error)) else {
+                    continue;
+                };
+                match error.kind {
+                    StoreErrorKind::NotFound => {}
+                    StoreErrorKind::Unavailable => return Err(error),
+                    StoreErrorKind::Denied | StoreErrorKind::Conflict => denied = Err(error),
                 }
             }
-            Ok(())
+            denied
         })
     }
 
@@ -319,6 +371,10 @@ fn convert_error(key: &str, error: &object_store::Error) -> StoreError {
     };
     if let Some(code) = code {
         reason += &format!(" ({code})");
+    }
+    if code == Some("InvalidObjectState") {
+        reason += "; the object is archived: restore it, and remove the bucket's lifecycle rule";
+        return StoreError::new(StoreErrorKind::Denied, key, reason);
     }
     if matches!(status, Some(401 | 403))
         || matches!(code, Some("AccessDenied" | "ExpiredToken" | "InvalidToken"))

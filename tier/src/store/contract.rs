@@ -46,7 +46,8 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Reads a range that is not empty. Returns fewer bytes if the object ends within it.
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
 
-    /// Writes the concatenation of `parts`. The version is meaningful only for a conditional write.
+    /// Writes the concatenation of `parts`, and fails unless the store has exactly these bytes. The
+    /// version is meaningful only for a conditional write.
     fn put<'a>(
         &'a self,
         key: &'a str,
@@ -54,7 +55,8 @@ pub trait Store: fmt::Debug + Send + Sync {
         condition: Condition,
     ) -> StoreFuture<'a, Version>;
 
-    /// Deletes objects. One that does not exist is no error.
+    /// Deletes objects. One that does not exist is no error, and one that is protected does not
+    /// keep the others from being deleted.
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()>;
 
     /// Lists a folder. One that does not exist is empty.

@@ -29,17 +29,34 @@ pub struct StoreCounts {
     pub list: RequestCounts,
 }
 
+impl StoreCounts {
+    /// The number of requests that had a definite result.
+    #[must_use]
+    pub fn responses(&self) -> u64 {
+        [self.get, self.put, self.delete, self.list].iter().map(|it| it.requests - it.errors).sum()
+    }
+}
+
 /// A store that counts its requests.
 #[derive(Debug)]
 pub struct CountedStore {
-    inner: Arc<dyn Store>,
+    inner: Mutex<Arc<dyn Store>>,
     counts: Mutex<StoreCounts>,
 }
 
 impl CountedStore {
     #[must_use]
     pub fn new(inner: Arc<dyn Store>) -> Self {
-        Self { inner, counts: Mutex::default() }
+        Self { inner: Mutex::new(inner), counts: Mutex::default() }
+    }
+
+    /// Sends later requests through another client of the same store, such as one with new keys.
+    pub fn replace(&self, inner: Arc<dyn Store>) {
+        *self.inner.lock() = inner;
+    }
+
+    fn current(&self) -> Arc<dyn Store> {
+        Arc::clone(&self.inner.lock())
     }
 
     #[must_use]
@@ -62,7 +79,7 @@ impl RequestCounts {
 impl Store for CountedStore {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         Box::pin(async move {
-            let result = self.inner.get(key).await;
+            let result = self.current().get(key).await;
             self.counts.lock().get.add(result.as_ref().map(|(bytes, _)| bytes.len()));
             result
         })
@@ -70,7 +87,7 @@ impl Store for CountedStore {
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         Box::pin(async move {
-            let result = self.inner.get_range(key, range).await;
+            let result = self.current().get_range(key, range).await;
             self.counts.lock().get.add(result.as_ref().map(Bytes::len));
             result
         })
@@ -84,7 +101,7 @@ impl Store for CountedStore {
     ) -> StoreFuture<'a, Version> {
         Box::pin(async move {
             let bytes = parts.iter().map(Bytes::len).sum();
-            let result = self.inner.put(key, parts, condition).await;
+            let result = self.current().put(key, parts, condition).await;
             self.counts.lock().put.add(result.as_ref().map(|_| bytes));
             result
         })
@@ -92,7 +109,7 @@ impl Store for CountedStore {
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         Box::pin(async move {
-            let result = self.inner.delete(keys).await;
+            let result = self.current().delete(keys).await;
             self.counts.lock().delete.add(result.as_ref().map(|()| 0));
             result
         })
@@ -100,13 +117,13 @@ impl Store for CountedStore {
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Listing> {
         Box::pin(async move {
-            let result = self.inner.list(folder).await;
+            let result = self.current().list(folder).await;
             self.counts.lock().list.add(result.as_ref().map(|_| 0));
             result
         })
     }
 
     fn write_interval(&self) -> Duration {
-        self.inner.write_interval()
+        self.current().write_interval()
     }
 }

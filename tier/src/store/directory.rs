@@ -127,11 +127,15 @@ impl Store for DirectoryStore {
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         Box::pin(async move {
+            let mut result = Ok(());
             for key in keys {
                 let depth = key.matches('/').count();
-                self.run(key, move |path| delete(path, depth)).await?;
+                match self.run(key, move |path| delete(path, depth)).await {
+                    Err(error) if error.kind == StoreErrorKind::Unavailable => return Err(error),
+                    deleted => result = result.and(deleted),
+                }
             }
-            Ok(())
+            result
         })
     }
 

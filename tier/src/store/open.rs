@@ -28,11 +28,10 @@ pub fn open(url: &StoreUrl, credentials: &Credentials) -> Result<Arc<dyn Store>,
 /// [`TierError::Configuration`] if it ignores a condition, and any other if a request fails.
 pub async fn probe(store: &dyn Store, name: &str) -> Result<(), TierError> {
     let key = format!("probes/{name}");
-    let keys = std::slice::from_ref(&key);
-    store.delete(keys).await?;
     let result = probe_conditions(store, &key).await;
-    let deleted = store.delete(keys).await;
-    result.and(deleted.map_err(TierError::from))
+    // A store that rejects deletions can still take uploads.
+    let _ = store.delete(std::slice::from_ref(&key)).await;
+    result
 }
 
 async fn probe_conditions(store: &dyn Store, key: &str) -> Result<(), TierError> {
@@ -40,7 +39,11 @@ async fn probe_conditions(store: &dyn Store, key: &str) -> Result<(), TierError>
         tokio::time::sleep(store.write_interval()).await;
         store.put(key, vec![Bytes::from(content)], condition).await
     };
-    let first = put("first", Condition::Absent).await?;
+    let unchanged = match store.get(key).await {
+        Err(error) if error.kind == StoreErrorKind::NotFound => Condition::Absent,
+        left_over => Condition::Unchanged(left_over?.1),
+    };
+    let first = put("first", unchanged).await?;
     put("second", Condition::Unchanged(first.clone())).await?;
     for (condition, header) in
         [(Condition::Absent, "If-None-Match"), (Condition::Unchanged(first), "If-Match")]

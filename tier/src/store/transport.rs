@@ -3,6 +3,7 @@
 
 use std::error::Error;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ const BASE_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 256 << 10;
 /// S3 closes idle connections after 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// A store that has verified the checksum of a write repeats its header in the response.
+const CHECKSUM_HEADERS: [&str; 2] = ["x-amz-checksum-crc64nvme", "x-amz-checksum-sha256"];
 const CA_HINT: &str =
     "set the environment variable SSL_CERT_FILE to a PEM file with the store's CA";
 
@@ -34,9 +37,15 @@ pub(super) struct TransportError(String);
 pub(super) struct Transport {
     plain: Arc<OnceLock<Result<reqwest::Client, String>>>,
     secure: Arc<OnceLock<Result<reqwest::Client, String>>>,
+    has_unconfirmed_write: Arc<AtomicBool>,
 }
 
 impl Transport {
+    /// Whether the store has confirmed the checksum of every write so far.
+    pub(super) fn are_writes_confirmed(&self) -> bool {
+        !self.has_unconfirmed_write.load(Ordering::Acquire)
+    }
+
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let unusable = |reason| HttpError::new(HttpErrorKind::Unknown, TransportError(reason));
         let (head, body) = request.into_parts();
@@ -46,11 +55,20 @@ impl Transport {
         let url = head.uri.to_string().parse().map_err(|_| unusable("invalid URL".to_owned()))?;
         let upload =
             Duration::from_secs(body.content_length() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
+        // The request for a role's credentials is a PUT without a body.
+        let is_write = head.method == http::Method::PUT && body.content_length() > 0;
+        let checksums = CHECKSUM_HEADERS.map(|name| (name, head.headers.get(name).cloned()));
         let mut request = reqwest::Request::new(head.method, url);
         *request.headers_mut() = head.headers;
         *request.timeout_mut() = Some(BASE_TIMEOUT + upload);
         *request.body_mut() = Some(reqwest::Body::wrap(body));
         let response = client.execute(request).await.map_err(convert_error)?;
+        let is_confirmed = checksums.iter().any(|(name, sent)| {
+            sent.as_ref().is_some_and(|sent| response.headers().get(*name) == Some(sent))
+        });
+        if is_write && response.status().is_success() && !is_confirmed {
+            self.has_unconfirmed_write.store(true, Ordering::Release);
+        }
         let response = http::Response::<reqwest::Body>::from(response);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(convert_error))))
     }

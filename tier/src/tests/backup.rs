@@ -4,7 +4,9 @@ use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::fixture::{PARTITION, append, claimed, content};
-use crate::backup::{RestoreMode, RestorePlan, prepare_restore, save_cluster, save_offsets};
+use crate::backup::{
+    EmptyBucket, RestoreMode, RestorePlan, prepare_restore, save_cluster, save_offsets,
+};
 use crate::layout::object_key;
 use crate::store::{MemoryStore, Store};
 use crate::writer::TierWriter;
@@ -37,7 +39,7 @@ fn committed(offset: i64) -> Vec<SavedOffset> {
 async fn saved() -> (Arc<MemoryStore>, TierWriter) {
     let (store, mut writer) = claimed().await;
     append(&mut writer, content(0..10, 10)).await.unwrap();
-    save_cluster(&*store, &cluster()).await.unwrap();
+    save_cluster(&*store, &cluster(), EmptyBucket::Adopt).await.unwrap();
     save_offsets(&*store, OWNER, PartitionIndex(3), LeaderEpoch(2), &committed(15)).await.unwrap();
     (store, writer)
 }
@@ -53,7 +55,7 @@ async fn a_restore_fences_the_old_leaders_and_the_old_controller() {
     let (store, mut writer) = saved().await;
     restore(&store, RestoreMode::Fence(Uuid::from_u128(501))).await;
     assert!(append(&mut writer, content(10..11, 10)).await.unwrap_err().is_fenced());
-    let error = save_cluster(&*store, &cluster()).await.unwrap_err();
+    let error = save_cluster(&*store, &cluster(), EmptyBucket::Adopt).await.unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
 }
 
@@ -83,4 +85,14 @@ async fn a_deposed_coordinator_does_not_replace_later_offsets() {
     let (store, _) = saved().await;
     save_offsets(&*store, OWNER, PartitionIndex(3), LeaderEpoch(1), &committed(4)).await.unwrap();
     assert_eq!(restore(&store, RestoreMode::DryRun).await.0.offsets, committed(10));
+}
+
+#[tokio::test]
+async fn an_upload_that_has_strayed_into_an_empty_bucket_does_not_make_it_the_clusters() {
+    let ((used, writer), empty) = (saved().await, MemoryStore::default());
+    empty.overwrite(&object_key(PARTITION, writer.manifest().objects[0].id), Some("stray".into()));
+    let error = save_cluster(&empty, &cluster(), EmptyBucket::Reject).await.unwrap_err();
+    assert!(error.to_string().contains("has nothing of what"), "{error}");
+    used.overwrite(crate::layout::METADATA, None);
+    save_cluster(&*used, &cluster(), EmptyBucket::Reject).await.unwrap();
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::tier::{Change, Manifest, TierObject};
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_seeds::{Rng, quick_or_long};
 
 use super::fixture::{PARTITION, append_of, claim, content, read_all};
@@ -127,7 +127,7 @@ impl Simulation {
                     }
                 }
             }
-            _ => _ = writer.sweep().await?,
+            _ => _ = writer.sweep(Timestamp(0)).await?,
         }
         Ok(())
     }
@@ -166,7 +166,11 @@ impl Simulation {
         self.store.heal();
         let writer = claim(self.store.clone(), self.epoch + 1).await;
         while self.store.apply_late_write(0) {}
-        writer.map_err(|it| it.to_string())?.sweep().await.map_err(|it| it.to_string())?;
+        writer
+            .map_err(|it| it.to_string())?
+            .sweep(Timestamp(0))
+            .await
+            .map_err(|it| it.to_string())?;
         self.check().await?;
         let stored: BTreeSet<String> = self.store.objects().into_keys().collect();
         match stored.difference(&needed_keys(&self.checked)).next() {

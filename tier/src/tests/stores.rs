@@ -8,7 +8,7 @@ use super::fixture::{PARTITION, append, claim, content, read_all};
 use crate::backup::purge_topic;
 use crate::error::StoreErrorKind;
 use crate::read::TierReader;
-use crate::store::{self, Condition, Credentials, Fault, MemoryStore, Store, StoreUrl};
+use crate::store::{self, Condition, Credentials, Fault, MemoryStore, Operation, Store, StoreUrl};
 
 fn open_directory(path: &std::path::Path) -> Arc<dyn Store> {
     let url = StoreUrl::parse(&format!("file://{}", path.display())).unwrap();
@@ -58,6 +58,15 @@ async fn the_probe_rejects_a_store_that_ignores_conditions() {
     let error = store::probe(&store, "1").await.unwrap_err();
     assert!(error.to_string().contains("ignores If-None-Match"), "{error}");
     assert!(store.objects().is_empty());
+}
+
+#[tokio::test]
+async fn the_probe_accepts_a_store_that_rejects_deletions() {
+    let store = MemoryStore::default();
+    store.inject(|operation, _| (operation == Operation::Delete).then_some(Fault::Denied));
+    for _ in 0..2 {
+        store::probe(&store, "1").await.unwrap();
+    }
 }
 
 /// S3 repeats the signed request, with its session token, when it rejects a signature.

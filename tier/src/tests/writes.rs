@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use milena_cluster::tier::Change;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::crc32c;
 
 use super::fixture::{PARTITION, append, claim, claimed, content};
@@ -24,7 +24,7 @@ async fn a_fenced_writer_commits_nothing_and_deletes_its_upload() {
     let (store, mut old) = claimed().await;
     claim(store.clone(), 1).await.unwrap();
     assert!(append(&mut old, content(0..5, 10)).await.unwrap_err().is_fenced());
-    old.sweep().await.unwrap();
+    old.sweep(Timestamp(0)).await.unwrap();
     assert_eq!(store.objects().into_keys().collect::<Vec<_>>(), [manifest_key(PARTITION)]);
 }
 
@@ -81,4 +81,42 @@ async fn old_entries_move_to_pages_and_expire_with_them() {
         assert_eq!(loaded, **writer.manifest());
     }
     assert_eq!(store.objects().len(), 1 + writer.manifest().listed_ids().count());
+}
+
+#[tokio::test]
+async fn no_writer_deletes_what_a_cut_has_dropped_before_its_time() {
+    let (store, mut old) = claimed().await;
+    for offset in 0..6 {
+        append(&mut old, content(offset..offset + 1, 10)).await.unwrap();
+    }
+    let before: Vec<String> = store.objects().into_keys().collect();
+    let mut cutting = claim(store.clone(), 1).await.unwrap();
+    cutting.cut(Offset(1), Timestamp(100)).await.unwrap();
+    let mut next = claim(store.clone(), 2).await.unwrap();
+    assert!(old.check_claim().await.unwrap_err().is_fenced());
+    for writer in [&mut old, &mut cutting, &mut next] {
+        writer.delete_removed().await.unwrap();
+        writer.sweep(Timestamp(99)).await.unwrap();
+        writer.delete_removed().await.unwrap();
+    }
+    assert!(before.iter().all(|key| store.objects().contains_key(key)));
+    assert!(!next.needs_sweep(Timestamp(99)) && next.needs_sweep(Timestamp(100)));
+    next.sweep(Timestamp(100)).await.unwrap();
+    assert_eq!(store.objects().len(), 2);
+}
+
+#[tokio::test]
+async fn a_writer_puts_back_its_manifest_and_pages_unless_it_has_a_successor() {
+    let (store, mut writer) = claimed().await;
+    for offset in 0..6 {
+        append(&mut writer, content(offset..offset + 1, 10)).await.unwrap();
+    }
+    store.objects().keys().for_each(|key| store.overwrite(key, None));
+    writer.rewrite_manifest().await.unwrap();
+    assert_eq!(writer.find_lost_objects().await.unwrap().len(), 6);
+    let loaded = load_manifest(&*store, PARTITION, None).await.unwrap();
+    assert_eq!(loaded.as_ref(), Some(&**writer.manifest()));
+    append(&mut claim(store.clone(), 1).await.unwrap(), content(6..7, 10)).await.unwrap();
+    store.overwrite(&manifest_key(PARTITION), None);
+    assert!(writer.rewrite_manifest().await.unwrap_err().is_damage());
 }

@@ -1,7 +1,8 @@
 //! The part of a fetch that is below the local start of a tiered partition.
 //!
 //! Consumers get those records from the bucket, and never OFFSET_OUT_OF_RANGE, which would reset
-//! them. Followers do not copy them, but continue at the end of the bucket.
+//! them. Followers do not copy them, but continue at the leader's local start, so that every
+//! replica has the records that remain if tiering is switched off.
 
 use milena_cluster::configs::broker_keys;
 use milena_storage::{LogOffsets, ReadLimit};
@@ -24,7 +25,13 @@ impl FetchOperation {
             ..PartitionReadResult::fault(code)
         };
         if matches!(self.fetcher, FetcherKind::Follower(..)) {
-            return fault(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+            // The field is otherwise unused with this error, and saves the follower a request.
+            let last_stable_offset = match self.lets_followers_skip() {
+                true => Offset::NONE,
+                false => partition.reader().offsets().local_start_offset,
+            };
+            let moved = fault(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+            return PartitionReadResult { last_stable_offset, ..moved };
         }
         match self.broker.tiering.poll_remote(partition, from, limit) {
             Ok(RemoteRead::Ready(TieredSlice { slice, aborted })) => {
@@ -64,8 +71,13 @@ impl FetchOperation {
                 .tiering
                 .tiered_end(partition)
                 .is_some_and(|it| wanted.fetch_offset < it.0)
+            && self.lets_followers_skip()
             && self.broker.tiering.is_store_reachable(partition)
             && !partition.gates_high_watermark(follower)
+    }
+
+    fn lets_followers_skip(&self) -> bool {
+        self.broker.tiering.setting(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
     }
 
     /// Gives a fetch that has only pending remote reads at least `remote.fetch.max.wait.ms`.

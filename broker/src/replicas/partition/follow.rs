@@ -103,7 +103,7 @@ impl Partition {
         self.throttle.record_received(bytes);
         self.throttle.record_copied(bytes, end.0 - end_before.0, responded.high_watermark);
         if responded.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
-            self.tier.request_cut();
+            self.tier.request_cut(responded.last_stable_offset);
             self.notify_tiering();
         } else if responded.error_code.is_none() {
             self.tier.note_followed();

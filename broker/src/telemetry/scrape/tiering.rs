@@ -93,9 +93,11 @@ impl MetricsCollector {
         });
         let help = "How long the oldest committed record has been waiting for its upload";
         page.rows("milena_tier_upload_lag_seconds", help, lags)?;
-        let failing = all.iter().filter(|it| it.error.is_some()).count();
+        let failing = all.iter().filter(|it| it.error.is_some() || it.delete_error.is_some());
+        let failing = failing.count();
         page.gauge("milena_tier_failing_partitions", "Partitions whose tiering fails", failing)?;
-        let damaged = all.iter().filter(|it| it.damage.is_some()).count();
+        let damaged = all.iter().filter(|it| it.damage.is_some() || it.unreadable.is_some());
+        let damaged = damaged.count();
         let help = "Partitions with unreadable records in the remote tier";
         page.gauge("milena_tier_damaged_partitions", help, damaged)
     }

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use milena_harness::process::broker::{batch, create, large, list, produce, records_of, until};
+use milena_harness::process::broker::{
+    BROKER, alter, batch, create, large, list, produce, records_of, until,
+};
 use milena_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -115,4 +117,61 @@ fn searches_by_time_wait_for_a_slow_store_together() {
         assert_eq!(topic.partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     }
     assert!(started_at.elapsed() < Duration::from_secs(12), "the timeouts have added up");
+}
+
+#[test]
+fn a_mount_point_without_its_file_system_is_not_taken_for_the_bucket() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    tiered.cluster.node(1).kill();
+    tiered.set_store_away(true);
+    std::fs::create_dir(tiered.bucket()).unwrap();
+    tiered.cluster.node(1).start();
+    tiered.write(batch(&[2]));
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    until("both reports", || {
+        assert_eq!(tiered.offset(EARLIEST_LOCAL), 0, "records have left the disk");
+        let problems = tiered.problems();
+        problems.contains("has nothing of what this cluster") && problems.contains("t-0: ")
+    });
+    std::fs::remove_dir_all(tiered.bucket()).unwrap();
+    tiered.set_store_away(false);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+}
+
+#[test]
+fn an_emptied_bucket_is_filled_again_on_request() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    tiered.set_store_away(true);
+    std::fs::create_dir(tiered.bucket()).unwrap();
+    until("a report", || tiered.problems().contains("has nothing of what this cluster"));
+    let overwrite = [("milena.tier.overwrite.bucket", "true")];
+    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    until("the upload", || tiered.objects().len() == 1 && tiered.problems().is_empty());
+}
+
+#[test]
+fn what_an_idle_partition_loses_in_the_bucket_is_uploaded_again_or_reported() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let url = format!("file://{}", tiered.bucket().display());
+    let is_intact = || tiered.output(&["tier", "verify", &url]).status.success();
+    flip(&tiered.objects()[0], 70);
+    until("a new object", is_intact);
+    std::fs::rename(tiered.folder(), tiered.bucket().with_file_name("lost")).unwrap();
+    until("a new folder", || tiered.objects().len() == 1 && is_intact());
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    std::fs::remove_file(&tiered.objects()[0]).unwrap();
+    until("a failing health check", || {
+        tiered.health_failure().is_some_and(|it| it.contains("damaged or missing object"))
+    });
 }

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
-use milena_harness::process::broker::{now_ms, until};
-use milena_protocol::ids::Timestamp;
+use milena_harness::process::broker::{create, now_ms, produce_request, until};
+use milena_protocol::api::end_txn::EndTxnRequest;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, ProducerEpoch, Timestamp};
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 
-use super::fixture::{OFFLOADED, Tiered, consume, fetch};
+use super::fixture::{EARLIEST_LOCAL, OFFLOADED, Tiered, consume, fetch};
 
 fn compacted(delete_retention_ms: &str) -> Tiered {
     let tiered = Tiered::start(1, &[]);
@@ -80,4 +82,56 @@ fn an_aborted_value_replaces_nothing_and_goes_before_its_marker() {
     tiered.write(keyed(&["other=1"]));
     until("compaction", || content(&tiered) == ["0:key=kept", "2:marker", "3:other=1"]);
     assert_eq!(fetch(&mut tiered.connect(), 0, 1).aborted_transactions, Some(Vec::new()));
+}
+
+/// A restore would abort the transaction.
+#[test]
+fn a_value_stays_until_the_marker_of_the_transaction_that_replaces_it_is_uploaded() {
+    let tiered = Tiered::start(1, &[]);
+    let configs = [("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1000")];
+    tiered.create(&[&OFFLOADED[..], &configs].concat());
+    tiered.write(keyed(&["other=1", "other=2", "key=old"]));
+    tiered.until_offloaded();
+    let mut connection = tiered.connect();
+    let (producer_id, epoch) = init_producer(&mut connection, "first");
+    write_in_open_transaction(&mut connection, "first", "t", now_ms() - 60_000);
+    write_in_open_transaction(&mut connection, "second", "t", now_ms());
+    let producer_epoch = ProducerEpoch(epoch.0 + 1);
+    let commit = EndTxnRequest {
+        transactional_id: "first".into(),
+        producer_id,
+        producer_epoch,
+        committed: true,
+    };
+    assert_eq!(connection.ask(&commit, 5).error_code, ErrorCode::NONE);
+    until("the committed record's upload", || tiered.offset(EARLIEST_LOCAL) == 4);
+    assert_eq!(tiered.alter(&[("cleanup.policy", "compact")]), ErrorCode::NONE);
+    until("compaction", || content(&tiered)[0] != "0:other=1");
+    assert_eq!(content(&tiered)[..2], ["1:other=2", "2:key=old"]);
+    init_producer(&mut connection, "second");
+    until("the next pass", || !content(&tiered).contains(&"2:key=old".to_owned()));
+}
+
+#[test]
+fn every_partition_is_compacted_in_each_round() {
+    let tiered = Tiered::start(1, &["remote.log.manager.task.interval.ms=3000"]);
+    let configs = [&OFFLOADED[..], &[("cleanup.policy", "compact")]].concat();
+    let mut connection = tiered.cluster.connect();
+    assert_eq!(create(&mut connection, "t", 40, &configs), ErrorCode::NONE);
+    for index in 0..40 {
+        let mut request = produce_request("t", keyed(&["name=personal", "name=erased"]), -1);
+        request.topic_data[0].partition_data[0].index = PartitionIndex(index);
+        until("a write", || {
+            connection.ask(&request, 9).responses[0].partition_responses[0].error_code.is_none()
+        });
+    }
+    let topic = tiered.folder().with_file_name("");
+    let is_clean = |index: &i32| {
+        let files =
+            std::fs::read_dir(topic.join(index.to_string())).into_iter().flatten().flatten();
+        let bytes: Vec<u8> = files.flat_map(|it| std::fs::read(it.path())).flatten().collect();
+        let text = String::from_utf8_lossy(&bytes);
+        text.contains("erased") && !text.contains("personal")
+    };
+    until("40 compacted partitions", || (0..40).filter(is_clean).count() == 40);
 }

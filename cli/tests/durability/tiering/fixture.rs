@@ -1,7 +1,7 @@
 //! A cluster with a bucket, and the topic `t`.
 
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use bytes::Bytes;
 use milena_harness::milena;
@@ -11,8 +11,12 @@ use milena_harness::process::broker::{
 };
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::call;
+use milena_protocol::api::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 
 pub const EARLIEST: i64 = -2;
@@ -51,12 +55,31 @@ impl Tiered {
         Self { cluster, root }
     }
 
+    /// Runs a command, against a node if one is up.
+    pub fn output(&self, arguments: &[&str]) -> Output {
+        let node = self.cluster.up().next();
+        let bootstrap = node.map(|node| ("MILENA_BOOTSTRAP", &node.process().address));
+        Command::new(milena()).args(arguments).envs(bootstrap).output().unwrap()
+    }
+
     /// Runs a command that must succeed.
     pub fn run(&self, arguments: &[&str]) {
-        let address = &self.cluster.up().next().unwrap().process().address;
-        let mut command = Command::new(milena());
-        let output = command.args(arguments).env("MILENA_BOOTSTRAP", address).output().unwrap();
+        let output = self.output(arguments);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// The standard error of `milena tier status`, which lists what is failing.
+    pub fn problems(&self) -> String {
+        String::from_utf8(self.output(&["tier", "status"]).stderr).unwrap()
+    }
+
+    /// Deletes the records before an offset, and returns the low watermark.
+    pub fn delete_records(&self, offset: i64) -> i64 {
+        let partition =
+            DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(offset) };
+        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] }];
+        let response = self.connect().ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+        response.topics[0].partitions[0].low_watermark.0
     }
 
     /// Creates `t` on all nodes.
@@ -112,11 +135,15 @@ impl Tiered {
         fetch(&mut self.connect(), offset, 0)
     }
 
+    /// The folder of `t` in the bucket.
+    pub fn folder(&self) -> PathBuf {
+        let id = topic(&mut self.cluster.connect(), "t").topic_id;
+        self.root.path().join(format!("bucket/topics/{id}/0"))
+    }
+
     /// The objects with records, oldest first.
     pub fn objects(&self) -> Vec<PathBuf> {
-        let id = topic(&mut self.cluster.connect(), "t").topic_id;
-        let folder = self.root.path().join(format!("bucket/topics/{id}/0"));
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let entries = std::fs::read_dir(self.folder()).into_iter().flatten().flatten();
         let is_object = |entry: &std::fs::DirEntry| entry.file_name().len() == 25;
         let mut objects: Vec<PathBuf> = entries.filter(is_object).map(|it| it.path()).collect();
         objects.sort();

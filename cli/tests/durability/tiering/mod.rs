@@ -1,8 +1,11 @@
-//! Tiered topics on real nodes, with a directory as their bucket.
+//! Tiered topics on real nodes, with a directory or a mock of S3 as their bucket.
 
 mod bad_days;
 mod compaction;
 mod fixture;
+mod flush;
+mod mock_s3;
 mod reads;
 mod replicas;
+mod s3;
 mod settings;

@@ -2,10 +2,11 @@
 
 use std::process::Command;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_harness::process::broker::{
-    batch, batch_with, create_replicated, list, now_ms, produce, until,
+    BROKER, alter, batch, batch_with, create_replicated, large, list, now_ms, produce, until,
 };
 use milena_harness::process::cluster::topic;
 use milena_protocol::error_code::ErrorCode;
@@ -18,7 +19,8 @@ use milena_storage::{
 };
 
 use super::fixture::{
-    EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, first_segment, metric, offsets,
+    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OFFLOADED, Tiered, consume, fetch, first_segment,
+    metric, offsets,
 };
 
 /// A batch with a current timestamp, so that its producer has not expired.
@@ -60,7 +62,8 @@ fn followers_free_their_disks_and_serve_the_bucket_after_a_failover() {
 
 #[test]
 fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
-    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
+    let mut tiered = Tiered::start(3, &settings);
     // The leader keeps everything on its disk, so the replica could copy it.
     tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
     let leader = tiered.elected().id;
@@ -153,15 +156,16 @@ fn a_transaction_that_is_open_at_the_end_of_the_bucket_is_aborted_after_a_crash(
     assert_eq!((read.last_stable_offset, aborted.len()), (Offset(3), 1));
 }
 
-#[test]
-fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
-    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+/// Returns a stopped replica that lacks offset 1, which only the bucket and a dead leader have.
+fn with_an_outdated_replica(settings: &[&str]) -> (Tiered, i32) {
+    let mut tiered = Tiered::start(3, &[&["min.insync.replicas=1"], settings].concat());
     let unclean = [("unclean.leader.election.enable", "true")];
     let configs = [&OFFLOADED[..], &unclean].concat();
     let mut connection = tiered.cluster.connect();
     let created = create_replicated(&mut connection, "t", 1, 2, &configs);
     assert_eq!(created, ErrorCode::NONE);
     tiered.write(batch(&[1]));
+    tiered.until_offloaded();
     let leader = tiered.elected().id;
     let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
     let behind = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
@@ -170,9 +174,91 @@ fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
     tiered.write(batch(&[2]));
     tiered.until_offloaded();
     tiered.cluster.node(leader).kill();
+    (tiered, behind)
+}
+
+#[test]
+fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
+    let (mut tiered, behind) = with_an_outdated_replica(&[]);
     tiered.cluster.node(behind).start();
     assert_eq!(tiered.write(batch(&[3])), 2);
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}
+
+/// Returns a leader that lacks offset 1, and serves while the store is away.
+fn leading_without_the_bucket() -> Tiered {
+    let (mut tiered, behind) = with_an_outdated_replica(&["milena.tier.wait.for.store=false"]);
+    tiered.set_store_away(true);
+    tiered.cluster.node(behind).start();
+    assert_eq!((tiered.elected().id, tiered.offset(-1)), (behind, 1));
+    tiered
+}
+
+#[test]
+fn a_leader_that_did_not_wait_for_the_store_still_adopts_it_before_its_first_record() {
+    let tiered = leading_without_the_bucket();
+    tiered.set_store_away(false);
+    until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+}
+
+#[test]
+fn the_objects_that_a_leader_replaces_stay_for_the_grace_period() {
+    let tiered = leading_without_the_bucket();
+    assert_eq!(tiered.write(batch(&[3])), 1);
+    tiered.set_store_away(false);
+    tiered.until_offloaded();
+    assert_eq!(tiered.objects().len(), 3);
+}
+
+#[test]
+fn an_empty_leader_waits_for_the_store_whatever_the_setting_says() {
+    let mut tiered = Tiered::start(1, &["milena.tier.wait.for.store=false"]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    lose_log(&mut tiered, 1);
+    tiered.set_store_away(true);
+    tiered.cluster.node(1).start();
+    let started_at = Instant::now();
+    until("the end of the five seconds that other leaders wait", || {
+        let rejected = produce(&mut tiered.elected().connect(), "t", batch(&[3]), -1);
+        assert_eq!(rejected.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        started_at.elapsed() > Duration::from_secs(7)
+    });
+    tiered.set_store_away(false);
+    assert_eq!(tiered.write(batch(&[3])), 2);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+}
+
+#[test]
+fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    tiered.create(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
+    for _ in 0..5 {
+        tiered.write(large(300_000));
+    }
+    assert_eq!(tiered.alter(&[("remote.storage.enable", "true")]), ErrorCode::NONE);
+    until("the upload", || tiered.offset(LATEST_TIERED) == 4);
+    let leader = tiered.elected().id;
+    let new = (1..=3).find(|id| *id != leader).unwrap();
+    let rebuild = |tiered: &mut Tiered| {
+        lose_log(tiered, new);
+        until_in_sync(tiered, 2);
+        tiered.cluster.node(new).start();
+        until_in_sync(tiered, 3);
+        first_segment(tiered.cluster.node(new))
+    };
+    assert_eq!(rebuild(&mut tiered), Some(0));
+    // The leader's disk then starts within an object.
+    assert_eq!(tiered.alter(&[("local.retention.bytes", "500000")]), ErrorCode::NONE);
+    until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
+    assert_eq!(rebuild(&mut tiered), Some(3));
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    until("an empty bucket", || tiered.objects().is_empty());
+    tiered.cluster.node(leader).stop();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
 }
 
 /// A stopped node whose disk is from before offset 1, which the bucket has.
@@ -212,6 +298,10 @@ fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_one
     assert_eq!(tiered.write(batch(&[3])), 1);
     let accepted = consume(&mut tiered.connect(), 1);
     tiered.set_store_away(false);
+    until("a report", || tiered.problems().contains("has another record at offset 1"));
+    assert_eq!((tiered.offset(EARLIEST_LOCAL), tiered.objects().len()), (1, 2));
+    let overwrite = [("milena.tier.overwrite.bucket", "true")];
+    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
     tiered.until_offloaded();
     assert!(consume(&mut tiered.connect(), 1) == accepted);
     assert!(tiered.elected().directory().join("t-0/lost-records").exists());

@@ -1,11 +1,7 @@
 //! Enabling and disabling tiering, retention, and deleting records.
 
 use milena_harness::process::broker::{batch, create, large, now_ms, until};
-use milena_protocol::api::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{Offset, PartitionIndex};
 
 use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, offsets};
 
@@ -42,11 +38,7 @@ fn deleted_records_go_at_once_and_their_objects_follow() {
         tiered.write(batch(&[1, 2]));
         tiered.until_offloaded();
     }
-    let partition =
-        DeleteRecordsPartition { partition_index: PartitionIndex(0), offset: Offset(3) };
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] }];
-    let response = tiered.connect().ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
-    assert_eq!(response.topics[0].partitions[0].low_watermark, Offset(3));
+    assert_eq!(tiered.delete_records(3), 3);
     assert_eq!(tiered.fetch(2).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!((tiered.offset(EARLIEST), tiered.offset(0)), (3, 3));
     until("one object", || tiered.objects().len() == 1);
@@ -83,4 +75,15 @@ fn tiering_is_switched_off_and_on_again() {
     assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
     tiered.until_offloaded();
     assert_eq!(offsets(&consume(&mut tiered.connect(), tiered.offset(EARLIEST))), [2]);
+}
+
+#[test]
+fn one_setting_tiers_every_new_topic_that_does_not_opt_out() {
+    let tiered = Tiered::start(1, &["milena.tier.new.topics=true"]);
+    let plain = [("remote.storage.enable", "false")];
+    assert_eq!(create(&mut tiered.cluster.connect(), "plain", 1, &plain), ErrorCode::NONE);
+    tiered.create(&[]);
+    tiered.write(batch(&[now_ms()]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    assert_eq!(std::fs::read_dir(tiered.bucket().join("topics")).unwrap().count(), 1);
 }

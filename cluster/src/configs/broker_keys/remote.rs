@@ -12,24 +12,36 @@ keys! { REMOTE_KEYS =>
     /// az://CONTAINER/PREFIX or file:///DIRECTORY. It must be the same on all nodes.
     MILENA_TIER_URL: Option<String> = string("milena.tier.url").unlisted();
     /// The access key id for milena.tier.url. Without it, the cloud's usual credentials apply.
-    MILENA_TIER_ACCESS_KEY_ID: Option<String> = string("milena.tier.access.key.id").unlisted();
+    MILENA_TIER_ACCESS_KEY_ID: Option<String> = string("milena.tier.access.key.id")
+        .at_run_time().unlisted();
     /// The secret key for milena.tier.url.
     MILENA_TIER_SECRET_ACCESS_KEY: Option<Secret<String>> =
-        password("milena.tier.secret.access.key").unlisted();
+        password("milena.tier.secret.access.key").at_run_time().unlisted();
     /// The memory for records that are read from the object store.
     MILENA_TIER_CACHE_BYTES: u64 = long("milena.tier.cache.bytes").default("268435456")
         .at_least(4_194_304).unlisted();
     /// Keeps a partition whose leader may have lost records unavailable until the object store
-    /// responds. If false, it leads at once, and uploaded records that it lacks are deleted.
+    /// responds. If false, it leads after five seconds unless its log is empty, and the records
+    /// that it then accepts replace the uploaded ones.
     MILENA_TIER_WAIT_FOR_STORE: bool = boolean("milena.tier.wait.for.store").default("true")
         .at_run_time().unlisted();
+    /// Lets the cluster write to a bucket that has become empty, and replace uploaded records that
+    /// contradict a leader's log. Set it only while you resolve such a conflict.
+    MILENA_TIER_OVERWRITE_BUCKET: bool = boolean("milena.tier.overwrite.bucket").default("false")
+        .at_run_time().unlisted();
+    /// Creates every topic with remote.storage.enable=true, unless the request sets it.
+    MILENA_TIER_NEW_TOPICS: bool = boolean("milena.tier.new.topics").default("false")
+        .at_run_time().unlisted();
+    /// How long a broker that stops tries to upload its committed records and group offsets.
+    MILENA_TIER_SHUTDOWN_FLUSH_TIMEOUT_MS: Duration = long("milena.tier.shutdown.flush.timeout.ms")
+        .default("5000").at_least(0).at_run_time().unlisted();
     /// The longest time that committed records of a tiered topic wait for their upload.
     MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
         .default("300000").at_least(100).at_run_time().unlisted();
-    /// Lets an empty follower start fetching after the last tiered offset (KIP-1023).
+    /// Lets an empty follower start after the last tiered offset, instead of copying what is on
+    /// the leader's disk (KIP-1023).
     FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool =
-        boolean("follower.fetch.last.tiered.offset.enable").default("false").at_run_time()
-        .without_effect(TIERED);
+        boolean("follower.fetch.last.tiered.offset.enable").default("false").at_run_time();
     /// How much of a tiered partition stays on local disks; -2 means log.retention.bytes.
     LOG_LOCAL_RETENTION_BYTES: i64 = long("log.local.retention.bytes").default("-2").at_least(-2)
         .at_run_time();
@@ -149,7 +161,7 @@ keys! { REMOTE_KEYS =>
     REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = boolean("remote.log.storage.system.enable")
         .default("false").without_effect(TIERED);
     /// How long the objects of a deleted tiered topic stay in the bucket. Until then `milena topic
-    /// restore` can bring it back.
+    /// restore` can bring it back. Objects that a leader overwrites stay as long.
     MILENA_TIER_DELETED_TOPIC_RETENTION_MS: i64 = long("milena.tier.deleted.topic.retention.ms")
         .default("86400000").at_least(0).at_run_time().unlisted();
 }

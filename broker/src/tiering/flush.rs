@@ -1,0 +1,69 @@
+//! Uploads committed records without waiting for the upload interval.
+
+use std::sync::Arc;
+
+use milena_admin::tier::FlushedPartition;
+use milena_protocol::codec::Text;
+use milena_protocol::ids::PartitionIndex;
+
+use super::remote_log::RemoteLog;
+use super::state::Tiering;
+
+impl Tiering {
+    /// Makes the committed records of the led partitions due for upload, those of one topic or of
+    /// all.
+    pub fn begin_flush(&self, topic: Option<&str>) {
+        for log in self.led_logs(topic) {
+            let offsets = log.partition.reader().offsets();
+            if offsets.flushed_offset < offsets.high_watermark {
+                log.partition.begin_sync(offsets.high_watermark);
+            }
+            log.state.lock().flush_end = offsets.high_watermark;
+            if log.partition.reader().uploaded_end() < Some(offsets.high_watermark) {
+                log.changed.notify_one();
+            }
+        }
+    }
+
+    /// How far those partitions have got with the last [`Self::begin_flush`].
+    #[must_use]
+    pub fn flush_progress(
+        &self,
+        topic: Option<&str>,
+    ) -> Vec<(Text, PartitionIndex, FlushedPartition)> {
+        let describe = |log: Arc<RemoteLog>| {
+            let (partition, reader) = (&log.partition, log.partition.reader());
+            let start = reader.offsets().log_start_offset;
+            // Until it has claimed the manifest, another writer can still change that.
+            let is_claimed = partition.tier().is_reconciled(partition.leader_epoch());
+            let confirmed_end = reader.uploaded_end()?.max(start);
+            let uploaded_end = if is_claimed { confirmed_end } else { start };
+            let stable_end = partition.last_stable_offset();
+            let is_disabled = self.topic_settings(partition)?.is_copy_disabled;
+            let state = log.state.lock();
+            let obstacle = match state.error.as_ref().or(state.audit.as_ref()) {
+                Some(error) => Some(error.to_string()),
+                None if is_disabled => Some("remote.log.copy.disable is true".to_owned()),
+                None if (stable_end..state.flush_end).contains(&uploaded_end) => {
+                    Some(format!("a transaction is open from offset {stable_end} on"))
+                }
+                None => None,
+            };
+            let progress = FlushedPartition {
+                committed_end: state.flush_end.0,
+                uploaded_end: uploaded_end.0,
+                obstacle,
+            };
+            Some((partition.topic().clone(), partition.index(), progress))
+        };
+        self.led_logs(topic).into_iter().filter_map(describe).collect()
+    }
+
+    fn led_logs(&self, topic: Option<&str>) -> Vec<Arc<RemoteLog>> {
+        let is_wanted = |log: &&Arc<RemoteLog>| {
+            log.partition.is_leading()
+                && topic.is_none_or(|name| log.partition.topic().as_str() == name)
+        };
+        self.partitions.read().values().filter(is_wanted).cloned().collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! `milena tier flush`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+
+use clap::Args;
+use milena_admin::brokers::{BrokerResponses, query_all_brokers};
+use milena_admin::status;
+use milena_admin::tier::{FlushQuery, FlushReport};
+use milena_client::admin::Admin;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::connect::{Connect, block_on};
+use crate::output::{CliError, counted, print_failure, write_json};
+use crate::table::printable;
+
+/// How long the command waits without progress, unless `--timeout` limits the whole wait.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two rounds of requests doubles from the first value to the second.
+const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
+
+/// The arguments of `milena tier flush`.
+#[derive(Args, Clone, Debug)]
+pub struct Flush {
+    /// Flushes only this topic.
+    #[arg(value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Prints JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Default)]
+struct PartitionProgress {
+    /// The first high watermark that a leader has reported. Later records are not waited for.
+    target: Option<i64>,
+    uploaded_end: i64,
+    obstacle: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    partitions: BTreeMap<(String, i32), PartitionProgress>,
+    /// Why each broker's group offsets or the topics are not saved; `None` once they are.
+    brokers: BTreeMap<i32, Option<String>>,
+}
+
+pub fn run(arguments: &Flush, out: &mut impl Write) -> Result<(), CliError> {
+    let progress = block_on(flush(arguments))?;
+    let (partitions, pending) = (progress.partitions.len(), progress.pending());
+    if let Some(topic) = arguments.topic.as_ref().filter(|_| partitions == 0) {
+        return Err(CliError::Cannot(format!("there is no tiered topic {topic}")));
+    }
+    if arguments.json {
+        write_json(&json!({ "partitions": partitions, "pending": pending }), out)?;
+    } else if pending.is_empty() {
+        writeln!(
+            out,
+            "{} and the group offsets are in the bucket",
+            counted(partitions, "partition")
+        )?;
+    } else {
+        pending.iter().for_each(|reason| print_failure(printable(reason.clone())));
+    }
+    if pending.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
+}
+
+/// Returns once nothing is pending, or the time is up.
+async fn flush(arguments: &Flush) -> Result<Progress, CliError> {
+    let admin = Admin::new(arguments.connect.client().await?);
+    let (query, limit) = (FlushQuery(arguments.topic.as_deref()), arguments.connect.limit());
+    let mut deadline = Instant::now() + limit.unwrap_or(STALL_TIMEOUT);
+    let (mut progress, mut pause) = (Progress::default(), PAUSES[0]);
+    loop {
+        let reports =
+            query_all_brokers(&admin, async |node| status::query(&admin, node, &query).await)
+                .await?;
+        if progress.add(reports)? && limit.is_none() {
+            deadline = Instant::now() + STALL_TIMEOUT;
+        }
+        if progress.pending().is_empty() || Instant::now() >= deadline {
+            return Ok(progress);
+        }
+        sleep(pause).await;
+        pause = PAUSES[1].min(pause * 2);
+    }
+}
+
+impl PartitionProgress {
+    fn is_done(&self) -> bool {
+        self.target.is_some_and(|target| self.uploaded_end >= target)
+    }
+}
+
+impl Progress {
+    /// Returns whether a pending partition has advanced.
+    fn add(&mut self, reports: BrokerResponses<Option<FlushReport>>) -> Result<bool, CliError> {
+        // The groups of a broker that has left are saved by the others.
+        self.brokers.clear();
+        self.brokers.extend(reports.failures.into_iter().map(|(node, why)| (node.0, Some(why))));
+        let mut has_advanced = false;
+        for (node, report) in reports.responses {
+            let Some(report) = report else {
+                return Err(CliError::Cannot(format!(
+                    "broker {node} cannot flush: set milena.tier.url on it, or upgrade it"
+                )));
+            };
+            self.brokers.insert(node.0, report.unsaved);
+            for (name, mut topic) in report.topics {
+                for index in 0..topic.partitions as i32 {
+                    let known = self.partitions.entry((name.clone(), index)).or_default();
+                    let Some(led) = topic.led.remove(&index).filter(|_| !known.is_done()) else {
+                        continue;
+                    };
+                    has_advanced |= led.uploaded_end > known.uploaded_end;
+                    known.target.get_or_insert(led.committed_end);
+                    (known.uploaded_end, known.obstacle) = (led.uploaded_end, led.obstacle);
+                }
+            }
+        }
+        Ok(has_advanced)
+    }
+
+    /// What is not in the bucket, and why.
+    fn pending(&self) -> Vec<String> {
+        let partitions = self.partitions.iter().filter(|(_, known)| !known.is_done());
+        let partitions = partitions.map(|((topic, index), known)| match known.target {
+            None => format!("{topic}-{index} has no leader"),
+            Some(end) => format!(
+                "{topic}-{index}: offsets {} to {} are not uploaded: {}",
+                known.uploaded_end,
+                end - 1,
+                known.obstacle.as_deref().unwrap_or("the uploads continue")
+            ),
+        });
+        let brokers = self.brokers.iter();
+        let brokers =
+            brokers.filter_map(|(node, why)| Some(format!("broker {node}: {}", why.as_ref()?)));
+        partitions.chain(brokers).collect()
+    }
+}

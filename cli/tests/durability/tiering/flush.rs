@@ -1,0 +1,48 @@
+//! Uploads that do not wait for the interval.
+
+use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
+use milena_harness::process::broker::{batch, now_ms, until};
+use serde_json::Value;
+
+use super::fixture::Tiered;
+
+/// A node that has three records and a group's offset, and would upload them in an hour.
+fn with_fresh_records() -> Tiered {
+    let tiered = Tiered::start(1, &["milena.tier.upload.interval.ms=3600000"]);
+    tiered.create(&[("remote.storage.enable", "true")]);
+    // The records that a new leader finds are uploaded at once.
+    until("the claim", || tiered.folder().join("manifest").exists());
+    tiered.write(batch(&[now_ms(); 3]));
+    commit_without_membership(&mut tiered.connect(), "g", ("t", 0, 2));
+    tiered
+}
+
+#[track_caller]
+fn assert_restorable(tiered: &Tiered) {
+    let url = format!("file://{}", tiered.bucket().display());
+    let output = tiered.output(&["restore", &url, "--dry-run", "--json"]);
+    let saved: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(saved["topics"][0]["offsets"] == 3 && saved["groups"] == 1, "{saved}");
+}
+
+#[test]
+fn a_flush_returns_when_everything_committed_is_in_the_bucket() {
+    let tiered = with_fresh_records();
+    tiered.run(&["tier", "flush"]);
+    assert_restorable(&tiered);
+    write_in_open_transaction(&mut tiered.connect(), "id", "t", now_ms());
+    for (topic, reason) in
+        [("t", "a transaction is open from offset 3"), ("u", "no tiered topic u")]
+    {
+        let output = tiered.output(&["tier", "flush", topic, "--timeout", "3"]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn a_node_that_stops_flushes_first() {
+    let mut tiered = with_fresh_records();
+    assert!(tiered.cluster.node(1).stop().success());
+    assert_restorable(&tiered);
+}

@@ -1,0 +1,199 @@
+//! Just enough of the S3 API, on loopback, with the faults that a directory cannot have.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use parking_lot::{Mutex, MutexGuard};
+
+const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
+
+#[derive(Default)]
+pub struct Bucket {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    /// The only access key id that is accepted.
+    pub key_id: String,
+    /// Flips a bit in the next object with records, before its checksum is verified.
+    pub corrupts_next_upload: bool,
+    pub ignores_checksums: bool,
+    pub rejects_deletes: bool,
+    /// Objects with records cannot be read.
+    pub is_archived: bool,
+}
+
+pub struct MockS3 {
+    /// The settings of a node that uses it.
+    pub settings: [String; 3],
+    bucket: Arc<Mutex<Bucket>>,
+}
+
+struct Request {
+    method: String,
+    key: String,
+    query: String,
+    headers: BTreeMap<String, String>,
+    body: Vec<u8>,
+}
+
+/// The status, the header lines and the body.
+type Response = (u16, String, Vec<u8>);
+
+impl MockS3 {
+    pub fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let settings = [
+            format!("milena.tier.url=s3://b?endpoint=http://{}", listener.local_addr().unwrap()),
+            "milena.tier.access.key.id=first".to_owned(),
+            "milena.tier.secret.access.key=secret".to_owned(),
+        ];
+        let bucket = Bucket { key_id: "first".to_owned(), ..Bucket::default() };
+        let bucket = Arc::new(Mutex::new(bucket));
+        let shared = Arc::clone(&bucket);
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let bucket = Arc::clone(&shared);
+                std::thread::spawn(move || serve(&stream, &bucket));
+            }
+        });
+        Self { settings, bucket }
+    }
+
+    pub fn bucket(&self) -> MutexGuard<'_, Bucket> {
+        self.bucket.lock()
+    }
+
+    /// The number of objects with records.
+    pub fn object_count(&self) -> usize {
+        self.bucket().objects.keys().filter(|key| has_records(key)).count()
+    }
+}
+
+fn has_records(key: &str) -> bool {
+    key.starts_with("topics/") && !key.contains("/manifest")
+}
+
+fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
+    let mut reader = BufReader::new(stream);
+    loop {
+        let request = read_request(&mut reader)?;
+        let (status, headers, body) = bucket.lock().respond(request);
+        let head =
+            format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
+        stream.write_all(&[head.as_bytes(), &body].concat()).ok()?;
+    }
+}
+
+fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
+    let mut lines = reader.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty());
+    let first = lines.next()?;
+    let headers: BTreeMap<String, String> = lines
+        .filter_map(|line| line.split_once(": ").map(|(name, it)| (name.to_lowercase(), it.into())))
+        .collect();
+    let (method, target) = first.strip_suffix(" HTTP/1.1")?.split_once(" /b")?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let mut body = vec![0; headers.get("content-length").map_or(0, |it| it.parse().unwrap())];
+    reader.read_exact(&mut body).ok()?;
+    let (key, query) = (path.trim_start_matches('/').to_owned(), query.replace("%2F", "/"));
+    Some(Request { method: method.to_owned(), key, query, headers, body })
+}
+
+impl Bucket {
+    fn respond(&mut self, request: Request) -> Response {
+        if !request.headers["authorization"].contains(&format!("={}/", self.key_id)) {
+            return error(403, "InvalidAccessKeyId");
+        }
+        match request.method.as_str() {
+            "GET" if request.key.is_empty() => self.list(&request),
+            "GET" => self.get(&request),
+            "PUT" => self.put(request),
+            _ if self.rejects_deletes => error(403, "AccessDenied"),
+            _ => self.delete(&request),
+        }
+    }
+
+    fn get(&self, request: &Request) -> Response {
+        let Some(content) = self.objects.get(&request.key) else { return error(404, "NoSuchKey") };
+        if self.is_archived && has_records(&request.key) {
+            return error(403, "InvalidObjectState");
+        }
+        let headers =
+            format!("ETag: {}\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n", tag(content));
+        let Some(range) = request.headers.get("range") else {
+            return (200, headers, content.clone());
+        };
+        let (first, last) = range.trim_start_matches("bytes=").split_once('-').unwrap();
+        let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
+        let (last, size) = (last.min(content.len() - 1), content.len());
+        let headers = format!("{headers}Content-Range: bytes {first}-{last}/{size}\r\n");
+        (206, headers, content[first..=last].to_vec())
+    }
+
+    fn put(&mut self, Request { key, headers, mut body, .. }: Request) -> Response {
+        if has_records(&key) && std::mem::take(&mut self.corrupts_next_upload) {
+            body[70] ^= 1;
+        }
+        let confirmation = match headers.get(CHECKSUM).filter(|_| !self.ignores_checksums) {
+            Some(sent) if *sent != checksum(&body) => return error(400, "BadDigest"),
+            Some(sent) => format!("{CHECKSUM}: {sent}\r\n"),
+            None => String::new(),
+        };
+        let current = self.objects.get(&key).map(|content| tag(content));
+        if headers.contains_key("if-none-match") && current.is_some()
+            || headers.get("if-match").is_some_and(|expected| Some(expected) != current.as_ref())
+        {
+            return error(412, "PreconditionFailed");
+        }
+        let headers = format!("ETag: {}\r\n{confirmation}", tag(&body));
+        self.objects.insert(key, body);
+        (200, headers, Vec::new())
+    }
+
+    fn delete(&mut self, request: &Request) -> Response {
+        let mut deleted = String::new();
+        for element in String::from_utf8_lossy(&request.body).split("<Key>").skip(1) {
+            let (key, _) = element.split_once('<').unwrap();
+            self.objects.remove(key);
+            deleted += &format!("<Deleted><Key>{key}</Key></Deleted>");
+        }
+        (200, String::new(), format!("<DeleteResult>{deleted}</DeleteResult>").into())
+    }
+
+    fn list(&self, request: &Request) -> Response {
+        let prefix = request.query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap();
+        let entries = self.objects.iter().filter_map(|(key, content)| {
+            Some(match key.strip_prefix(prefix)?.split_once('/') {
+                Some((folder, _)) => {
+                    format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+                }
+                None => format!(
+                    "<Contents><Key>{key}</Key><Size>{}</Size>\
+                     <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+                    content.len()
+                ),
+            })
+        });
+        let entries: std::collections::BTreeSet<String> = entries.collect();
+        let entries: String = entries.into_iter().collect();
+        (200, String::new(), format!("<ListBucketResult>{entries}</ListBucketResult>").into())
+    }
+}
+
+fn error(status: u16, code: &str) -> Response {
+    (status, String::new(), format!("<Error><Code>{code}</Code></Error>").into())
+}
+
+fn tag(content: &[u8]) -> String {
+    format!("\"{:08x}\"", crc32fast::hash(content))
+}
+
+/// CRC-64/NVME.
+fn checksum(content: &[u8]) -> String {
+    let crc = content.iter().fold(u64::MAX, |crc, byte| {
+        (0..8)
+            .fold(crc ^ u64::from(*byte), |crc, _| (crc >> 1) ^ ((crc & 1) * 0x9a6c_9329_ac4b_c9b5))
+    });
+    BASE64_STANDARD.encode((!crc).to_be_bytes())
+}
