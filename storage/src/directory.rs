@@ -37,7 +37,7 @@ use crate::directory::names::{
     holds_only_files, is_deleted_name, parse_future_name, parse_log_name,
 };
 use crate::directory::previous_process::LossWitness;
-use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
@@ -118,6 +118,7 @@ pub struct LogDirectory {
     cluster_id: Option<String>,
     previous: Option<LossWitness>,
     witness: Mutex<LossWitness>,
+    has_damaged_witness: bool,
     is_kernel_known: bool,
     has_lost_buffer: bool,
     has_damaged_journal: bool,
@@ -153,7 +154,9 @@ impl LogDirectory {
         let mount = disk.mount_identity(path);
         let is_kernel_known =
             mount.as_ref().is_some_and(|mount| mount.shares_page_cache_with(mount));
-        let mut previous = LossWitness::read(&path.join(WITNESS));
+        let found = LossWitness::read(&*disk, &path.join(WITNESS));
+        // A damaged witness vouches for nothing.
+        let (has_damaged_witness, mut previous) = (found.is_err(), found.ok().flatten());
         let mut witness = LossWitness::new(mount, meta.directory_id, previous.as_ref());
         let kernel = witness.kernel();
         // A checkpoint that cannot be read would count as empty: deleted records would return.
@@ -198,6 +201,7 @@ impl LogDirectory {
             cluster_id: meta.cluster_id,
             previous,
             witness: Mutex::new(witness.clone()),
+            has_damaged_witness,
             is_kernel_known,
             has_lost_buffer: replayed.has_lost_buffer,
             has_damaged_journal: replayed.has_damaged_journal,
@@ -209,6 +213,9 @@ impl LogDirectory {
             lock: Arc::new(lock),
         };
         directory.classify_entries().map_err(at(path))?;
+        // A new directory has lost nothing.
+        witness.has_pending_loss &= directory.previous.is_some() || directory.log_count() > 0;
+        directory.witness.get_mut().clone_from(&witness);
         if directory.previous.as_ref() != Some(&witness) {
             directory.write_witness(&witness).map_err(at(&path.join(WITNESS)))?;
         }
@@ -465,8 +472,7 @@ fn assume_power_loss(
     disk.remove_if_present(&root.join(CheckpointFile::Tail.name()))?;
     let Some(witness) = witness else { return Ok(()) };
     witness.assume_power_loss();
-    let (path, text) = (root.join(WITNESS), witness.render());
-    checkpoint::replace_atomically(disk, &path, text.as_bytes(), DurabilityLevel::PowerLoss)
+    witness.write(disk, &root.join(WITNESS))
 }
 
 impl Drop for LogDirectory {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use milena_cluster::quorum::VoterSet;
 use milena_protocol::ids::NodeId;
-use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
+use milena_storage::checkpoint::DurabilityLevel;
+use milena_storage::disk::state_file::{Frame, trailer_path};
 use milena_storage::{Disk, LogDirectory};
 
 const LOGGER: &str = "milena_broker::drivers::controller::known_voters";
@@ -21,16 +22,35 @@ pub(super) struct KnownVoters {
     disk: Arc<dyn Disk>,
     node: NodeId,
     ids: Vec<NodeId>,
+    is_damaged: bool,
+    /// Whether the file is valid and has a checksum.
+    is_checked: bool,
 }
 
 impl KnownVoters {
     /// Reads the file; one that is missing or damaged names no voters.
     pub(super) fn read(directory: &LogDirectory, node: NodeId) -> Self {
         let path = directory.path().join(NAME);
-        let text = std::fs::read_to_string(&path).unwrap_or_default();
-        let ids = text.trim().split(',').map(|id| id.parse().ok().map(NodeId));
-        let ids = ids.collect::<Option<_>>().unwrap_or_default();
-        Self { path, disk: Arc::clone(directory.disk()), node, ids }
+        let disk = Arc::clone(directory.disk());
+        let parse = |text: &str| -> Option<Vec<NodeId>> {
+            text.trim().split_terminator(',').map(|id| id.parse().ok().map(NodeId)).collect()
+        };
+        let read = Frame::Detached.read(&*disk, &path, parse);
+        let is_damaged = read.is_err();
+        let is_checked = !is_damaged && trailer_path(&path).exists();
+        let ids = read.ok().flatten().unwrap_or_default();
+        Self { path, disk, node, ids, is_damaged, is_checked }
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// The voters before the log lost records; `remaining` are those that it still names. A damaged
+    /// file had another voter, so the node must not elect itself alone.
+    pub(super) fn before_loss(&self, remaining: &VoterSet) -> Vec<NodeId> {
+        let is_alone = remaining.ids().all(|id| id == self.node);
+        if self.is_damaged && is_alone { vec![NodeId::NONE] } else { self.ids.clone() }
     }
 
     pub(super) fn ids(&self) -> &[NodeId] {
@@ -44,13 +64,15 @@ impl KnownVoters {
     /// Persists the voters if they have changed.
     pub(super) fn update(&mut self, voters: &VoterSet) {
         let is_alone = self.ids.is_empty() && voters.ids().all(|id| id == self.node);
-        if is_alone || voters.ids().eq(self.ids.iter().copied()) {
+        let is_stored = self.is_checked && voters.ids().eq(self.ids.iter().copied());
+        if is_alone && !self.is_damaged || is_stored {
             return;
         }
+        (self.is_damaged, self.is_checked) = (false, true);
         self.ids = voters.ids().collect();
         let ids: Vec<String> = self.ids.iter().map(ToString::to_string).collect();
         let (text, level) = (format!("{}\n", ids.join(",")), DurabilityLevel::PowerLoss);
-        if let Err(error) = replace_atomically(&*self.disk, &self.path, text.as_bytes(), level) {
+        if let Err(error) = Frame::Detached.replace(&*self.disk, &self.path, &text, level) {
             tracing::warn!(
                 target: LOGGER, path = %self.path.display(), %error, "cannot persist the voter set"
             );

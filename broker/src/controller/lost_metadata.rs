@@ -14,8 +14,7 @@ const LOGGER: &str = "milena_broker::drivers::controller::lost_metadata";
 
 /// Whether a node has kept metadata in this directory before.
 pub(super) fn has_had_metadata(directory: &LogDirectory, voters: &KnownVoters) -> bool {
-    let was_registered = directory.previous_witness().is_some_and(|it| it.broker_epoch.0 >= 0);
-    was_registered || !voters.ids().is_empty()
+    directory.may_have_registered() || !voters.ids().is_empty() || voters.is_damaged()
 }
 
 /// Replaces a missing log, so that it opens as an incomplete one.

@@ -129,7 +129,7 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     if let Some(cause) = log.incomplete() {
         lost_metadata::log_incomplete(&log, cause);
         directory.write_outdated_checkpoints();
-        quorum.mark_incomplete(known_voters.ids().to_vec(), now);
+        quorum.mark_incomplete(known_voters.before_loss(quorum.voters()), now);
     }
     let static_values = options.static_values.clone();
     let metadata = ledger::MetadataLedger::new(options.node, static_values, image, batches)

@@ -38,18 +38,21 @@ impl BootstrapRecord {
     /// When the file cannot be read. The node must not start then, because it might bootstrap a new
     /// cluster.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let Some(text) = property_file::read(directory, NAME)? else { return Ok(None) };
-        let value = |key: &str| property_file::value(&text, key);
+        let advice = "replace its content with the line servers=HOST:PORT of a controller";
+        property_file::read(directory, (NAME, advice), Self::parse)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let value = |key: &str| property_file::value(text, key);
         let servers = value("servers").unwrap_or_default().split(',');
         let servers: Vec<HostPort> = servers.filter_map(HostPort::parse).collect();
         let towards = value("towards").and_then(HostPort::parse);
         if servers.is_empty() && towards.is_none() {
-            let place = directory.join(NAME);
-            return Err(io::Error::other(format!("{} lists no server", place.display())));
+            return None;
         }
         let is_true = |key: &str| value(key) == Some("true");
         let (wants_vote, is_listed) = (is_true("wants.vote"), is_true("listed"));
-        Ok(Some(Self { servers, wants_vote, is_listed, towards }))
+        Some(Self { servers, wants_vote, is_listed, towards })
     }
 
     /// Writes the record to a directory, durably.

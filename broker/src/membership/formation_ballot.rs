@@ -29,14 +29,13 @@ impl FormationBallot {
     /// # Errors
     /// When the file cannot be read. The node must not start then, because it could vote twice.
     pub(super) fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let Some(text) = property_file::read(directory, NAME)? else { return Ok(None) };
-        let id = |key: &str| property_file::value(&text, key).and_then(Uuid::parse);
-        let (Some(voter), Some(candidate)) = (id("voter"), id("candidate")) else {
-            let place = directory.join(NAME);
-            return Err(io::Error::other(format!("{} contains no vote", place.display())));
-        };
-        let has_begun = property_file::value(&text, "begun") == Some("true");
-        Ok(Some(Self { vote: FormationVote { voter, candidate }, has_begun }))
+        let advice = "if the other controllers have formed the cluster, empty this node's \
+                      directories and start it again; otherwise empty those of all";
+        property_file::read(directory, (NAME, advice), |text| {
+            let id = |key: &str| property_file::value(text, key).and_then(Uuid::parse);
+            let vote = FormationVote { voter: id("voter")?, candidate: id("candidate")? };
+            Some(Self { vote, has_begun: property_file::value(text, "begun")?.parse().ok()? })
+        })
     }
 
     /// Writes the vote to a directory, durably.

@@ -2,26 +2,31 @@
 //! file.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
+use milena_storage::RealDisk;
+use milena_storage::checkpoint::DurabilityLevel;
 use milena_storage::disk::create_data_directory;
+use milena_storage::disk::state_file::Frame;
 
-/// The text of a file; none if there is no such file.
+/// Reads and parses a file; none if there is no such file.
 ///
 /// # Errors
-/// When it cannot be read.
-pub(super) fn read(directory: &Path, name: &str) -> io::Result<Option<String>> {
-    match milena_auth::text::read(directory.join(name)) {
-        Ok(text) => Ok(Some(text)),
-        // Errors of the directory itself are reported when it is opened.
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
-        {
-            Ok(None)
+/// When it cannot be read or is damaged. The message for the latter ends with `advice`.
+pub(super) fn read<T>(
+    directory: &Path,
+    (name, advice): (&str, &str),
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> io::Result<Option<T>> {
+    Frame::OptionalTrailer.read(&RealDisk, &directory.join(name), parse).map_err(|damaged| {
+        match damaged.cause.kind() {
+            kind @ io::ErrorKind::InvalidData => {
+                io::Error::new(kind, format!("{damaged}; {advice}"))
+            }
+            kind => io::Error::new(kind, damaged.to_string()),
         }
-        Err(error) => Err(with_path(directory, name, &error)),
-    }
+    })
 }
 
 fn with_path(directory: &Path, name: &str, error: &io::Error) -> io::Error {
@@ -39,17 +44,10 @@ pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 /// # Errors
 /// When the write fails; the old file is then kept.
 pub(super) fn replace(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    write_and_rename(directory, name, text).map_err(|error| with_path(directory, name, &error))
-}
-
-fn write_and_rename(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    create_data_directory(directory)?;
-    let temporary = directory.join(format!("{name}.tmp"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, directory.join(name))?;
-    File::open(directory)?.sync_all()
+    let (path, survives) = (directory.join(name), DurabilityLevel::PowerLoss);
+    create_data_directory(directory)
+        .and_then(|()| Frame::OptionalTrailer.replace(&RealDisk, &path, text, survives))
+        .map_err(|error| with_path(directory, name, &error))
 }
 
 /// Removes a file, durably, if there is one.

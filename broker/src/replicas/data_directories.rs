@@ -21,7 +21,7 @@ pub(super) struct OpenedLog {
     pub(super) directory_id: Uuid,
     /// It is a copy whose original is lost, and may lack the newest records.
     pub(super) is_orphan: bool,
-    /// The previous process ran under another kernel, so its unsynced records may be lost.
+    /// Unsynced records of an earlier process may be lost.
     pub(super) is_after_power_loss: bool,
 }
 
@@ -137,7 +137,7 @@ impl DataDirectories {
                  move, which may lack the newest records"
             );
         }
-        let is_after_power_loss = is_expected && !directory.has_kept_records();
+        let is_after_power_loss = is_expected && directory.has_pending_loss();
         Ok(OpenedLog { log, directory_id: directory.id(), is_orphan, is_after_power_loss })
     }
 

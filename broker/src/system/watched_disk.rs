@@ -1,10 +1,11 @@
-//! A disk wrapper that exposes which thread is waiting on which file.
+//! A disk wrapper that exposes which thread is waiting on which file, and logs damaged files.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
+use milena_storage::disk::state_file::DamagedFile;
 use milena_storage::disk::{DirectoryEntry, Disk, DiskSpace, MountIdentity, OpenMode};
 
 use super::thread_work::{self, Work, WorkKind};
@@ -91,6 +92,14 @@ impl<D: Disk> Disk for WatchedDisk<D> {
 
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
         self.0.mount_identity(path)
+    }
+
+    fn report_damaged_file(&self, DamagedFile { path, cause }: &DamagedFile) {
+        tracing::warn!(
+            path = %path.display(), %cause,
+            "a state file cannot be used, so the node assumes the worst that it could have said; \
+             check the disk (docs/storage-format.md, \"State files\")"
+        );
     }
 
     fn admit_mapped_write(&self, bytes: usize) -> usize {

@@ -56,7 +56,7 @@ impl LogDirectory {
     /// Reads the move mark in a log's directory.
     #[must_use]
     pub fn move_mark(&self, topic: &str, partition: PartitionIndex) -> Option<MoveMark> {
-        move_progress::read_mark(&self.log_path(topic, partition))
+        move_progress::read_mark(&**self.disk(), &self.log_path(topic, partition))
     }
 
     /// Clears a log's move marks, once its source is permanently gone from the other directory.

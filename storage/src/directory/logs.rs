@@ -192,7 +192,7 @@ impl LogDirectory {
         let had_records = stored.highest().is_some_and(|mark| mark.end > Offset::ZERO);
         let is_garbled =
             |id: Uuid| id.0.iter().zip(expected.0).filter(|(a, b)| **a != *b).count() <= 2;
-        let is_ours = match ReachedOffset::topic_id(directory) {
+        let is_ours = match ReachedOffset::topic_id(&**self.disk(), directory) {
             Some(repeated) => repeated == expected,
             None => had_records && found.is_none_or(is_garbled),
         };

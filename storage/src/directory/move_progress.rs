@@ -14,12 +14,15 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, Uuid};
 
 use crate::disk::Disk;
-use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::Frame;
 
+const FRAME: Frame = Frame::OptionalTrailer;
 const COPY: &str = "moving-from";
 const SUCCESSOR: &str = "moved-from";
 
-/// The role of a log's directory in a move.
+/// The role of a log's directory in a move. The other directory is [`Uuid::ZERO`] if the mark is
+/// damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveMark {
     /// It is a copy of the log in another directory.
@@ -38,20 +41,16 @@ pub(crate) struct CopyMark {
 }
 
 impl CopyMark {
-    pub(crate) fn read(log: &Path) -> Option<Self> {
-        parse(&std::fs::read_to_string(log.join(COPY)).ok()?)
+    /// Reads the mark. Without a valid one, the copy starts again.
+    pub(crate) fn read(disk: &dyn Disk, log: &Path) -> Option<Self> {
+        FRAME.read(disk, &log.join(COPY), parse).ok()?
     }
 
     /// Writes the mark and syncs the directory.
     pub(crate) fn write(self, disk: &dyn Disk, log: &Path) -> io::Result<()> {
         let Self { source, whole_until } = self;
         let text = format!("version: 0\ndirectory_id: {source}\nwhole_until: {whole_until}\n");
-        checkpoint::replace_atomically(
-            disk,
-            &log.join(COPY),
-            text.as_bytes(),
-            DurabilityLevel::PowerLoss,
-        )
+        FRAME.replace(disk, &log.join(COPY), &text, DurabilityLevel::PowerLoss)
     }
 }
 
@@ -64,14 +63,13 @@ fn parse(text: &str) -> Option<CopyMark> {
 }
 
 /// Reads the move mark of a log's directory, or returns `None` if it has not moved.
-pub(crate) fn read_mark(log: &Path) -> Option<MoveMark> {
-    if log.join(COPY).exists() {
-        // An unreadable mark still marks a copy.
-        let source = CopyMark::read(log).map_or(Uuid::ZERO, |mark| mark.source);
-        return Some(MoveMark::CopyOf(source));
-    }
-    let successor = parse(&std::fs::read_to_string(log.join(SUCCESSOR)).ok()?)?;
-    Some(MoveMark::SuccessorOf(successor.source))
+pub(crate) fn read_mark(disk: &dyn Disk, log: &Path) -> Option<MoveMark> {
+    // The name of a damaged mark still gives the directory's role.
+    let source = |name| {
+        let read = FRAME.read(disk, &log.join(name), parse);
+        read.map_or(Some(Uuid::ZERO), |mark| mark.map(|mark| mark.source))
+    };
+    source(COPY).map(MoveMark::CopyOf).or_else(|| source(SUCCESSOR).map(MoveMark::SuccessorOf))
 }
 
 /// Promotes a copy to the log. This single step decides which of the two directories has it.

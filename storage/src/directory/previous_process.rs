@@ -1,12 +1,15 @@
 //! The file `loss-witness`: whether pages of the previous process may be lost.
 
 use std::fmt::Write as _;
+use std::io;
 use std::path::Path;
 
 use milena_protocol::ids::{BrokerEpoch, Uuid};
 
 use super::identity::{new_uuid, random};
-use crate::disk::MountIdentity;
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::{DamagedFile, Frame};
+use crate::disk::{Disk, MountIdentity};
 use crate::environment::checkpoint_store::KernelIdentity;
 
 /// A record left by the previous process, from which this one determines whether pages were lost.
@@ -22,6 +25,8 @@ pub struct LossWitness {
     is_of_earlier_release: bool,
     /// Whether all records of topics are durable, and no log of one has been opened since.
     pub(super) is_synced: bool,
+    /// Whether records may have been lost at some start, and the broker has yet to deal with that.
+    pub(super) has_pending_loss: bool,
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,
@@ -49,6 +54,7 @@ impl LossWitness {
             cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
             is_of_earlier_release: false,
             is_synced: false,
+            has_pending_loss: true,
             directory_id,
             broker_epoch: BrokerEpoch(-1),
             incarnation_id: None,
@@ -60,6 +66,7 @@ impl LossWitness {
     pub(super) fn inherit(&mut self, previous: &Self) {
         if previous.has_kept_records_for(self) {
             self.is_synced = previous.is_synced;
+            self.has_pending_loss = previous.has_pending_loss;
             self.broker_epoch = previous.broker_epoch;
             self.incarnation_id = previous.incarnation_id;
         }
@@ -105,7 +112,16 @@ impl LossWitness {
         self.is_of_earlier_release
     }
 
-    pub(crate) fn render(&self) -> String {
+    /// Replaces the file durably.
+    pub(super) fn write(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
+        Frame::Trailer.replace(disk, path, &self.render(), DurabilityLevel::PowerLoss)
+    }
+
+    pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, DamagedFile> {
+        Frame::Trailer.read(disk, path, Self::parse)
+    }
+
+    fn render(&self) -> String {
         // No mount has the id 0, so an earlier release replaces the file before it opens a log.
         let mount_id = if self.is_of_earlier_release { self.cache_id } else { 0 };
         let mut body = format!(
@@ -118,23 +134,17 @@ impl LossWitness {
             ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
             ("cache.file.system", self.mount.file_system_id.clone()),
             ("synced", self.is_synced.then(|| true.to_string())),
+            ("loss.pending", self.has_pending_loss.then(|| true.to_string())),
         ];
         for (name, value) in optional {
             if let Some(value) = value {
                 let _ = writeln!(body, "{name}={value}");
             }
         }
-        format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes()))
+        body
     }
 
-    /// Reads the file. A damaged file counts as absent.
-    pub(crate) fn read(path: &Path) -> Option<Self> {
-        let text = std::fs::read_to_string(path).ok()?;
-        let (body, crc) = text.split_at_checked(text.rfind("crc=")?)?;
-        let crc = crc.strip_prefix("crc=")?.trim_end();
-        if u32::from_str_radix(crc, 16) != Ok(crc32fast::hash(body.as_bytes())) {
-            return None;
-        }
+    fn parse(body: &str) -> Option<Self> {
         let field =
             |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         let is_of_earlier_release = field("cache.id").is_none();
@@ -148,6 +158,7 @@ impl LossWitness {
             cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
             is_of_earlier_release,
             is_synced: field("synced") == Some("true"),
+            has_pending_loss: field("loss.pending") == Some("true"),
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),
             incarnation_id: field("incarnation.id").and_then(Uuid::parse),

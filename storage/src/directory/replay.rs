@@ -16,7 +16,7 @@ use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file as journal;
 use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
-use crate::log::evidence::{INCOMPLETE, LOST_TAIL, read_offset, write_offset};
+use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
 
 /// The outcome of [`replay`].
@@ -127,11 +127,7 @@ fn was_active(disk: &dyn Disk, log: &Path) -> bool {
 }
 
 fn mark_lost_tails(disk: &dyn Disk, logs: &[PathBuf]) -> io::Result<()> {
-    let marks = logs.iter().map(|log| log.join(INCOMPLETE));
-    for mark in marks.filter(|mark| read_offset(mark).is_none()) {
-        write_offset(disk, &mark, Some(LOST_TAIL))?;
-    }
-    Ok(())
+    logs.iter().try_for_each(|log| IncompleteLog::mark_lost_tail(disk, log).map(drop))
 }
 
 fn replay_journal(disk: &dyn Disk, root: &Path, encoded: &[u8]) -> io::Result<()> {

@@ -6,7 +6,6 @@ use milena_protocol::ids::{BrokerEpoch, Uuid};
 
 use super::{LogDirectory, WITNESS};
 use crate::directory::previous_process::LossWitness;
-use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::error::StorageError;
 
 impl LogDirectory {
@@ -14,6 +13,12 @@ impl LogDirectory {
     #[must_use]
     pub fn previous_witness(&self) -> Option<&LossWitness> {
         self.previous.as_ref()
+    }
+
+    /// Returns whether a broker of this directory was registered before, or may have been.
+    #[must_use]
+    pub fn may_have_registered(&self) -> bool {
+        self.has_damaged_witness || self.previous.as_ref().is_some_and(|it| it.broker_epoch.0 >= 0)
     }
 
     /// Returns whether the page cache that held the previous process's unsynced pages has survived.
@@ -30,6 +35,21 @@ impl LogDirectory {
     pub fn has_kept_records(&self) -> bool {
         let witness = self.witness.lock();
         self.previous.as_ref().is_some_and(|previous| previous.has_kept_records_for(&witness))
+    }
+
+    /// Returns whether this or an earlier start may have lost records, and
+    /// [`Self::clear_pending_loss`] has not been called since.
+    #[must_use]
+    pub fn has_pending_loss(&self) -> bool {
+        self.witness.lock().has_pending_loss
+    }
+
+    /// Records that the broker has dealt with the loss. Blocks.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn clear_pending_loss(&self) -> Result<(), StorageError> {
+        self.update_witness(|witness| witness.has_pending_loss = false)
     }
 
     /// Returns whether the system reports which page cache holds the directory. If not, a kill is
@@ -101,12 +121,7 @@ impl LogDirectory {
 
     pub(super) fn write_witness(&self, witness: &LossWitness) -> io::Result<()> {
         let environment = &self.registry.environment;
-        let written = checkpoint::replace_atomically(
-            &*environment.disk,
-            &environment.root.join(WITNESS),
-            witness.render().as_bytes(),
-            DurabilityLevel::PowerLoss,
-        );
+        let written = witness.write(&*environment.disk, &environment.root.join(WITNESS));
         environment.health.remove_vouchers_after_failure();
         written
     }

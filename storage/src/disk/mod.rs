@@ -13,6 +13,7 @@ mod mount_identity;
 mod operations;
 pub(crate) mod paths;
 mod real;
+pub mod state_file;
 mod unsupported;
 
 pub use fault::{FaultDisk, InjectedFault};

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use super::mount_identity::MountIdentity;
+use super::state_file::DamagedFile;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +130,8 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
         MountIdentity::of(path)
     }
+    /// Called when a state file is found damaged, so that the operator can be notified.
+    fn report_damaged_file(&self, _file: &DamagedFile) {}
     /// Called before `bytes` are copied into a mapping. Returns how many may be copied; fewer than
     /// all simulates a crash in the middle of the copy.
     fn admit_mapped_write(&self, bytes: usize) -> usize {

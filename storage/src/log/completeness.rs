@@ -13,10 +13,7 @@ use crate::environment::checkpoint_store::LogCheckpoints;
 use crate::environment::health;
 use crate::environment::marks::StoredMarks;
 use crate::error::StorageError;
-use crate::log::evidence::{
-    FileEnding, INCOMPLETE, IncompleteLog, LOST_RECORDS, LOST_TAIL, REACHED_OFFSET, ReachedOffset,
-    read_offset, write_offset,
-};
+use crate::log::evidence::{FileEnding, IncompleteLog, LOST_RECORDS, ReachedOffset};
 use crate::log::reader::ReadLimit;
 use crate::log::writer::Log;
 
@@ -40,8 +37,11 @@ impl Log {
             || evidence.is_end_proven
             || evidence.ending == FileEnding::Unwritten;
         let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
-        let read = || ReachedOffset::read(&state.directory.join(REACHED_OFFSET));
-        let reached = needs_file.then(read).flatten();
+        let (disk, directory) = (&*state.environment.disk, &*state.directory);
+        let reached = if needs_file { ReachedOffset::read(disk, directory) } else { Ok(None) };
+        // A damaged file may have named a later end.
+        let is_end_unknown = reached.is_err() && !is_vouched;
+        let reached = reached.ok().flatten().map(|(reached, _)| reached);
         let was_written = matches!(reached, Some(ReachedOffset::AtLeast(offset)) if offset == end)
             && checkpoint != Some(end);
         let damage = state.damage.as_ref().filter(|damage| damage.may_be_missed);
@@ -55,12 +55,10 @@ impl Log {
             FileEnding::Unwritten => end < known_end,
             FileEnding::Broken => true,
         };
-        let is_doubtful = is_cut || damage.is_some() || evidence.gap.is_some();
+        let is_doubtful = is_cut || is_end_unknown || damage.is_some() || evidence.gap.is_some();
         if is_doubtful || evidence.is_marked_incomplete {
-            let mark = state.directory.join(INCOMPLETE);
-            let marked = read_offset(&mark);
-            let is_tail_lost =
-                std::fs::read_to_string(&mark).is_ok_and(|it| it.trim() == LOST_TAIL);
+            let IncompleteLog { expected_end: marked, is_tail_lost, .. } =
+                IncompleteLog::read(disk, directory).unwrap_or_default();
             let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
             let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
             self.incomplete =
@@ -113,22 +111,9 @@ impl Log {
 
     /// Writes the mark, if the log has one, into the directory where the log is now.
     pub(crate) fn persist_incomplete_mark(&self) -> Result<(), StorageError> {
-        let Some(IncompleteLog { expected_end, is_tail_lost, .. }) = self.incomplete else {
-            return Ok(());
-        };
-        let (environment, directory) = (&self.state.environment, &self.state.directory);
-        let disk = &*environment.disk;
-        let write = || -> io::Result<()> {
-            let tail = is_tail_lost.then(|| LOST_TAIL.to_owned());
-            let content = expected_end.map(|end| end.to_string()).or(tail);
-            let file = write_offset(disk, &directory.join(INCOMPLETE), content)?;
-            // An empty disk has a mark for every log, and no checkpoint that the mark replaces.
-            if expected_end.is_some() {
-                disk.sync_data(&file).map_err(health::as_data_loss)?;
-                disk.sync_directory(directory)?;
-            }
-            Ok(())
-        };
+        let Some(incomplete) = self.incomplete else { return Ok(()) };
+        let environment = &self.state.environment;
+        let write = || incomplete.write(&*environment.disk, &self.state.directory);
         environment.with_reserve(|| environment.check_io("mark a log as incomplete", write()))
     }
 
@@ -142,10 +127,8 @@ impl Log {
             return Ok(());
         }
         let environment = &self.state.environment;
-        match environment.disk.remove_file(&self.state.directory.join(INCOMPLETE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => environment.check_io("mark a log as complete", removed),
-        }
+        let removed = IncompleteLog::remove(&*environment.disk, &self.state.directory);
+        environment.check_io("mark a log as complete", removed)
     }
 
     /// Whether the gap that was found when the log was opened is still there. May read the disk.

@@ -3,11 +3,10 @@
 //! One line: `1 NODE_ID END_OFFSET CRC`, with -1 for what is unknown and the CRC-32 of what
 //! precedes it. Other brokers ignore the file; it has no effect once the log reaches `END_OFFSET`.
 
-use std::io;
-
 use milena_protocol::ids::{NodeId, Offset};
 
-use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::Frame;
 use crate::error::StorageError;
 use crate::log::writer::Log;
 
@@ -25,27 +24,24 @@ pub struct CopySource {
 impl CopySource {
     fn render(self) -> String {
         let (node, end) = (self.node.unwrap_or(NodeId::NONE), self.end_offset);
-        let fields = format!("1 {} {}", node.0, end.unwrap_or(Offset::NONE).0);
-        format!("{fields} {:08x}\n", crc32fast::hash(fields.as_bytes()))
+        format!("{} {}", node.0, end.unwrap_or(Offset::NONE).0)
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let mut fields = text.split(' ').skip(1);
+        let mut fields = text.split(' ');
         let node = Some(NodeId(fields.next()?.parse().ok()?)).filter(|node| node.0 >= 0);
         let end_offset = Some(Offset(fields.next()?.parse().ok()?)).filter(|end| end.0 >= 0);
-        Some(Self { node, end_offset }).filter(|source| source.render() == text)
+        Some(Self { node, end_offset })
     }
 }
 
 impl Log {
-    /// Returns the value stored by [`set_copy_source`](Self::set_copy_source). An unreadable file
+    /// Returns the value stored by [`set_copy_source`](Self::set_copy_source). A damaged file
     /// counts as a copy with unknown source and end.
     #[must_use]
     pub fn copy_source(&self) -> Option<CopySource> {
-        match std::fs::read_to_string(self.state.directory.join(FILE_NAME)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            read => Some(read.ok().and_then(|text| CopySource::parse(&text)).unwrap_or_default()),
-        }
+        let (disk, path) = (&*self.state.environment.disk, self.state.directory.join(FILE_NAME));
+        Frame::Line.read(disk, &path, CopySource::parse).unwrap_or(Some(CopySource::default()))
     }
 
     /// Durably stores or clears the source that the log is being copied from. Blocks.
@@ -58,8 +54,7 @@ impl Log {
         let (disk, path) = (&*environment.disk, self.state.directory.join(FILE_NAME));
         let stored = match source {
             Some(source) => {
-                let (text, durability) = (source.render(), DurabilityLevel::PowerLoss);
-                checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability)
+                Frame::Line.replace(disk, &path, &source.render(), DurabilityLevel::PowerLoss)
             }
             None if path.exists() => disk.remove_file(&path),
             None => Ok(()),

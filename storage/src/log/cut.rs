@@ -110,7 +110,9 @@ impl Log {
         let _alone = state.log_start_lock.lock();
         state.remote.reset(Some(start));
         state.remote.set_uploaded_end(cut.end);
-        if log_start::read_tier_start(&state.directory, state.topic_id) == Some(start) {
+        if log_start::read_tier_start(&state.environment, &state.directory, state.topic_id)
+            == Some(start)
+        {
             return Ok(());
         }
         state.persist_tier_start(start)

@@ -18,13 +18,15 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::{self, DamagedFile, Frame};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
 
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";
 pub(crate) const LOST_RECORDS: &str = "lost-records";
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
-pub(crate) const LOST_TAIL: &str = "tail";
+const LOST_TAIL: &str = "tail\n";
 
 /// Zero bytes that count as space that was never written. Only the batch at offset 0 begins with
 /// as many.
@@ -39,8 +41,60 @@ pub struct IncompleteLog {
     pub gap: Option<Offset>,
     /// Whether the index of a missing first segment is left, which retention would have removed.
     pub is_start_lost: bool,
-    /// Whether a write buffer or sync journal that may have had its newest records is damaged.
+    /// Whether a write buffer or sync journal that may have had its newest records is damaged, or
+    /// the file that held its former end offset.
     pub is_tail_lost: bool,
+}
+
+impl IncompleteLog {
+    /// Reads the mark of the log in `directory`. A damaged one stands for a loss of unknown size.
+    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Option<Self> {
+        let lost_tail = Self { is_tail_lost: true, ..Self::default() };
+        let parse = |text: &str| match text {
+            "" => Some(Self::default()),
+            LOST_TAIL => Some(lost_tail),
+            _ => {
+                let expected_end = Some(Offset(text.strip_suffix('\n')?.parse().ok()?));
+                Some(Self { expected_end, ..Self::default() })
+            }
+        };
+        Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse).unwrap_or(Some(lost_tail))
+    }
+
+    /// Writes the mark, durably if it has an offset. Without one it needs no checksum, and replaces
+    /// no checkpoint. An empty disk has such a mark for every log.
+    pub(crate) fn write(self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+        let Some(end) = self.expected_end else {
+            let text = if self.is_tail_lost { LOST_TAIL } else { "" };
+            return write_mark_in_place(disk, directory, text).map(drop);
+        };
+        let (path, text) = (directory.join(INCOMPLETE), format!("{end}\n"));
+        Frame::Detached.replace(disk, &path, &text, DurabilityLevel::PowerLoss)
+    }
+
+    /// Marks a closed log as having lost its tail, unless its mark has an offset. Returns the file
+    /// if it was written, which is not synced.
+    pub(crate) fn mark_lost_tail(disk: &dyn Disk, directory: &Path) -> io::Result<Option<File>> {
+        let has_offset = Self::read(disk, directory).is_some_and(|it| it.expected_end.is_some());
+        (!has_offset).then(|| write_mark_in_place(disk, directory, LOST_TAIL)).transpose()
+    }
+
+    /// Removes the mark, if there is one.
+    pub(crate) fn remove(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+        let path = directory.join(INCOMPLETE);
+        state_file::remove_trailer(disk, &path)?;
+        disk.remove_if_present(&path)
+    }
+}
+
+fn write_mark_in_place(disk: &dyn Disk, directory: &Path, text: &str) -> io::Result<File> {
+    let path = directory.join(INCOMPLETE);
+    state_file::remove_trailer(disk, &path)?;
+    let file = disk.open(&path, OpenMode::Replace)?;
+    if !text.is_empty() {
+        disk.write_at(&file, text.as_bytes(), 0)?;
+    }
+    Ok(file)
 }
 
 impl fmt::Display for IncompleteLog {
@@ -48,9 +102,9 @@ impl fmt::Display for IncompleteLog {
         match (self.expected_end, self.gap) {
             (Some(end), _) => write!(f, "it had reached offset {end}"),
             (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
-            (None, None) if self.is_tail_lost => {
-                f.write_str("the write buffer or the sync journal was damaged")
-            }
+            (None, None) if self.is_tail_lost => f.write_str(
+                "the write buffer, the sync journal or its file `incomplete` was damaged",
+            ),
             (None, None) => f.write_str("its files or checkpoints are missing or truncated"),
         }
     }
@@ -144,12 +198,24 @@ pub(crate) enum ReachedOffset {
 }
 
 impl ReachedOffset {
-    pub(crate) fn read(path: &Path) -> Option<Self> {
-        let text = std::fs::read_to_string(path).ok()?;
-        let (line, _) = text.split_once('\n')?;
-        Some(match line.strip_suffix('+') {
-            Some(number) => Self::AtLeast(Offset(number.parse().ok()?)),
-            None => Self::Exactly(Offset(line.parse().ok()?)),
+    /// Reads the file of the log in `directory`, with the topic id if it has one.
+    pub(crate) fn read(
+        disk: &dyn Disk,
+        directory: &Path,
+    ) -> Result<Option<(Self, Option<Uuid>)>, DamagedFile> {
+        let path = directory.join(REACHED_OFFSET);
+        // It is written in place and not synced, so a crash may leave it empty.
+        if path.metadata().is_ok_and(|file| file.len() == 0) {
+            return Ok(None);
+        }
+        Frame::OptionalTrailer.read(disk, &path, |text| {
+            let (line, rest) = text.split_once('\n')?;
+            let reached = match line.strip_suffix('+') {
+                Some(number) => Self::AtLeast(Offset(number.parse().ok()?)),
+                None => Self::Exactly(Offset(line.parse().ok()?)),
+            };
+            let topic_id = Uuid::parse(rest.trim_end());
+            (topic_id.is_some() || rest.is_empty()).then_some((reached, topic_id))
         })
     }
 
@@ -160,7 +226,8 @@ impl ReachedOffset {
         directory: &Path,
         topic_id: Uuid,
     ) -> io::Result<File> {
-        let (path, text) = (directory.join(REACHED_OFFSET), format!("{self}\n{topic_id}\n"));
+        let path = directory.join(REACHED_OFFSET);
+        let text = Frame::OptionalTrailer.encode(&format!("{self}\n{topic_id}\n"));
         // A log's first append waits for this, and freeing the file's block would take longest.
         let is_covered = |it: std::fs::Metadata| it.len() <= text.len() as u64;
         let mode = match std::fs::metadata(&path).is_ok_and(is_covered) {
@@ -172,8 +239,8 @@ impl ReachedOffset {
     }
 
     /// The topic id in the file of the log in `directory`.
-    pub(crate) fn topic_id(directory: &Path) -> Option<Uuid> {
-        Uuid::parse(std::fs::read_to_string(directory.join(REACHED_OFFSET)).ok()?.lines().nth(1)?)
+    pub(crate) fn topic_id(disk: &dyn Disk, directory: &Path) -> Option<Uuid> {
+        Self::read(disk, directory).ok()??.1
     }
 
     pub(crate) fn offset(self) -> Offset {
@@ -189,23 +256,4 @@ impl fmt::Display for ReachedOffset {
             Self::AtLeast(offset) => write!(f, "{offset}+"),
         }
     }
-}
-
-/// Reads the offset from one of the small files, if it has one.
-pub(crate) fn read_offset(path: &Path) -> Option<Offset> {
-    std::fs::read_to_string(path).ok()?.strip_suffix('\n')?.parse().ok().map(Offset)
-}
-
-/// Writes one of the small files in place. A partly written file has no offset, which only weakens
-/// the evidence.
-pub(crate) fn write_offset(
-    disk: &dyn Disk,
-    path: &Path,
-    offset: Option<impl fmt::Display>,
-) -> io::Result<File> {
-    let file = disk.open(path, OpenMode::Replace)?;
-    if let Some(offset) = offset {
-        disk.write_at(&file, format!("{offset}\n").as_bytes(), 0)?;
-    }
-    Ok(file)
 }

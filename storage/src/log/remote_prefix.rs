@@ -29,7 +29,8 @@ impl LogState {
         let local = self.log_start();
         if is_tiered {
             // The log may have been opened with outdated metadata.
-            let stored = log_start::read_tier_start(&self.directory, self.topic_id);
+            let stored =
+                log_start::read_tier_start(&self.environment, &self.directory, self.topic_id);
             self.remote.reset(Some(stored.map_or(local, |start| start.min(local))));
         } else {
             self.remote.reset(None);

@@ -151,7 +151,7 @@ pub(crate) fn recover(
         // All epochs come from the batches, and compaction may have removed the first ones.
         recovery.epochs.extend_first_to(first);
     }
-    let stored = || log_start::read_tier_start(&directory, target.topic_id);
+    let stored = || log_start::read_tier_start(environment, &directory, target.topic_id);
     let stored = files.has_tier_start.then(stored).flatten();
     let tier_start = stored.map_or(log_start, |start| start.min(log_start));
     let is_tiered = target.config.local_retention.is_some();

@@ -44,13 +44,19 @@ pub fn locate_log(
     for directory in directories.iter().filter(has_log) {
         match directory.move_mark(topic, partition) {
             Some(MoveMark::CopyOf(_)) => directory.set_copy_apart(topic, partition)?,
+            Some(MoveMark::SuccessorOf(Uuid::ZERO)) if successor.is_some() => {}
             Some(MoveMark::SuccessorOf(old)) => successor = Some((directory, old)),
             None => {}
         }
     }
     if let Some((directory, old)) = successor {
-        for outdated in directories.iter().filter(has_log).filter(|it| it.id() == old) {
-            outdated.delete_log(topic, partition)?;
+        for outdated in directories.iter().filter(has_log).filter(|it| it.id() != directory.id()) {
+            // A damaged mark does not say which log it has replaced.
+            if outdated.id() == old {
+                outdated.delete_log(topic, partition)?;
+            } else {
+                outdated.quarantine_log(topic, partition)?;
+            }
             outdated.sync_names()?;
         }
         directory.forget_move(topic, partition)?;

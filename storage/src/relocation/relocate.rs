@@ -87,7 +87,8 @@ impl LogRelocation {
                 .create_future_log(topic, source.topic_id, partition)
                 .map_err(MoveError::Target)?,
         };
-        let found = CopyMark::read(&path).filter(|mark| mark.source == source_directory.id());
+        let found = CopyMark::read(&**target.disk(), &path);
+        let found = found.filter(|mark| mark.source == source_directory.id());
         let epochs = std::fs::read_to_string(path.join(EPOCHS)).ok();
         let mut epochs = epochs.and_then(|text| LeaderEpochHistory::parse(&text));
         let end = found.map_or(Offset::NONE, |mark| mark.whole_until);

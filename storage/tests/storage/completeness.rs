@@ -390,3 +390,35 @@ fn records_without_any_topic_id_are_expected_back_after_a_reboot() {
     }
     assert_eq!(replace_mismatched_log(&fixture, TOPIC_ID), expecting(30));
 }
+
+fn replace_in(path: &Path, from: &str, to: &str) {
+    let text = fs::read_to_string(path).unwrap();
+    assert!(text.contains(from), "{text}");
+    fs::write(path, text.replacen(from, to, 1)).unwrap();
+}
+
+/// "10" is below the log's end, so the loss would not be reported.
+#[test]
+fn a_damaged_mark_stands_for_a_loss_of_unknown_size() {
+    let fixture = Fixture::killed(true);
+    fixture.cut(20, 5 * batch_bytes());
+    assert_eq!(fixture.incomplete(), expecting(30));
+    fixture.open().0.write_outdated_checkpoints();
+    replace_in(&fixture.log().join("incomplete"), "30", "10");
+    for _ in 0..2 {
+        assert!(fixture.incomplete().unwrap().is_tail_lost);
+    }
+    assert!(fixture.log().join("incomplete.damaged").exists());
+    fixture.open().1.mark_complete().unwrap();
+    assert_eq!(fixture.incomplete(), None);
+}
+
+#[test]
+fn a_damaged_reached_offset_is_not_believed() {
+    let fixture = Fixture::killed(false);
+    fixture.cut(0, 0);
+    replace_in(&fixture.log().join("reached-offset"), "1+", "99+");
+    let expected_end = fixture.incomplete().unwrap().expected_end;
+    assert!(expected_end <= Some(Offset(30)), "{expected_end:?}");
+    assert!(fixture.log().join("reached-offset.damaged").exists());
+}

@@ -211,6 +211,31 @@ fn a_copy_takes_the_place_of_a_lost_log() {
     assert_eq!(values(&log), sent.values);
 }
 
+/// The metadata still names the old directory, whose log lacks the newest records.
+#[test]
+fn a_moved_log_with_a_damaged_mark_still_replaces_the_old_one() {
+    let root = tempfile::tempdir().unwrap();
+    let (_, mut node, mut sent) = begin(root.path());
+    let [from, to] = [0, 1].map(|index| Arc::clone(&node.directories[index]));
+    let old_id = from.id();
+    let mut moving = LogRelocation::begin(&node.log.reader(), from, to).unwrap();
+    while moving.copy(4096, NOW).unwrap() > 0 {}
+    moving.settle().unwrap();
+    assert!(moving.take_over(&mut node.log, NOW).unwrap() && node.write(&mut sent));
+    drop((moving, node));
+    let mark = root.path().join("b/orders-0/moved-from");
+    let mut bytes = std::fs::read(&mark).unwrap();
+    bytes["version: 0\ndirectory_id: ".len() + 3] ^= 1;
+    std::fs::write(&mark, bytes).unwrap();
+
+    let open = |name| Arc::new(open_directory(&root.path().join(name), Arc::new(RealDisk)));
+    let key = (TOPIC, TOPIC_ID, PARTITION);
+    let found = locate_log(&[open("a"), open("b")], key, Some(old_id)).unwrap().unwrap();
+    let log = found.directory.open_log(TOPIC, TOPIC_ID, PARTITION, config()).unwrap();
+    assert_eq!(values(&log), sent.values);
+    assert!(Node::names(root.path())[0].ends_with("-stray"), "the old log is kept");
+}
+
 /// A move must not acknowledge a loss for the operator or delete quarantined records.
 #[test]
 fn reports_and_quarantined_records_move_with_the_log() {

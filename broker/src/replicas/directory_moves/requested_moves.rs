@@ -6,7 +6,7 @@
 //! | `wished-directories` | those that this broker does not have yet, before a reassignment |
 //! | `directory-moves` | those that move, or wait for their turn |
 //!
-//! Each is a checkpoint with the lines `topicId partition directoryId`.
+//! Each is a checkpoint with the lines `topicId partition directoryId` and a trailer.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,7 +15,8 @@ use std::sync::Arc;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_storage::LogDirectory;
-use milena_storage::checkpoint::{self, DurabilityLevel};
+use milena_storage::checkpoint::DurabilityLevel;
+use milena_storage::disk::state_file::Frame;
 use parking_lot::Mutex;
 
 /// The requested directory of each replica.
@@ -37,8 +38,11 @@ impl RequestedDirectories {
 
     fn load(directories: &[Arc<LogDirectory>], file: &str) -> Self {
         let place = directories.first().map(|first| (Arc::clone(first), first.path().join(file)));
-        let text = place.as_ref().and_then(|(_, path)| std::fs::read_to_string(path).ok());
-        Self { place, requests: Mutex::new(text.map(|text| parse(&text)).unwrap_or_default()) }
+        // A damaged file requests nothing: replicas stay where they are.
+        let stored = place.as_ref().and_then(|(directory, path)| {
+            Frame::OptionalTrailer.read(&**directory.disk(), path, parse).ok()?
+        });
+        Self { place, requests: Mutex::new(stored.unwrap_or_default()) }
     }
 
     /// Returns the directory requested for a replica.
@@ -68,12 +72,14 @@ impl RequestedDirectories {
     fn write(&self, requests: &BTreeMap<TopicIdPartition, Uuid>) {
         let Some((directory, path)) = &self.place else { return };
         let lines = requests.iter().map(|(TopicIdPartition { topic_id, partition }, directory)| {
-            format!("{topic_id} {partition} {directory}")
+            format!("{topic_id} {partition} {directory}\n")
         });
-        let text = checkpoint::render(lines);
+        // Earlier releases count the lines of the trailer, and ignore them.
+        let count = requests.len() + Frame::TRAILER_LINES;
+        let text = format!("0\n{count}\n{}", lines.collect::<String>());
         let disk = &**directory.disk();
         let survives = DurabilityLevel::PowerLoss;
-        if let Err(error) = checkpoint::replace_atomically(disk, path, text.as_bytes(), survives) {
+        if let Err(error) = Frame::OptionalTrailer.replace(disk, path, &text, survives) {
             tracing::warn!(
                 %error,
                 "cannot persist the pending log directory moves; they are lost on restart"
@@ -82,13 +88,13 @@ impl RequestedDirectories {
     }
 }
 
-fn parse(text: &str) -> BTreeMap<TopicIdPartition, Uuid> {
-    let rows = checkpoint::parse(text).unwrap_or_default();
-    let request = |row: Vec<&str>| {
-        let [topic_id, partition, directory] = row[..] else { return None };
-        let replica =
-            TopicIdPartition::new(Uuid::parse(topic_id)?, PartitionIndex(partition.parse().ok()?));
-        Some((replica, Uuid::parse(directory)?))
-    };
-    rows.into_iter().filter_map(request).collect()
+fn parse(text: &str) -> Option<BTreeMap<TopicIdPartition, Uuid>> {
+    let mut requests = BTreeMap::new();
+    for line in text.strip_prefix("0\n")?.lines().skip(1) {
+        let mut fields = line.split(' ');
+        let topic_id = Uuid::parse(fields.next()?)?;
+        let replica = TopicIdPartition::new(topic_id, PartitionIndex(fields.next()?.parse().ok()?));
+        requests.insert(replica, Uuid::parse(fields.next()?)?);
+    }
+    Some(requests)
 }

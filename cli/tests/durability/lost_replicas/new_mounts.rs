@@ -1,15 +1,17 @@
 //! Restarts in a new mount, as of a container, and on another machine.
 
 use std::fs;
+use std::path::Path;
 
 use milena_harness::process::broker::until;
-use milena_harness::process::cluster::Cluster;
+use milena_harness::process::cluster::{Cluster, FindBy};
 
 use super::support::*;
 
 fn three_nodes() -> Cluster {
     let settings = ["min.insync.replicas=2", "broker.session.timeout.ms=3000"];
-    let cluster = Cluster::start(3, &settings);
+    // The usual temporary directory may be on a file system whose new mounts are not recognised.
+    let cluster = Cluster::start_in(Path::new("/dev/shm"), 3, &settings);
     fill(&cluster, "orders", &[]);
     cluster
 }
@@ -44,4 +46,31 @@ fn two_of_three_killed_nodes_serve_in_new_mounts() {
     let mut cluster = three_nodes();
     kill_all(&mut cluster);
     two_nodes_serve_in_new_mounts(cluster);
+}
+
+#[test]
+fn a_restart_does_not_hide_the_power_cut_before_it() {
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 3);
+    // Nothing on its disk shows that it had more: the file ends in space that was never written.
+    let log = log_of(&mut cluster, 3, "orders");
+    keep_batches(&log, 12);
+    let segment = fs::File::options().write(true).open(first_segment(&log)).unwrap();
+    segment.set_len(64 << 10).unwrap();
+    fs::remove_file(log.join("reached-offset")).unwrap();
+    let directory = cluster.node(3).directory().to_owned();
+    delete_checkpoints(&directory);
+    for name in ["-marks", "loss-witness"] {
+        files_ending(&directory, name).iter().for_each(|path| fs::remove_file(path).unwrap());
+    }
+    cluster.node(3).start();
+    until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
+    assert!(cluster.node(3).stop().success());
+    cluster.node(3).start();
+    cluster.node(2).start();
+    until_all_have(&cluster, "orders", RECORDS);
+    until("the loss is settled", || {
+        !fs::read_to_string(directory.join("loss-witness")).unwrap().contains("loss.pending")
+    });
 }

@@ -103,6 +103,21 @@ fn the_founder_of_a_cluster_does_not_begin_it_again() {
 }
 
 #[test]
+fn the_founder_does_not_begin_it_again_with_a_damaged_list_of_voters() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(2, &[]);
+    cluster.until_voters(&[1, 2, 3]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(1).stop();
+    let directory = cluster.node(1).directory().to_owned();
+    fs::remove_dir_all(directory.join(METADATA_LOG)).unwrap();
+    fs::write(directory.join("quorum-voters"), "1-2,3\n").unwrap();
+    cluster.node(1).start();
+    until_all_have(&cluster, "orders", RECORDS);
+    assert!(directory.join("quorum-voters.damaged").exists());
+}
+
+#[test]
 fn the_only_voter_names_the_metadata_that_it_has_lost() {
     let mut cluster = Cluster::alone(&[]);
     fill(&cluster, "orders", &[]);

@@ -11,7 +11,8 @@ use std::path::Path;
 
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
-use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::checkpoint::DurabilityLevel;
+use crate::disk::state_file::Frame;
 use crate::environment::DirectoryEnvironment;
 use crate::error::StorageError;
 
@@ -25,7 +26,7 @@ pub(crate) fn restore(
     (topic, partition): (&str, PartitionIndex),
     topic_id: Uuid,
 ) -> Option<Offset> {
-    let start = read(&directory.join(FILE_NAME), topic_id)?;
+    let start = read(environment, &directory.join(FILE_NAME), topic_id)?;
     environment.checkpoints.update(topic, partition, |marks| marks.log_start = Some(start));
     environment.checkpoints.mark_log_start_changed();
     Some(start)
@@ -40,7 +41,7 @@ pub(crate) fn write(
 ) -> Result<(), StorageError> {
     let (path, text) = (directory.join(FILE_NAME), render(topic_id, start));
     let durability = DurabilityLevel::ProcessCrash;
-    match checkpoint::replace_atomically(&*environment.disk, &path, text.as_bytes(), durability) {
+    match Frame::Line.replace(&*environment.disk, &path, &text, durability) {
         // The log was deleted meanwhile.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         written => match environment.check_io("write a log start offset", written) {
@@ -72,8 +73,12 @@ pub(crate) fn remove(
 }
 
 /// Returns the start of both tiers, if its file is valid.
-pub(crate) fn read_tier_start(directory: &Path, topic_id: Uuid) -> Option<Offset> {
-    read(&directory.join(TIER_FILE_NAME), topic_id)
+pub(crate) fn read_tier_start(
+    environment: &DirectoryEnvironment,
+    directory: &Path,
+    topic_id: Uuid,
+) -> Option<Offset> {
+    read(environment, &directory.join(TIER_FILE_NAME), topic_id)
 }
 
 /// Writes and syncs the start of both tiers.
@@ -92,7 +97,7 @@ fn write_synced(
     text: &str,
 ) -> Result<(), StorageError> {
     let durability = DurabilityLevel::PowerLoss;
-    match checkpoint::replace_atomically(&*environment.disk, path, text.as_bytes(), durability) {
+    match Frame::Line.replace(&*environment.disk, path, text, durability) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(StorageError::Deleted),
         written => environment.check_io("write a log start offset", written),
     }
@@ -106,13 +111,16 @@ pub(crate) fn remove_tier_start(
     environment.check_io("remove the start of a tiered log", removed)
 }
 
-fn read(path: &Path, topic_id: Uuid) -> Option<Offset> {
-    let text = std::fs::read_to_string(path).ok()?;
-    let start = Offset(text.split(' ').nth(2)?.parse().ok()?);
-    (render(topic_id, start) == text).then_some(start)
+/// A damaged file has no offset, so nothing is deleted because of it.
+fn read(environment: &DirectoryEnvironment, path: &Path, topic_id: Uuid) -> Option<Offset> {
+    let parse = |text: &str| {
+        let (id, start) = text.split_once(' ')?;
+        Some((Uuid::parse(id)?, Offset(start.parse().ok()?)))
+    };
+    let (id, start) = Frame::Line.read(&*environment.disk, path, parse).ok()??;
+    (id == topic_id).then_some(start)
 }
 
 fn render(topic_id: Uuid, start: Offset) -> String {
-    let fields = format!("1 {topic_id} {start}");
-    format!("{fields} {:08x}\n", crc32fast::hash(fields.as_bytes()))
+    format!("{topic_id} {start}")
 }

@@ -141,6 +141,11 @@ impl Node {
 impl Cluster {
     /// Starts this many nodes, all brokers and voters, with additional settings.
     pub fn start(count: usize, more: &[&str]) -> Self {
+        Self::start_in(&std::env::temp_dir(), count, more)
+    }
+
+    /// As [`Self::start`], with the data directories below `parent`.
+    pub fn start_in(parent: &Path, count: usize, more: &[&str]) -> Self {
         let ports = free_ports(2 * count);
         let (client, quorum) = ports.split_at(count);
         let ids = 1..=count as i32;
@@ -154,7 +159,7 @@ impl Cluster {
                 format!("controller.quorum.voters={}", voters.join(",")),
             ];
             settings.extend(more.iter().map(|setting| (*setting).to_owned()));
-            let directory = tempfile::tempdir().expect("a directory");
+            let directory = tempfile::tempdir_in(parent).expect("a directory");
             Node { id, directory, settings, join: None, process: None }
         };
         let nodes = ids.zip(client.iter().zip(quorum)).map(node).collect();

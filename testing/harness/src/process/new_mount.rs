@@ -1,16 +1,26 @@
 //! Runs a program in a new mount of every file system, as a container restart does.
 
 use std::process::Command;
+use std::sync::LazyLock;
+
+/// The options with which `unshare` works here. A user other than root needs a user namespace.
+static OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
+    let works = |options: &&[&str]| {
+        let tried = Command::new("unshare").args(*options).arg("true").output();
+        tried.is_ok_and(|output| output.status.success())
+    };
+    [&["--mount"][..], &["--user", "--map-root-user", "--mount"]].into_iter().find(works)
+});
 
 /// Builds a command that runs `program` in a mount namespace of its own, under the same process
-/// id. A user other than root needs user namespaces.
+/// id. Where the system forbids that, it runs in the same mount, or panics in CI.
 pub fn in_new_mount(program: &str) -> Command {
-    let is_root = std::fs::metadata("/proc/self")
-        .is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0);
+    let Some(options) = *OPTIONS else {
+        assert!(std::env::var_os("CI").is_none(), "`unshare --mount` does not work here");
+        eprintln!("NOT TESTED: a new mount, because `unshare --mount` does not work here");
+        return Command::new(program);
+    };
     let mut command = Command::new("unshare");
-    if !is_root {
-        command.args(["--user", "--map-root-user"]);
-    }
-    command.args(["--mount", program]);
+    command.args(options).arg(program);
     command
 }
