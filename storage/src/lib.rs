@@ -76,5 +76,5 @@ pub use log::writer::{AppendContext, AppendInfo, Log};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use repair::offline_check::{LogVerifier, VerifiedLog, verify_snapshot};
 pub use repair::scrub::{SegmentScrub, inspect_damage};
-pub use repair::{LogRepair, RepairError, RepairRules, SafeRepairRules};
+pub use repair::{LogMerge, LogRepair, RepairError, RepairRules, SafeRepairRules};
 pub use segment::batch_check::{DamageKind, DamagedRange};

@@ -27,12 +27,15 @@ use crate::error::{ReadError, StorageError};
 use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };
+use crate::segment::gap_file::GapFile;
 use crate::segment::integrity::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
 
 pub(crate) mod batch_check;
 mod checks;
 mod faults;
 pub(crate) mod file_scan;
+mod gap_file;
+pub(crate) mod gap_witness;
 pub(crate) mod holes;
 pub(crate) mod integrity;
 pub(crate) mod manifest;
@@ -50,10 +53,12 @@ pub(crate) enum SegmentFileKind {
     Producers,
     /// The checksum of the transaction index, in our own format.
     TransactionCheck,
+    /// The base offsets of the batches beside gaps, in our own format.
+    Gaps,
 }
 
 impl SegmentFileKind {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Log,
         Self::OffsetIndex,
         Self::TimeIndex,
@@ -61,6 +66,7 @@ impl SegmentFileKind {
         Self::Snapshot,
         Self::Producers,
         Self::TransactionCheck,
+        Self::Gaps,
     ];
 
     pub(crate) fn extension(self) -> &'static str {
@@ -72,6 +78,7 @@ impl SegmentFileKind {
             Self::Snapshot => "snapshot",
             Self::Producers => "producers",
             Self::TransactionCheck => "txncheck",
+            Self::Gaps => "gaps",
         }
     }
 
@@ -134,6 +141,7 @@ pub(crate) struct Segment {
     /// Bytes before that whose checksums were verified since the map was made.
     verified: Mutex<VerifiedRanges>,
     pub(crate) integrity: SegmentIntegrity,
+    pub(crate) gaps: GapFile,
     map: ArcSwapOption<SegmentMap>,
     /// Every map that readers may have views of, including replaced ones.
     maps: Arc<Mutex<Vec<Weak<SegmentMap>>>>,
@@ -189,6 +197,7 @@ impl Segment {
             checked_from: AtomicU64::new(size),
             verified: Mutex::default(),
             integrity: SegmentIntegrity::default(),
+            gaps: GapFile::default(),
             map: ArcSwapOption::empty(),
             maps: Arc::default(),
             sent_end: Arc::default(),
@@ -307,6 +316,7 @@ impl Segment {
             // Views of the old segment are views of the same file.
             maps: Arc::clone(&self.maps),
             sent_end: Arc::clone(&self.sent_end),
+            gaps: self.gaps.reopened(),
             ..Self::new(environment, self.log, directory, self.base_offset, self.size())
         };
         segment.offset_index.store(self.offset_index.load_full());
@@ -332,6 +342,7 @@ impl Segment {
             // The bytes may be reread from disk when they are mapped again.
             *self.verified.lock() = VerifiedRanges::default();
             self.offset_index.load().unmap();
+            self.gaps.unload();
         }
         is_idle
     }
@@ -430,10 +441,11 @@ impl Segment {
             let named = self.base_offset.plus(i64::from(entry.relative_offset));
             position == 0 || batch.last_offset() == named || batch.verify_crc().is_ok()
         };
-        match self.batch_at(map, position, limit) {
+        let position = match self.batch_at(map, position, limit) {
             Ok(Some(batch)) if batch.base_offset() <= offset && is_batch(&batch) => position,
             _ => 0,
-        }
+        };
+        position.max(self.integrity.position_after_damage(offset, limit))
     }
 
     /// Finds the first batch whose last offset is at or after `offset`.
@@ -620,6 +632,7 @@ impl Segment {
 
     /// Writes index entries that are only in memory. One thread at a time.
     pub(crate) fn persist_indexes(&self, environment: &DirectoryEnvironment) -> io::Result<()> {
+        self.sync_gap_witnesses(environment)?;
         let disk = &*environment.disk;
         let index = self.offset_index.load_full();
         if index.is_dirty() {

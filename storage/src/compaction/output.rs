@@ -18,6 +18,7 @@ use crate::disk::OpenMode;
 use crate::error::{CompactError, StorageError};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
 use crate::log::state::LogState;
+use crate::segment::gap_witness::{GapFinder, GapWitness};
 use crate::segment::replacement::{self, CLEANED_SUFFIX};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
 
@@ -33,6 +34,11 @@ pub(super) struct SegmentWriter<'s> {
     last_offset: Option<Offset>,
     largest: TimestampOffset,
     earliest_delete_horizon: Timestamp,
+    gaps: GapFinder,
+    /// Gap witnesses that are not written yet.
+    witnesses: Vec<u8>,
+    /// Their file and its size, once there is a gap.
+    witness_file: Option<(File, u64)>,
     /// Whether the output differs from the single segment that it replaces.
     pub(super) is_changed: bool,
 }
@@ -91,6 +97,9 @@ impl<'s> SegmentWriter<'s> {
             last_offset: None,
             largest: TimestampOffset::NONE,
             earliest_delete_horizon: Timestamp(i64::MAX),
+            gaps: GapFinder::new(base),
+            witnesses: Vec::new(),
+            witness_file: None,
             is_changed: false,
         })
     }
@@ -110,6 +119,9 @@ impl<'s> SegmentWriter<'s> {
         self.largest.observe(batch.max_timestamp(), batch.last_offset());
         self.last_offset = Some(batch.last_offset());
         self.segment.observe(batch.record_count());
+        for witness in self.gaps.observe(GapWitness::of(position as u64, &batch)) {
+            witness.encode(self.segment.base_offset, &mut self.witnesses);
+        }
         if let Some(horizon) = delete_horizon(&batch).filter(|_| !batch.attributes().is_control()) {
             self.earliest_delete_horizon = self.earliest_delete_horizon.min(horizon);
         }
@@ -130,7 +142,24 @@ impl<'s> SegmentWriter<'s> {
         self.segment.with_transactions(|index| index.push(transaction));
     }
 
+    fn flush_witnesses(&mut self) -> Result<(), CompactError> {
+        if self.witnesses.is_empty() {
+            return Ok(());
+        }
+        let (file, size) = match self.witness_file.take() {
+            Some(opened) => opened,
+            None => (create_file(self.state, &self.segment, SegmentFileKind::Gaps)?, 0),
+        };
+        let environment = &*self.state.environment;
+        let written = environment.disk.write_at(&file, &self.witnesses, size);
+        environment.check_io("write gap witnesses", written)?;
+        self.witness_file = Some((file, size + self.witnesses.len() as u64));
+        self.witnesses.clear();
+        Ok(())
+    }
+
     fn flush(&mut self, reins: &mut IoPacer<'_>) -> Result<(), CompactError> {
+        self.flush_witnesses()?;
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -149,10 +178,21 @@ impl<'s> SegmentWriter<'s> {
         reins.record_transfer(bytes)
     }
 
-    /// Syncs the files. The segment is complete then, and not in the log yet.
-    pub(super) fn finish(mut self, reins: &mut IoPacer<'_>) -> Result<NewSegment, CompactError> {
+    /// Syncs the files. The segment, whose offsets end at `end`, is complete then, and not in the
+    /// log yet.
+    pub(super) fn finish(
+        mut self,
+        end: Offset,
+        reins: &mut IoPacer<'_>,
+    ) -> Result<NewSegment, CompactError> {
+        if let Some(last) = self.gaps.finish(end) {
+            last.encode(self.segment.base_offset, &mut self.witnesses);
+        }
         self.flush(reins)?;
         let environment = &*self.state.environment;
+        if let Some((file, _)) = &self.witness_file {
+            environment.check_io("sync gap witnesses", environment.disk.sync_data(file))?;
+        }
         let Self { segment, files, largest, written, earliest_delete_horizon, .. } = self;
         segment.earliest_delete_horizon.get_or_init(|| earliest_delete_horizon);
         segment.note_time(largest);
@@ -189,17 +229,25 @@ fn write_transactions(state: &LogState, segment: &Segment) -> Result<(), Compact
         return Ok(());
     }
     let environment = &*state.environment;
-    let path = with_suffix(&segment.path(SegmentFileKind::TransactionIndex), CLEANED_SUFFIX);
-    let file = {
-        let _alone = state.replacing.lock();
-        state.ensure_available()?;
-        environment.check_io("create an index", environment.disk.open(&path, OpenMode::Replace))?
-    };
+    let file = create_file(state, segment, SegmentFileKind::TransactionIndex)?;
     let written = environment.disk.write_at(&file, &bytes, start);
     let synced = written.and_then(|()| environment.disk.sync_data(&file));
     environment.check_io("write an index", synced)?;
     segment.with_transactions(|index| index.written(start + bytes.len() as u64));
     Ok(())
+}
+
+/// Creates a file that not every segment has.
+fn create_file(
+    state: &LogState,
+    segment: &Segment,
+    kind: SegmentFileKind,
+) -> Result<File, StorageError> {
+    let (environment, path) =
+        (&state.environment, with_suffix(&segment.path(kind), CLEANED_SUFFIX));
+    let _alone = state.replacing.lock();
+    state.ensure_available()?;
+    environment.check_io("create an index", environment.disk.open(&path, OpenMode::Replace))
 }
 
 /// Removes the files of an abandoned segment. Any that cannot be removed now are found by the next

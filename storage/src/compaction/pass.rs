@@ -178,7 +178,7 @@ impl<'p> CompactionPass<'p> {
         let mut transactions = self.transactions_from(segment.base_offset, end)?;
         let (scratch, now) = (&mut self.scratch, self.now);
         let mut earliest = Timestamp(i64::MAX);
-        visit_segment_batches(&self.state.environment, segment, 0, &mut self.pacer, |step, _| {
+        visit_segment_batches(self.state, segment, 0, &mut self.pacer, |step, _| {
             let batch = &step.batch;
             if batch.attributes().is_control() {
                 transactions.marker(batch);
@@ -237,7 +237,7 @@ impl<'p> CompactionPass<'p> {
             segment.ensure_intact(environment, &map)?;
             let start = start?.map_or(segment.limit(&map), |at| at.position);
             let mut has_room = true;
-            visit_segment_batches(environment, segment, start, &mut self.pacer, |step, _| {
+            visit_segment_batches(self.state, segment, start, &mut self.pacer, |step, _| {
                 let batch = &step.batch;
                 if batch.attributes().is_control() {
                     transactions.marker(batch);
@@ -307,7 +307,6 @@ impl<'p> CompactionPass<'p> {
         walk: &mut FilterState,
         last_traces: &HashMap<ProducerId, LastTrace>,
     ) -> Result<Option<NewSegment>, CompactError> {
-        let environment = &*self.state.environment;
         let base = sources.first().map_or(Offset::ZERO, |segment| segment.base_offset);
         let interval = self.config.index_interval_bytes;
         let mut output = SegmentWriter::begin(self.state, base, interval)?;
@@ -321,7 +320,7 @@ impl<'p> CompactionPass<'p> {
         };
         let scratch = &mut self.scratch;
         for segment in sources {
-            visit_segment_batches(environment, segment, 0, &mut self.pacer, |step, reins| {
+            visit_segment_batches(self.state, segment, 0, &mut self.pacer, |step, reins| {
                 let verdict = scratch.filter_batch(&step.batch, walk, &rules);
                 let verdict = verdict.map_err(|UnreadableBatch| step.place.damaged())?;
                 output.is_changed |= verdict.retention != BatchRetention::Retain;
@@ -339,7 +338,8 @@ impl<'p> CompactionPass<'p> {
         if !output.is_changed {
             return Ok(None);
         }
-        output.finish(&mut self.pacer).map(Some)
+        let end = end_of(&self.state.segments.load(), sources).ok_or(CompactError::Disturbed)?;
+        output.finish(end, &mut self.pacer).map(Some)
     }
 
     /// Replaces segments with a new one, unless they were removed in the meantime.

@@ -189,12 +189,16 @@ impl CompactionHandle {
             return Ok(None);
         }
         self.state.check_ends(assessment.first_uncleanable_offset)?;
-        let reins = IoPacer::new(budget, pace);
+        let (reins, truncation_count) = (IoPacer::new(budget, pace), self.state.truncation_count());
         let pass = CompactionPass::new(&self.state, config, assessment, now, reins);
         let result = pass.run(budget, self.replicated_end);
         // Errors of a log that was deleted during the pass are of no interest.
         self.state.ensure_available()?;
         if let Err(CompactError::Damaged { segment, position }) = &result {
+            // The batches of a truncated segment contradict the log's new end and epochs.
+            if self.state.truncation_count() != truncation_count {
+                return Err(CompactError::Disturbed);
+            }
             self.state.suspect(*segment, *position);
         }
         result.map(Some)

@@ -6,9 +6,8 @@ use milena_protocol::record::batch::Batch;
 
 use super::budget::CompactionBudget;
 use crate::disk::map::SegmentMap;
-use crate::environment::DirectoryEnvironment;
 use crate::error::CompactError;
-use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::log::state::LogState;
 use crate::segment::Segment;
 use crate::segment::batch_check::{BatchRules, PREFIX_BYTES};
 
@@ -53,20 +52,22 @@ impl SegmentPosition {
 
 /// Visits the batches of a segment from a position on, until one is invalid or the visitor stops.
 pub(super) fn visit_segment_batches(
-    environment: &DirectoryEnvironment,
+    state: &LogState,
     segment: &Segment,
     from: usize,
     reins: &mut IoPacer<'_>,
     visit: impl FnMut(VisitedBatch<'_>, &mut IoPacer<'_>) -> Result<bool, CompactError>,
 ) -> Result<(), CompactError> {
+    let environment = &state.environment;
     let Some(map) = segment.map(environment)? else { return Ok(()) };
-    let visited = visit_mapped_batches(segment, &map, from, reins, visit);
+    let visited = visit_mapped_batches(state, segment, &map, from, reins, visit);
     // After a fault the visitor may have copied zeros from a batch that it saw verified.
     segment.ensure_intact(environment, &map)?;
     visited
 }
 
 fn visit_mapped_batches(
+    state: &LogState,
     segment: &Segment,
     map: &SegmentMap,
     from: usize,
@@ -75,8 +76,10 @@ fn visit_mapped_batches(
 ) -> Result<(), CompactError> {
     let limit = segment.limit(map);
     let (mut position, mut present) = (from, from);
+    // Retention may have taken the segment out of the log, so the next one is no bound.
     let offsets = segment.base_offset..Offset(i64::MAX);
-    let rules = BatchRules { offsets, epochs: LeaderEpochHistory::default() };
+    let rules = BatchRules { offsets, epochs: state.epochs.read().clone() };
+    let witnesses = segment.gap_witnesses(&state.environment)?;
     let mut cursor = rules.start();
     while position < limit {
         let place = SegmentPosition { segment: segment.base_offset, position };
@@ -98,7 +101,8 @@ fn visit_mapped_batches(
             present = end;
         }
         let following = map.bytes(end..limit.min(end + PREFIX_BYTES)).unwrap_or_default();
-        cursor = rules.check(cursor, &batch, following).map_err(|_| damage())?;
+        let checked = witnesses.check(&rules, cursor, (position as u64, &batch), following);
+        cursor = checked.map_err(|_| damage())?;
         let step = VisitedBatch { batch, place };
         if !visit(step, reins)? {
             break;

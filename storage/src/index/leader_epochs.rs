@@ -20,12 +20,14 @@ pub struct EpochEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochHistory {
     entries: Vec<EpochEntry>,
+    /// The entries come from a file or from batches that may be damaged.
+    pub(crate) is_unverified: bool,
 }
 
 impl LeaderEpochHistory {
     /// Parses a checkpoint, stopping at the first entry that does not increase.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut epochs = Self::default();
+        let mut epochs = Self { is_unverified: true, ..Self::default() };
         for row in checkpoint::parse(text)? {
             let [epoch, start] = row.as_slice() else { return None };
             epochs.assign(LeaderEpoch(epoch.parse().ok()?), Offset(start.parse().ok()?));
@@ -161,7 +163,7 @@ impl LeaderEpochHistory {
         let Some(first) = self.entries.first().filter(|it| it.start_offset > start) else {
             return false;
         };
-        let mut merged = Self::default();
+        let mut merged = Self { is_unverified: self.is_unverified, ..Self::default() };
         let older = earlier
             .iter()
             .filter(|entry| entry.start_offset < first.start_offset && entry.epoch <= first.epoch);
@@ -183,7 +185,7 @@ impl LeaderEpochHistory {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.entries = Vec::new();
+        *self = Self::default();
     }
 }
 

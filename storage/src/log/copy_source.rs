@@ -8,6 +8,7 @@ use milena_protocol::ids::{NodeId, Offset};
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::Frame;
 use crate::error::StorageError;
+use crate::log::state::LogState;
 use crate::log::writer::Log;
 
 pub(crate) const FILE_NAME: &str = "milena-copy-source";
@@ -35,13 +36,19 @@ impl CopySource {
     }
 }
 
+impl LogState {
+    pub(crate) fn copy_source(&self) -> Option<CopySource> {
+        let (disk, path) = (&*self.environment.disk, self.directory.join(FILE_NAME));
+        Frame::Line.read(disk, &path, CopySource::parse).unwrap_or(Some(CopySource::default()))
+    }
+}
+
 impl Log {
     /// Returns the value stored by [`set_copy_source`](Self::set_copy_source). A damaged file
     /// counts as a copy with unknown source and end.
     #[must_use]
     pub fn copy_source(&self) -> Option<CopySource> {
-        let (disk, path) = (&*self.state.environment.disk, self.state.directory.join(FILE_NAME));
-        Frame::Line.read(disk, &path, CopySource::parse).unwrap_or(Some(CopySource::default()))
+        self.state.copy_source()
     }
 
     /// Durably stores or clears the source that the log is being copied from. Blocks.

@@ -161,6 +161,9 @@ impl LogState {
         if active.file_id != segment.file_id || !map.residency.is_in_file(size as usize) {
             return None;
         }
+        if active.gaps.is_unsynced() {
+            return None;
+        }
         let group = self.environment.sync_journal.add(&segment, &address, bytes, is_valid)?;
         Some(JournalEntry { segment, mark, size, group })
     }
@@ -233,6 +236,8 @@ impl LogState {
                     .disk
                     .sync_data(&file)
                     .map_err(|error| environment.health.take_offline("fdatasync", &error))?;
+                environment
+                    .check_io("sync gap witnesses", segment.sync_gap_witnesses(environment))?;
             }
         }
         self.sync_names()?;

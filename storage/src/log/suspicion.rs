@@ -77,8 +77,10 @@ impl LogState {
     }
 
     /// Marks the segments of a log that was just opened that differ from the manifest, and lists
-    /// those that it lacks.
+    /// those that it lacks. Also drops the witnesses of batches that recovery has cut off.
     pub(crate) fn compare_with_manifest(&self) -> Result<(), StorageError> {
+        let cut = self.active().cut_gap_witnesses(&self.environment);
+        self.environment.check_io("cut gap witnesses", cut)?;
         let (segments, active) = (self.segments.load_full(), self.active().base_offset);
         // Records that are missing at the end make the log incomplete, and are fetched again.
         self.update_manifest(|entries| entries.retain(|_, entry| entry.last_offset < active))?;
@@ -127,6 +129,12 @@ impl LogState {
     /// Whether this replica compacts the log, or has ever done so.
     pub(crate) fn may_be_compacted(&self) -> bool {
         self.config.load().cleanup.compact || self.first_dirty_offset().is_some()
+    }
+
+    /// Whether the log may be a mix of two replicas. A rebuild lowers the cleaner's checkpoint to
+    /// 0, and it may have been interrupted.
+    pub(crate) fn may_be_mixed(&self) -> bool {
+        self.first_dirty_offset() == Some(Offset::ZERO)
     }
 
     /// The offset below which this replica has compacted the log.

@@ -436,7 +436,8 @@ impl LogState {
             position as u64,
         );
         let (offsets, times) = environment.with_reserve(|| {
-            let indexes = cut_indexes(environment, old, position as u64, end);
+            let indexes = cut_indexes(environment, old, position as u64, end)
+                .and_then(|indexes| segment.cut_gap_witnesses(environment).map(|()| indexes));
             environment.check_io("truncate an index", indexes)
         })?;
         segment.offset_index.store(Arc::new(offsets));

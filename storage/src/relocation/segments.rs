@@ -21,12 +21,13 @@ const SYNC_EVERY_BYTES: u64 = 32 << 20;
 const PROBE_BYTES: usize = 8 << 20;
 
 /// The files to copy. The log file comes last, because its presence defines the segment.
-const KINDS: [SegmentFileKind; 6] = [
+const KINDS: [SegmentFileKind; 7] = [
     SegmentFileKind::Snapshot,
     SegmentFileKind::OffsetIndex,
     SegmentFileKind::TimeIndex,
     SegmentFileKind::TransactionIndex,
     SegmentFileKind::TransactionCheck,
+    SegmentFileKind::Gaps,
     SegmentFileKind::Log,
 ];
 

@@ -8,8 +8,8 @@ pub enum RepairError {
     /// The other replica's batches do not match the damaged ones, for this reason.
     #[error("{0}")]
     Rejected(&'static str),
-    /// The other replica has compacted the range differently. [`crate::LogRepair::rebuild`] can
-    /// use it.
+    /// The other replica has compacted the range differently. [`crate::LogMerge`] and
+    /// [`crate::LogRepair::rebuild`] can use it.
     #[error("it has compacted the range differently")]
     CompactedDifferently,
     /// The log changed during the repair. Inspect it again.

@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
 use milena_protocol::record::batch::{
-    ATTRIBUTES_POSITION, Attributes, Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION,
-    patch,
+    Attributes, Batch, LENGTH_POSITION, LOG_OVERHEAD_BYTES, MAGIC_POSITION, patch,
 };
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
@@ -13,23 +12,30 @@ use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use super::rules::RepairRules;
 use crate::index::AbortedTransaction;
 use crate::index::leader_epochs::LeaderEpochHistory;
-use crate::segment::batch_check::PREFIX_BYTES;
+use crate::segment::batch_check::{DamagedRange, LAST_OFFSET_DELTA_POSITION, PREFIX_BYTES};
+use crate::segment::gap_witness::GapWitnesses;
 
-const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
+/// What confirms the headers in a damaged range.
+pub(super) struct HeaderEvidence<'e> {
+    pub(super) damage: &'e DamagedRange,
+    pub(super) epochs: &'e LeaderEpochHistory,
+    pub(super) witnesses: &'e GapWitnesses,
+    pub(super) segment_bytes: u64,
+}
 
 /// Recomputes the header fields of one batch that the checksum does not cover. Succeeds only if
-/// every checksum matches, the batches fill `offsets` exactly, and no other batch has to change.
+/// every checksum matches, the batches fill the range's offsets except for gaps between witnessed
+/// ones, and no other batch has to change. Also returns the end of the last batch.
 ///
-/// Batches that were copied from other offsets have valid checksums too. A base offset is therefore
-/// only restored if a single bit is wrong and another batch in its segment confirms the position.
+/// Batches that were copied from other offsets have valid checksums too. Without a witness, a base
+/// offset is therefore only restored if a single bit is wrong and another batch in its segment
+/// confirms the position.
 pub(super) fn restore_headers<R: RepairRules>(
     mut bytes: Vec<u8>,
-    offsets: &Range<Offset>,
-    epochs: &LeaderEpochHistory,
-    segment_bytes: u64,
-) -> Option<Vec<u8>> {
-    let (mut rest, mut next) = (&mut bytes[..], offsets.start);
-    let mut restored_batches = 0;
+    HeaderEvidence { damage, epochs, witnesses, segment_bytes }: HeaderEvidence<'_>,
+) -> Option<(Vec<u8>, Offset)> {
+    let (mut rest, mut next) = (&mut bytes[..], damage.offsets.start);
+    let (mut restored_batches, mut may_have_gap) = (0, true);
     while !rest.is_empty() {
         let stored: [u8; PREFIX_BYTES] = *rest.first_chunk()?;
         *rest.get_mut(MAGIC_POSITION)? = 2;
@@ -42,19 +48,25 @@ pub(super) fn restore_headers<R: RepairRules>(
         let (batch, _) = Batch::parse(rest).ok()?;
         batch.verify_crc().ok()?;
         let (len, count) = (batch.total_bytes(), i64::from(batch.last_offset_delta()) + 1);
-        let known = Some(epochs.epoch_at(next)).filter(|epoch| *epoch != LeaderEpoch::NONE);
-        let epoch = known.unwrap_or(batch.leader_epoch());
-        let wrong_bits = (batch.base_offset().0 ^ next.0).count_ones();
+        let witnessed = witnesses.base_offset_of(damage.bytes.end - rest.len() as u64, &batch);
+        let base = witnessed.unwrap_or(next);
+        let wrong_bits = (batch.base_offset().0 ^ base.0).count_ones();
         let has_neighbour = (len as u64) < segment_bytes;
-        if !R::may_restore_base_offset(wrong_bits, has_neighbour) {
+        let is_confirmed =
+            witnessed.is_some() || R::may_restore_base_offset(wrong_bits, has_neighbour);
+        if !is_confirmed || base < next || base > next && !may_have_gap {
             return None;
         }
-        patch::place(rest, next, epoch);
+        let known = Some(epochs.epoch_at(base)).filter(|epoch| *epoch != LeaderEpoch::NONE);
+        let epoch = known.unwrap_or(batch.leader_epoch());
+        patch::place(rest, base, epoch);
         restored_batches += usize::from(!rest.starts_with(&stored));
-        next = next.plus(count);
+        (next, may_have_gap) = (base.plus(count), witnessed.is_some());
         rest = rest.get_mut(len..)?;
     }
-    (next == offsets.end && restored_batches <= 1).then_some(bytes)
+    let end = damage.offsets.end;
+    let is_filled = next == end || next < end && may_have_gap && !bytes.is_empty();
+    (is_filled && restored_batches <= 1).then_some((bytes, next))
 }
 
 /// Batches without records that cover lost offsets, as compaction leaves them. Abort markers are
@@ -80,6 +92,13 @@ pub(super) fn placeholders(
         next = end;
     }
     Some(bytes)
+}
+
+/// Whether a batch is one of those that [`placeholders`] makes for lost records.
+pub(super) fn is_placeholder(batch: &Batch<'_>) -> bool {
+    batch.record_count() == 0
+        && batch.max_timestamp() == Timestamp::NONE
+        && batch.producer_id().0 < 0
 }
 
 fn abort_marker(transaction: &AbortedTransaction) -> Option<Vec<u8>> {

@@ -6,6 +6,7 @@
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
 //! | `gaps` | whether a log was compacted before this replica copied it |
 //! | `lost_offsets` | covering the offsets of a lost end, so that they are not reused |
+//! | `merge` | rebuilding a compacted log from several replicas that may all be damaged |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
 //! | `rules` | the rules on which its safety rests |
 //! | `scrub`, `offline_check` | finding damage in an open log, and in a closed one |
@@ -15,6 +16,7 @@ mod error;
 mod fill;
 mod gaps;
 mod lost_offsets;
+mod merge;
 pub(crate) mod offline_check;
 mod rewrite;
 mod rules;
@@ -22,5 +24,6 @@ pub(crate) mod scrub;
 mod session;
 
 pub use error::RepairError;
+pub use merge::LogMerge;
 pub use rules::{RepairRules, SafeRepairRules};
 pub use session::LogRepair;

@@ -3,7 +3,8 @@
 //! The files are written and synced under the suffix `.repair`, which the next start removes. Then
 //! they are renamed over the old ones: the transaction index, the log, the other indexes. Until the
 //! log is renamed, the damage is still there and is repaired again after a crash. After that, the
-//! old offset and time indexes are only hints that readers check.
+//! old offset and time indexes are only hints that readers check, and the next start renames the
+//! gap witnesses.
 
 use std::fs::File;
 use std::io;
@@ -18,6 +19,7 @@ use milena_protocol::record::batch::Batch;
 use super::error::RepairError;
 use crate::disk::OpenMode;
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
+use crate::disk::paths::unused_name;
 use crate::error::StorageError;
 use crate::index::producers::{ProducerChange, ProducerStateManager};
 use crate::index::{AbortedTransaction, OffsetIndex, TimeIndex, TransactionIndex};
@@ -25,6 +27,7 @@ use crate::log::admission;
 use crate::log::state::LogState;
 use crate::segment::batch_check::DamagedRange;
 use crate::segment::file_scan::FileScan;
+use crate::segment::gap_witness::{GapWitness, GapWitnesses};
 use crate::segment::holes::{self, REPAIR_SUFFIX};
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, with_suffix};
@@ -55,13 +58,25 @@ pub(super) struct SegmentRewrite {
     /// The new segment's entry in the manifest, if it has batches.
     pub(super) entry: Option<ManifestEntry>,
     has_files: bool,
+    has_witnesses: bool,
+    /// The copies of damaged bytes, which are removed unless the segment is swapped in.
+    quarantined: Vec<PathBuf>,
 }
 
 impl SegmentRewrite {
     pub(super) fn new(state: &Arc<LogState>, source: &Arc<Segment>, replaced: Range<u64>) -> Self {
-        let (state, source) = (Arc::clone(state), Arc::clone(source));
-        let (file, finished, entry) = (None, None, None);
-        Self { state, source, replaced, file, inserted_bytes: 0, finished, entry, has_files: false }
+        Self {
+            state: Arc::clone(state),
+            source: Arc::clone(source),
+            replaced,
+            file: None,
+            inserted_bytes: 0,
+            finished: None,
+            entry: None,
+            has_files: false,
+            has_witnesses: false,
+            quarantined: Vec::new(),
+        }
     }
 
     /// Opens the source for reading.
@@ -162,9 +177,13 @@ impl SegmentRewrite {
             derived.extend(producers.as_deref_mut().and_then(|state| replay(state, batch)));
         };
         let (path, rules) = (self.path(SegmentFileKind::Log), state.batch_rules(&self.source));
-        let scan = FileScan::open(&path, size, rules, ReadSource::Cache);
-        let scanned = scan.and_then(|scan| scan.run(&mut visit));
-        environment.check_io("read a repaired segment", scanned)?;
+        let kept = self.kept_witnesses()?;
+        let scanned = FileScan::open(&path, size, rules, ReadSource::Cache).and_then(|scan| {
+            let mut scan = scan.with_witnesses(kept.clone());
+            while scan.step(&mut visit)? > 0 {}
+            Ok(scan.take_missing_witnesses())
+        });
+        let witnesses = kept.with(&environment.check_io("read a repaired segment", scanned)?);
         if intact_bytes != self.inserted_bytes {
             return Err(RepairError::Rejected("its batches do not fit between the intact ones"));
         }
@@ -175,6 +194,7 @@ impl SegmentRewrite {
         known.sort_by_key(|transaction| transaction.last_offset);
         known.dedup_by_key(|transaction| transaction.last_offset);
         self.write_indexes(&segment, known)?;
+        self.write_witnesses(&witnesses)?;
         segment.sealed.store(true, Ordering::Release);
         segment.finished.store(true, Ordering::Release);
         self.finished = Some(segment);
@@ -184,6 +204,30 @@ impl SegmentRewrite {
             bytes: size,
         });
         Ok(())
+    }
+
+    /// The witnesses of the batches that are copied, which may have damage of their own.
+    fn kept_witnesses(&self) -> Result<GapWitnesses, StorageError> {
+        let (known, Range { start, end }) =
+            (self.source.gap_witnesses(&self.state.environment)?, self.replaced.clone());
+        let kept = known.iter().filter(|it| it.position < self.source.size()).filter_map(|it| {
+            let moved = it.position.checked_sub(end).map(|at| start + self.inserted_bytes + at);
+            let position = if it.position < start { it.position } else { moved? };
+            Some(GapWitness { position, ..it })
+        });
+        Ok(GapWitnesses::from_sorted(self.source.base_offset, kept))
+    }
+
+    fn write_witnesses(&mut self, witnesses: &GapWitnesses) -> Result<(), StorageError> {
+        let path = self.source.path(SegmentFileKind::Gaps);
+        if witnesses.bytes().is_empty() && !path.exists() || path.is_dir() {
+            return Ok(());
+        }
+        self.has_witnesses = true;
+        let file = self.create(SegmentFileKind::Gaps)?;
+        self.write(&file, witnesses.bytes(), 0)?;
+        let environment = &self.state.environment;
+        environment.check_io("sync gap witnesses", environment.disk.sync_data(&file))
     }
 
     fn write_indexes(
@@ -214,14 +258,16 @@ impl SegmentRewrite {
     }
 
     /// Keeps damaged bytes of the source in a file beside the log.
-    pub(super) fn quarantine(&self, damage: &DamagedRange) -> Result<(), StorageError> {
+    pub(super) fn quarantine(&mut self, damage: &DamagedRange) -> Result<(), StorageError> {
         if damage.bytes.is_empty() || !self.read_source()?.reaches(damage.bytes.start) {
             return Ok(());
         }
         let environment = &self.state.environment;
-        let name = format!("{:020}.damaged.quarantined", damage.offsets.start.0);
-        let file = environment.disk.open(&self.state.directory.join(name), OpenMode::Replace);
+        let stem = self.state.directory.join(format!("{:020}", damage.offsets.start.0));
+        let path = unused_name(&stem, ".damaged.quarantined");
+        let file = environment.disk.open(&path, OpenMode::CreateNew);
         let file = environment.check_io("quarantine damaged bytes", file)?;
+        self.quarantined.push(path);
         self.copy(damage.bytes.clone(), &file, 0)?;
         environment.check_io("quarantine damaged bytes", environment.disk.sync_data(&file))
     }
@@ -239,7 +285,8 @@ pub(super) fn swap_in(
         return Ok(());
     }
     let disk = &*state.environment.disk;
-    for SegmentRewrite { source, .. } in &*rewrites {
+    for SegmentRewrite { source, quarantined, .. } in &mut *rewrites {
+        quarantined.clear();
         // Readers that still have the source must not read the new files.
         source.with_transactions(|_| ());
         source.set_replaced();
@@ -250,6 +297,10 @@ pub(super) fn swap_in(
         if matches!(kind, SegmentFileKind::TransactionIndex | SegmentFileKind::Log) {
             disk.sync_directory(&state.directory)?;
         }
+    }
+    for rewrite in rewrites.iter().filter(|it| it.has_witnesses) {
+        let kind = SegmentFileKind::Gaps;
+        disk.rename(&rewrite.path(kind), &rewrite.source.path(kind))?;
     }
     // The indexes of a missing segment would be mistaken for evidence of another hole.
     for base in holes::orphans(&disk.list(&state.directory)?) {
@@ -276,11 +327,14 @@ pub(super) fn swap_in(
 
 impl Drop for SegmentRewrite {
     fn drop(&mut self) {
-        if self.has_files && self.state.ensure_available().is_ok() {
-            for kind in KINDS {
-                // The next start removes what is left.
-                let _ = self.state.environment.disk.remove_file(&self.path(kind));
-            }
+        if self.state.ensure_available().is_err() {
+            return;
+        }
+        // The next start removes what is left. Witnesses without a log would count as swapped in.
+        let disk = &*self.state.environment.disk;
+        self.quarantined.iter().for_each(|path| _ = disk.remove_file(path));
+        if self.has_files && disk.remove_if_present(&self.path(SegmentFileKind::Gaps)).is_ok() {
+            KINDS.into_iter().for_each(|kind| _ = disk.remove_file(&self.path(kind)));
         }
     }
 }

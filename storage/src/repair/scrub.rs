@@ -90,7 +90,8 @@ impl SegmentScrub {
     /// is reported to [`LogDirectory::take_suspected_logs`](crate::LogDirectory).
     #[must_use]
     pub fn finish(self) -> Vec<DamagedRange> {
-        let Self { state, segment, scan, is_sealed, truncation_count } = self;
+        let Self { state, segment, mut scan, is_sealed, truncation_count } = self;
+        let missing_witnesses = scan.take_missing_witnesses();
         let ScanResult { mut damage, end_gap } = scan.finish();
         // The file may have been replaced, truncated or removed during the scan.
         let _alone = state.replacing.lock();
@@ -100,6 +101,9 @@ impl SegmentScrub {
             return Vec::new();
         }
         damage.extend(end_gap.filter(|gap| is_sealed && state.is_hole(&segment, &gap.offsets)));
+        if damage.is_empty() {
+            segment.add_gap_witnesses(&state.environment, &missing_witnesses);
+        }
         let integrity = &segment.integrity;
         let previous = std::mem::replace(&mut *integrity.damage.lock(), damage.clone());
         let was_suspect = integrity.is_suspect.swap(false, Ordering::AcqRel);

@@ -6,21 +6,22 @@
 //! Replicas compact independently, so a range from one may not fit into another: it can hold a
 //! value whose tombstone is gone here, or lack a tombstone whose value is still here. A range is
 //! therefore only patched with batches that match the remains of the damaged ones, or that neither
-//! side has compacted. Otherwise all sealed segments are rebuilt from one replica. The damaged ones
-//! are swapped in last, so that no reader from the start of the log gets a mix of both.
+//! side has compacted. Otherwise all sealed segments are rebuilt, by a `merge` or from one replica.
+//! The damaged ones are swapped in last, so that no reader from the start of the log gets a mix of
+//! old and new.
 
 use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_protocol::ids::Offset;
-use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION};
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION, LENGTH_POSITION};
 use milena_protocol::record::run::Batches;
 
 use super::error::RepairError;
-use super::fill;
-use super::gaps::has_gap_from;
+use super::fill::{self, HeaderEvidence};
+use super::gaps;
 use super::rewrite::{self, SegmentRewrite};
 use super::rules::{RepairRules, SafeRepairRules};
 use crate::disk::OpenMode;
@@ -38,6 +39,8 @@ use crate::segment::{Segment, SegmentFileKind};
 
 /// The largest range whose headers are restored in memory.
 const MAX_RESTORED_BYTES: u64 = 64 << 20;
+const BEING_COPIED: RepairError =
+    RepairError::Rejected("this replica must first catch up with its leader");
 
 /// A repair in progress. Its methods block; none needs the partition's lock. Dropping it leaves the
 /// log as it was.
@@ -64,7 +67,7 @@ enum RepairScope {
         remains: FileWindow,
         /// Whether every batch so far matched its remains.
         is_identical: bool,
-        /// Whether this log has a gap after the range, once that has been checked.
+        /// Whether this log may lack a tombstone after the range, once that has been checked.
         has_later_gap: Option<bool>,
         /// The offsets of the abort markers among the new batches.
         aborts: Vec<Offset>,
@@ -102,9 +105,37 @@ impl LogRepair {
 
     /// Starts replacing all sealed segments of a compacted log. All batches must come from the same
     /// replica.
+    ///
+    /// # Errors
+    /// While the log is being copied from a leader, or when its active segment cannot be rolled.
+    pub fn rebuild(log: &LogReader) -> Result<Self, RepairError> {
+        Self::rebuild_with_rules(log)
+    }
+
+    /// The same repair under other rules, for the simulation.
     #[must_use]
-    pub fn rebuild(log: &LogReader) -> Self {
+    pub fn with_rules<R: RepairRules>(self) -> LogRepair<R> {
+        let Self { state, rules, truncation_count, next, segments, scope, .. } = self;
+        LogRepair { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
+    }
+}
+
+impl<R: RepairRules> LogRepair<R> {
+    /// As [`rebuild`](LogRepair::rebuild) under other rules, for the simulation.
+    ///
+    /// # Errors
+    /// As [`rebuild`](LogRepair::rebuild).
+    pub fn rebuild_with_rules(log: &LogReader) -> Result<Self, RepairError> {
         let state = log.state();
+        if !R::may_add_records(gaps::is_being_copied(&state)) {
+            return Err(BEING_COPIED);
+        }
+        let (log_end, active) = (state.log_end(), state.active());
+        if R::rebuilds_active_segment(gaps::has_gap(&state, &active, active.base_offset, log_end)?)
+        {
+            let mut tail = state.tail.lock();
+            state.roll(&mut tail, state.log_end(), Timestamp::NONE)?;
+        }
         let segments = state.segments.load_full();
         let base =
             |segment: Option<&Arc<Segment>>| segment.map_or(Offset::ZERO, |it| it.base_offset);
@@ -112,7 +143,7 @@ impl LogRepair {
         let sealed = segments.iter().take(segments.len().saturating_sub(1));
         let sealed = sealed.map(|it| SegmentRewrite::new(&state, it, 0..it.size())).collect();
         let scope = RepairScope::Log { current: 0, producers: ProducerStateManager::default() };
-        Self::new(state, offsets, sealed, scope)
+        Ok(Self::new(state, offsets, sealed, scope))
     }
 
     fn new(
@@ -126,15 +157,16 @@ impl LogRepair {
         Self { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
     }
 
-    /// The same repair under other rules, for the simulation.
-    #[must_use]
-    pub fn with_rules<R: RepairRules>(self) -> LogRepair<R> {
-        let Self { state, rules, truncation_count, next, segments, scope, .. } = self;
-        LogRepair { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
+    /// The offsets to replace, and the log's epochs.
+    pub(super) fn rules(&self) -> &BatchRules {
+        &self.rules
     }
-}
 
-impl<R: RepairRules> LogRepair<R> {
+    /// Notes that the remaining offsets have no batches.
+    pub(super) fn complete(&mut self) {
+        self.next = self.rules.offsets.end;
+    }
+
     /// The offset to fetch next; `None` once the repair has all batches.
     #[must_use]
     pub fn next_offset(&self) -> Option<Offset> {
@@ -154,13 +186,25 @@ impl<R: RepairRules> LogRepair<R> {
         }
         let bytes = remains.bytes(damage.bytes.start, len as usize);
         let bytes = self.state.environment.check_io("read a segment", bytes)?.to_vec();
-        let size = self.segments.first().map_or(0, |segment| segment.source.size());
-        match fill::restore_headers::<R>(bytes, &damage.offsets, &self.rules.epochs, size) {
-            Some(batches) => {
-                Batches::new(&batches).try_for_each(|it| self.push(&it)).map(|()| true)
-            }
-            None => Ok(false),
-        }
+        let Some(source) = self.segments.first().map(|it| &it.source) else { return Ok(false) };
+        let evidence = HeaderEvidence {
+            damage,
+            epochs: &self.rules.epochs,
+            witnesses: &source.gap_witnesses(&self.state.environment)?,
+            segment_bytes: source.size(),
+        };
+        let restored = fill::restore_headers::<R>(bytes, evidence);
+        let Some((batches, _)) = restored.filter(|(_, end)| !self.lacks_batch_from(*end)) else {
+            return Ok(false);
+        };
+        Batches::new(&batches).try_for_each(|it| self.push(&it))?;
+        self.complete();
+        Ok(true)
+    }
+
+    /// Whether the range had a batch from `offset` on, although the damaged bytes end before it.
+    fn lacks_batch_from(&self, offset: Offset) -> bool {
+        self.state.manifest.has_batch_in(&(offset..self.rules.offsets.end))
     }
 
     /// Adds the batches that another replica returned for [`next_offset`](Self::next_offset).
@@ -210,12 +254,14 @@ impl<R: RepairRules> LogRepair<R> {
         let is_dirty = self.state.first_dirty_offset().is_none_or(|dirty| dirty <= base);
         if !is_same && is_dirty && has_later_gap.is_none() && self.state.may_be_compacted() {
             // The leader may have removed a tombstone before this replica copied the log.
-            *has_later_gap = Some(has_gap_from(&self.state, end)?);
+            if !R::may_add_records(gaps::is_being_copied(&self.state)) {
+                return Err(BEING_COPIED);
+            }
+            *has_later_gap = Some(gaps::may_lack_tombstones::<R>(&self.state, end)?);
         }
         let is_uncompacted_here = is_dirty && *has_later_gap != Some(true);
-        // A rebuild lowers the checkpoint to 0. It may have been interrupted, or have copied a
-        // compacted log, so only another rebuild is safe until the next compaction.
-        let was_rebuilt = self.state.first_dirty_offset() == Some(Offset::ZERO);
+        // After a rebuild, only another one is safe until the next compaction.
+        let was_rebuilt = self.state.may_be_mixed();
         if was_rebuilt || !R::may_patch(is_same, is_complete_there, is_uncompacted_here) {
             return Err(match self.state.may_be_compacted() {
                 true => RepairError::CompactedDifferently,
@@ -225,13 +271,13 @@ impl<R: RepairRules> LogRepair<R> {
         *is_identical = is_same;
         let is_last = is_same && position + batch.total_bytes() as u64 == damage.bytes.end;
         self.push(batch)?;
-        if is_last {
+        if is_last && !self.lacks_batch_from(self.next) {
             self.next = end;
         }
         Ok(())
     }
 
-    fn push(&mut self, batch: &Batch<'_>) -> Result<(), RepairError> {
+    pub(super) fn push(&mut self, batch: &Batch<'_>) -> Result<(), RepairError> {
         self.finish_segments_before(batch.base_offset())?;
         let index = match &mut self.scope {
             RepairScope::Log { current, .. } => *current,
@@ -303,6 +349,13 @@ impl<R: RepairRules> LogRepair<R> {
             || self.next > self.rules.offsets.start && !self.state.may_be_compacted()
     }
 
+    /// Whether a [`LogMerge`](crate::LogMerge) may finish what this repair has begun, but cannot
+    /// commit.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.next > self.rules.offsets.start && !self.can_commit()
+    }
+
     /// Returns whether the new segment has reached `segment.bytes`, so that the repair should be
     /// committed and continue in another segment.
     #[must_use]
@@ -341,7 +394,7 @@ impl<R: RepairRules> LogRepair<R> {
             };
             segment.finish(known, producers.as_mut())?;
         } else {
-            for segment in &self.segments {
+            for segment in &mut self.segments {
                 let damage = segment.source.integrity.damage.lock().clone();
                 damage.iter().try_for_each(|range| segment.quarantine(range))?;
             }
@@ -411,10 +464,11 @@ impl<R: RepairRules> LogRepair<R> {
 }
 
 /// Whether damaged bytes are what is left of `batch`: the checksum or the bytes under it are equal.
+/// A checksum alone could also be that of an equal batch at another offset.
 fn is_same_batch(remains: &[u8], batch: &Batch<'_>) -> bool {
     let is_equal = |range: Range<usize>| remains.get(range.clone()) == batch.bytes().get(range);
     remains.len() == batch.total_bytes()
-        && (is_equal(CRC_POSITION..ATTRIBUTES_POSITION)
+        && (is_equal(CRC_POSITION..ATTRIBUTES_POSITION) && is_equal(0..LENGTH_POSITION)
             || is_equal(ATTRIBUTES_POSITION..remains.len()))
 }
 

@@ -3,19 +3,20 @@
 //! The checksum does not cover the base offset and the leader epoch, so these are checked against
 //! the batch's neighbours and the bounds of its segment. Gaps between batches are valid, because
 //! compaction leaves them and followers copy them. In a log without gaps every changed base offset
-//! overlaps a neighbour or leaves the segment.
+//! overlaps a neighbour or leaves the segment; beside a gap, `gap_witness` exposes it.
 
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
-use milena_protocol::record::batch::{Batch, MAGIC_POSITION};
+use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, MAGIC_POSITION};
 
 use crate::index::leader_epochs::LeaderEpochHistory;
 
 /// The start of a header: base offset, length, leader epoch and magic.
 pub(crate) const PREFIX_BYTES: usize = MAGIC_POSITION + 1;
+pub(crate) const LAST_OFFSET_DELTA_POSITION: usize = ATTRIBUTES_POSITION + 2;
 
 /// The kind of damage at the start of a damaged range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ pub struct DamagedRange {
     pub segment: Offset,
     /// The damaged bytes; empty where the file ends too early.
     pub bytes: Range<u64>,
-    /// The offsets between the intact batches on both sides.
+    /// The offsets between the intact batches on both sides, without gaps that are known.
     pub offsets: Range<Offset>,
     pub kind: DamageKind,
 }
@@ -62,7 +63,6 @@ pub struct DamagedRange {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchPrefix {
     pub(crate) base_offset: Offset,
-    pub(crate) length: i32,
     pub(crate) epoch: LeaderEpoch,
 }
 
@@ -70,11 +70,10 @@ impl BatchPrefix {
     /// Decodes the start of `bytes`; `None` if it is too short or has the wrong magic.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (base, rest) = bytes.split_first_chunk()?;
-        let (length, rest) = rest.split_first_chunk()?;
+        let (_length, rest) = rest.split_first_chunk::<4>()?;
         let (epoch, rest) = rest.split_first_chunk()?;
         (rest.first() == Some(&2)).then(|| Self {
             base_offset: Offset(i64::from_be_bytes(*base)),
-            length: i32::from_be_bytes(*length),
             epoch: LeaderEpoch(i32::from_be_bytes(*epoch)),
         })
     }
@@ -120,11 +119,15 @@ impl BatchRules {
             return Err(DamageKind::BaseOffset);
         }
         if !self.has_expected_epoch(batch) {
-            // The epoch file may itself be damaged, so both neighbours must agree with it.
+            // The epoch file may itself be damaged, so both neighbours must agree with it. Even
+            // then it may have moved the start of an epoch by this one batch.
+            let is_start_known = !self.epochs.is_unverified && epoch.0 >= 0;
             let previous = cursor.epoch.map(|epoch| (cursor.next_offset.plus(-1), epoch));
             let next = next.map(|next| (next.base_offset, next.epoch));
             let mut neighbours = previous.into_iter().chain(next);
-            if neighbours.all(|(offset, other)| other != epoch && self.expects(offset, other)) {
+            let contradicts =
+                |(offset, other)| (is_start_known || other != epoch) && self.expects(offset, other);
+            if neighbours.all(contradicts) {
                 return Err(DamageKind::LeaderEpoch);
             }
         }

@@ -18,6 +18,7 @@ use crate::segment::integrity::VerifiedRanges;
 impl Segment {
     /// Forces all existing bytes to be verified again before they are served.
     pub(crate) fn distrust(&self) {
+        self.integrity.publish_damage();
         self.checked_from.fetch_max(self.size(), Ordering::AcqRel);
         *self.verified.lock() = VerifiedRanges::default();
     }
@@ -52,12 +53,13 @@ impl Segment {
         let checked_from = usize::try_from(self.checked_from.load(Ordering::Acquire));
         let until = range.end.min(limit).min(checked_from.unwrap_or(usize::MAX));
         // One offset earlier, so that the batch with `from` has a predecessor to be compared with.
-        let start = self.start_of_search(environment, map, limit, from.plus(-1)).min(range.start);
+        let start = self.start_of_search(environment, map, limit, from.plus(-1));
+        let start = start.max(self.integrity.position_after_damage(from, limit)).min(range.start);
         let verified = self.verified.lock().expire(environment.seconds()).clone();
         if start >= until || verified.end_at(start).is_some_and(|(end, _)| end >= until) {
             return Ok(range.end);
         }
-        let rules = rules();
+        let (rules, witnesses) = (rules(), self.gap_witnesses(environment)?);
         let (mut position, mut cursor) = (start, rules.start());
         // The batch at `start` is not compared with its predecessor, so it is not remembered.
         let mut verified_from = (start == 0).then_some(0);
@@ -68,7 +70,8 @@ impl Segment {
                 let Ok(Some(batch)) = self.batch_at(map, position, limit) else { break };
                 let end = position + batch.total_bytes();
                 let following = map.bytes(end..limit.min(end + PREFIX_BYTES)).unwrap_or_default();
-                let Ok(next) = rules.check(cursor, &batch, following) else { break };
+                let checked = witnesses.check(&rules, cursor, (position as u64, &batch), following);
+                let Ok(next) = checked else { break };
                 self.observe(batch.record_count());
                 (position, cursor) = (end, next);
             }

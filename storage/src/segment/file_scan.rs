@@ -3,23 +3,26 @@
 //! After a damaged batch the scan searches for the next intact one, so that a range covers no more
 //! than it must.
 
+mod search;
+
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use milena_protocol::ids::Offset;
-use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
+use milena_protocol::record::batch::{Batch, HEADER_BYTES, LENGTH_POSITION, LOG_OVERHEAD_BYTES};
 
 use crate::disk::file_window::{FileWindow, ReadSource, WINDOW_BYTES};
+use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::{
     BatchCursor, BatchPrefix, BatchRules, DamageKind, DamagedRange, PREFIX_BYTES,
 };
+use crate::segment::gap_witness::{GapFinder, GapWitness, GapWitnesses};
 
 /// The maximum number of ranges per file. The last one then extends to the end of the file.
 const MAX_RANGES: usize = 1024;
 /// A longer batch is only read if a header follows it: its length may be damaged.
 const LARGE_BATCH_BYTES: usize = 16 << 20;
-/// Bytes that the search for an intact batch examines at a time.
-const SEARCH_BYTES: usize = 64 << 10;
 
 /// A scan in progress.
 #[derive(Debug)]
@@ -30,9 +33,24 @@ pub(crate) struct FileScan {
     rules: BatchRules,
     position: u64,
     cursor: BatchCursor,
-    /// The start of the damaged range whose end is being searched for.
-    open: Option<(u64, DamageKind)>,
+    open: Option<OpenRange>,
+    /// The bytes of the last damaged batch, according to its length; empty if that is unusable.
+    claimed: Range<u64>,
     found: Vec<DamagedRange>,
+    witnesses: GapWitnesses,
+    /// The last intact batch.
+    previous: Option<GapWitness>,
+    gaps: GapFinder,
+    missing_witnesses: Vec<GapWitness>,
+}
+
+/// A damaged range whose end is being searched for.
+#[derive(Clone, Copy, Debug)]
+struct OpenRange {
+    start: u64,
+    kind: DamageKind,
+    /// Whether the remains of its first batch match a witness.
+    is_recognized: bool,
 }
 
 /// The result of a complete scan.
@@ -45,23 +63,34 @@ pub(crate) struct ScanResult {
 }
 
 impl FileScan {
-    /// Starts scanning the first `size` bytes of a file.
+    /// Starts scanning the first `size` bytes of a file, with the gap witnesses beside it.
     pub(crate) fn open(
         path: &Path,
         size: u64,
         rules: BatchRules,
         source: ReadSource,
     ) -> io::Result<Self> {
+        let witnesses = path.with_extension(SegmentFileKind::Gaps.extension());
         Ok(Self {
             path: path.to_owned(),
             window: FileWindow::open(path, size, source)?,
             size,
             position: 0,
             cursor: rules.start(),
-            rules,
             open: None,
+            claimed: 0..0,
             found: Vec::new(),
+            witnesses: GapWitnesses::read(&witnesses, rules.offsets.start)?,
+            previous: None,
+            gaps: GapFinder::new(rules.offsets.start),
+            missing_witnesses: Vec::new(),
+            rules,
         })
+    }
+
+    /// Uses other witnesses than those beside the file.
+    pub(crate) fn with_witnesses(self, witnesses: GapWitnesses) -> Self {
+        Self { witnesses, ..self }
     }
 
     /// Scans about one window and passes the intact batches with their positions to `visit`.
@@ -88,12 +117,19 @@ impl FileScan {
         Ok(self.finish())
     }
 
+    /// Returns the witnesses that intact batches beside gaps lack, once the scan is done.
+    pub(crate) fn take_missing_witnesses(&mut self) -> Vec<GapWitness> {
+        let last = self.gaps.finish(self.rules.offsets.end).filter(|_| self.open.is_none());
+        self.missing_witnesses.extend(last.filter(|last| !self.witnesses.contains(last)));
+        std::mem::take(&mut self.missing_witnesses)
+    }
+
     /// Returns the result, once [`step`](Self::step) has returned 0.
     pub(crate) fn finish(mut self) -> ScanResult {
-        let end = self.rules.offsets.end;
-        let has_gap = self.open.is_none() && self.cursor.next_offset < end;
-        let end_gap = has_gap.then(|| self.range((self.size, DamageKind::Missing), end));
-        self.end_damage(end);
+        let offsets = self.cursor.next_offset..self.rules.offsets.end;
+        let has_gap = self.open.is_none() && !offsets.is_empty();
+        let end_gap = has_gap.then(|| self.range(self.size, DamageKind::Missing, offsets.clone()));
+        self.end_damage(None);
         ScanResult { damage: self.found, end_gap }
     }
 
@@ -102,27 +138,52 @@ impl FileScan {
         &mut self,
         visit: &mut dyn FnMut(u64, &Batch<'_>),
     ) -> io::Result<Result<(), DamageKind>> {
-        let Some(len) = self.length_at(self.position)? else { return Ok(Err(DamageKind::Header)) };
-        if len > LARGE_BATCH_BYTES && !self.is_boundary(self.position + len as u64)? {
+        let (position, mut observed) = (self.position, None);
+        let checked = self.check_at(position, self.cursor, &mut |batch| {
+            visit(position, batch);
+            observed = Some(GapWitness::of(position, batch));
+        })?;
+        self.previous = observed.or(self.previous);
+        let needed = observed.into_iter().flat_map(|batch| self.gaps.observe(batch));
+        self.missing_witnesses.extend(needed.filter(|it| !self.witnesses.contains(it)));
+        Ok(checked.map(|(len, cursor)| (self.position, self.cursor) = (position + len, cursor)))
+    }
+
+    /// Visits the batch at a position if it is intact, and returns its size and the next cursor.
+    fn check_at(
+        &mut self,
+        position: u64,
+        cursor: BatchCursor,
+        visit: &mut dyn FnMut(&Batch<'_>),
+    ) -> io::Result<Result<(u64, BatchCursor), DamageKind>> {
+        let Some(len) = self.readable_length_at(position)? else {
             return Ok(Err(DamageKind::Header));
-        }
-        let bytes = self.window.bytes(self.position, len + PREFIX_BYTES)?;
+        };
+        let bytes = self.window.bytes(position, len + PREFIX_BYTES)?;
         let Ok((batch, following)) = Batch::parse(bytes) else {
             return Ok(Err(DamageKind::Header));
         };
-        Ok(self.rules.check(self.cursor, &batch, following).map(|cursor| {
-            visit(self.position, &batch);
-            self.cursor = cursor;
-            self.position += len as u64;
-        }))
+        let checked = self.witnesses.check(&self.rules, cursor, (position, &batch), following);
+        Ok(checked.inspect(|_| visit(&batch)).map(|cursor| (len as u64, cursor)))
     }
 
-    /// The size of the batch at a position, if it has a header and ends within the file.
+    /// The size that the header at a position states, if such a batch ends within the file.
     fn length_at(&mut self, position: u64) -> io::Result<Option<usize>> {
-        let prefix = BatchPrefix::decode(self.window.bytes(position, PREFIX_BYTES)?);
-        let length = prefix.and_then(|prefix| usize::try_from(prefix.length).ok());
+        let header = self.window.bytes(position, LOG_OVERHEAD_BYTES)?;
+        let field = header.get(LENGTH_POSITION..).and_then(<[u8]>::first_chunk);
+        let length = field.and_then(|field| usize::try_from(i32::from_be_bytes(*field)).ok());
         let len = length.map(|length| length + LOG_OVERHEAD_BYTES);
         Ok(len.filter(|len| *len >= HEADER_BYTES && position + *len as u64 <= self.size))
+    }
+
+    /// As [`length_at`](Self::length_at), unless the size is too doubtful to read that much.
+    fn readable_length_at(&mut self, position: u64) -> io::Result<Option<usize>> {
+        Ok(match self.length_at(position)? {
+            Some(len) if len > LARGE_BATCH_BYTES => {
+                self.is_boundary(position + len as u64)?.then_some(len)
+            }
+            len => len,
+        })
     }
 
     /// Whether a batch can end here: at the end of the data, or before a plausible header.
@@ -137,7 +198,10 @@ impl FileScan {
         let start = self.position;
         let len = self.length_at(start)?;
         let is_cut = !self.window.reaches(start + HEADER_BYTES as u64 - 1);
-        self.open = Some((start, if is_cut { DamageKind::Missing } else { kind }));
+        let is_recognized =
+            self.witnesses.recognizes(start, self.window.bytes(start, HEADER_BYTES)?);
+        let reported = if is_cut { DamageKind::Missing } else { kind };
+        self.open = Some(OpenRange { start, kind: reported, is_recognized });
         self.position = start + 1;
         if self.found.len() + 1 >= MAX_RANGES {
             self.position = self.size;
@@ -148,8 +212,11 @@ impl FileScan {
             self.position = start + len as u64;
             // After an overlap it is unknown which of the two batches has moved.
             if self.overlaps_next(start, len)? {
-                self.position += self.length_at(self.position)?.unwrap_or(0) as u64;
+                self.position += self.readable_length_at(self.position)?.unwrap_or(0) as u64;
             }
+            self.claimed = self.position..self.position;
+        } else {
+            self.claim(start)?;
         }
         Ok(())
     }
@@ -160,46 +227,44 @@ impl FileScan {
         let last = batch.base_offset().0.saturating_add(i64::from(batch.last_offset_delta()));
         let offsets = self.cursor.next_offset..self.rules.offsets.end;
         Ok(offsets.contains(&Offset(last))
+            && !self.witnesses.has_moved(position, &batch)
             && BatchPrefix::decode(following).is_some_and(|next| next.base_offset.0 <= last))
     }
 
-    /// Moves to the next possible header, and past its batch if that is intact.
-    fn search(&mut self) -> io::Result<()> {
-        let bytes = self.window.bytes(self.position, SEARCH_BYTES + MAGIC_POSITION)?;
-        let offsets = self.cursor.next_offset..self.rules.offsets.end;
-        let candidate = bytes.windows(PREFIX_BYTES).enumerate().find_map(|(index, prefix)| {
-            let prefix = BatchPrefix::decode(prefix)?;
-            offsets.contains(&prefix.base_offset).then_some((index, prefix.base_offset))
+    /// Ends the open range at the position, before the intact batch `next` if there is one.
+    fn end_damage(&mut self, next: Option<GapWitness>) {
+        let Some(open) = self.open.take() else { return };
+        let end = next.map_or(self.rules.offsets.end, |next| next.base_offset);
+        let offsets = self.without_gaps(open, self.cursor.next_offset..end, next);
+        self.found.push(self.range(open.start, open.kind, offsets));
+        self.gaps = GapFinder::new(end);
+    }
+
+    /// Removes the gaps at both ends of a damaged range from its offsets, so that fewer are needed
+    /// from other replicas. A witness counts only if a batch shows that it is up to date.
+    fn without_gaps(
+        &self,
+        open: OpenRange,
+        offsets: Range<Offset>,
+        next: Option<GapWitness>,
+    ) -> Range<Offset> {
+        let witnesses = &self.witnesses;
+        let is_witnessed = |it: Option<GapWitness>| it.is_some_and(|it| witnesses.contains(&it));
+        let is_within =
+            |it: &GapWitness| offsets.start <= it.base_offset && it.next_offset() <= offsets.end;
+        let is_first_known =
+            open.is_recognized || is_witnessed(self.previous) || is_witnessed(next);
+        let first = witnesses.at(open.start).filter(|it| is_first_known && is_within(it));
+        let last = witnesses.ending_at(self.position).filter(is_within).filter(|last| {
+            last.position == open.start && open.is_recognized
+                || last.position >= open.start && is_witnessed(next)
         });
-        let Some((index, base_offset)) = candidate else {
-            self.position = self.size.min(self.position + SEARCH_BYTES as u64);
-            return Ok(());
-        };
-        let (start, cursor) = (self.position + index as u64, self.cursor);
-        self.position = start;
-        let is_intact = self.advance(&mut |_, _| ())?.is_ok();
-        (self.position, self.cursor) = (start, cursor);
-        if is_intact {
-            self.end_damage(base_offset);
-        } else {
-            self.position += 1;
-        }
-        Ok(())
+        let start = first.map_or(offsets.start, |first| first.base_offset);
+        start..last.map_or(offsets.end, |last| last.next_offset())
     }
 
-    fn end_damage(&mut self, end: Offset) {
-        if let Some(open) = self.open.take() {
-            self.found.push(self.range(open, end));
-        }
-    }
-
-    fn range(&self, (start, kind): (u64, DamageKind), end: Offset) -> DamagedRange {
-        DamagedRange {
-            path: self.path.clone(),
-            segment: self.rules.offsets.start,
-            bytes: start..self.position,
-            offsets: self.cursor.next_offset..end,
-            kind,
-        }
+    fn range(&self, start: u64, kind: DamageKind, offsets: Range<Offset>) -> DamagedRange {
+        let (path, segment) = (self.path.clone(), self.rules.offsets.start);
+        DamagedRange { path, segment, bytes: start..self.position, offsets, kind }
     }
 }

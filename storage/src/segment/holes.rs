@@ -61,6 +61,7 @@ pub(crate) fn prepare_directory(
     directory: &Path,
     entries: &[DirectoryEntry],
 ) -> io::Result<Vec<Offset>> {
+    settle_repaired_witnesses(disk, directory, entries)?;
     let mut suspects = Vec::new();
     let (mut logs, mut removed) = (BTreeSet::new(), BTreeSet::new());
     for entry in entries {
@@ -71,21 +72,24 @@ pub(crate) fn prepare_directory(
             removed.insert(base);
         } else if let Some((base, _)) = stem(MARKER_SUFFIX) {
             suspects.push(base);
-        } else if stem(REPAIR_SUFFIX).is_some() {
+        } else if stem(REPAIR_SUFFIX).is_some_and(|(_, kind)| kind != SegmentFileKind::Gaps) {
             disk.remove_file(&directory.join(&entry.name))?;
         }
     }
     for base in suspects.extract_if(.., |base| !logs.contains(base)) {
         disk.remove_file(&marker_path(directory, base))?;
     }
-    // A kill interrupted the removal of a segment. Its indexes would be mistaken for those of a
-    // missing one.
     for entry in entries {
-        if let Some((base, SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex)) =
-            SegmentFileKind::parse(&entry.name)
-            && removed.contains(&base)
-            && !logs.contains(&base)
-        {
+        let Some((base, kind)) = SegmentFileKind::parse(&entry.name) else { continue };
+        let is_outdated = match kind {
+            // A kill interrupted the removal of a segment. Its indexes would be mistaken for those
+            // of a missing one.
+            SegmentFileKind::OffsetIndex | SegmentFileKind::TimeIndex => removed.contains(&base),
+            // A broker that does not know these files leaves them when it removes their segments.
+            SegmentFileKind::Gaps => true,
+            _ => false,
+        };
+        if is_outdated && !logs.contains(&base) {
             disk.remove_file(&directory.join(&entry.name))?;
         }
     }
@@ -93,4 +97,22 @@ pub(crate) fn prepare_directory(
         suspects.extend(orphans(entries));
     }
     Ok(suspects)
+}
+
+/// Swaps in the gap witnesses of repaired segments that were swapped in, and removes the others.
+fn settle_repaired_witnesses(
+    disk: &dyn Disk,
+    directory: &Path,
+    entries: &[DirectoryEntry],
+) -> io::Result<()> {
+    for entry in entries {
+        let stem = entry.name.strip_suffix(REPAIR_SUFFIX).and_then(SegmentFileKind::parse);
+        let Some((base, kind @ SegmentFileKind::Gaps)) = stem else { continue };
+        let path = directory.join(&entry.name);
+        match with_suffix(&SegmentFileKind::Log.path(directory, base), REPAIR_SUFFIX).exists() {
+            true => disk.remove_file(&path)?,
+            false => disk.rename(&path, &kind.path(directory, base))?,
+        }
+    }
+    Ok(())
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use milena_protocol::ids::Offset;
 use parking_lot::Mutex;
 
 use crate::segment::batch_check::{BatchCursor, DamagedRange};
@@ -24,6 +25,8 @@ pub(crate) struct SegmentIntegrity {
     pub(crate) is_end_checked: AtomicBool,
     /// The damage found by the last scan.
     pub(crate) damage: Mutex<Vec<DamagedRange>>,
+    /// Whether `damage` has ever had a range, so that other reads need not lock it.
+    was_damaged: AtomicBool,
     /// The segment's size at the last tick of the sync thread.
     pub(crate) size_at_tick: AtomicU64,
 }
@@ -32,6 +35,22 @@ impl SegmentIntegrity {
     /// Whether the segment is damaged or suspect.
     pub(crate) fn is_doubted(&self) -> bool {
         self.is_suspect.load(Ordering::Acquire) || !self.damage.lock().is_empty()
+    }
+
+    /// Lets reads go around the ranges that are in `damage` now.
+    pub(super) fn publish_damage(&self) {
+        self.was_damaged.fetch_or(!self.damage.lock().is_empty(), Ordering::AcqRel);
+    }
+
+    /// The position of the intact batch after the last known damage below `offset`, or 0. A search
+    /// starts there, so that other replicas can get every intact batch.
+    pub(super) fn position_after_damage(&self, offset: Offset, limit: usize) -> usize {
+        if !self.was_damaged.load(Ordering::Acquire) {
+            return 0;
+        }
+        let damage = self.damage.lock();
+        let below = damage.iter().filter(|range| range.offsets.end <= offset);
+        below.map(|range| range.bytes.end as usize).rfind(|end| *end < limit).unwrap_or(0)
     }
 }
 

@@ -34,8 +34,12 @@ pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 
 /// The indexes of a segment; the log itself is renamed last before the commit and first after it.
-const INDEXES: [SegmentFileKind; 3] =
-    [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex, SegmentFileKind::TransactionIndex];
+const INDEXES: [SegmentFileKind; 4] = [
+    SegmentFileKind::OffsetIndex,
+    SegmentFileKind::TimeIndex,
+    SegmentFileKind::TransactionIndex,
+    SegmentFileKind::Gaps,
+];
 
 /// Commits a new segment. From here on it replaces the old ones, even after a crash.
 pub(crate) fn commit(disk: &dyn Disk, directory: &Path, base: Offset) -> io::Result<()> {

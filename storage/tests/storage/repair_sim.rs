@@ -1,22 +1,27 @@
 //! Random histories of three replicas that compact independently. One is damaged and repaired from
 //! the others, of which one may have diverged, and may crash during the repair. A consumer that
 //! reaches the end of the repaired log must have the same table as one of an undamaged log.
+//! `histories` has longer ones, in which all replicas are damaged or one is a copy of another.
 //!
 //! A seed determines the whole run: `REPAIR_SEEDS=N` runs that many, `SEED=S` only that one.
+
+mod histories;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::segment_repair::driver;
 use crate::support::keyed::*;
 use crate::support::*;
+use histories::{all_damaged, ambiguous_damage, damaged_copy};
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::run::Batches;
 use milena_seeds::{Rng, quick_or_long};
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
-    CompactionBudget, Log, LogConfig, LogDirectory, LogRepair, ReadLimit, RepairError, RepairRules,
-    SafeRepairRules, SegmentScrub, inspect_damage,
+    CompactionBudget, Log, LogConfig, LogDirectory, ReadLimit, RepairError, RepairRules,
+    SafeRepairRules, SegmentScrub,
 };
 
 /// With seed 52 a crash interrupts a rebuild, and the next repair could patch the log.
@@ -33,6 +38,12 @@ enum Bug {
     None,
     /// The list of sealed segments is ignored at the start.
     NoManifest,
+    /// The batches beside gaps have no witnesses.
+    NoWitnesses,
+    /// The leader epochs are rebuilt from the batches at the start.
+    NoEpochs,
+    /// A rebuild needs one intact replica.
+    NoMerge,
 }
 
 struct Replica {
@@ -118,36 +129,9 @@ impl Replica {
         Some(table(&consume(&self.log, Offset::ZERO, 1 << 20, false)))
     }
 
-    /// Repairs as the broker does, until no damage is left.
-    fn repair<R: RepairRules>(&self, sources: &[&Self]) -> Result<(), RepairError> {
-        let reader = self.log.reader();
-        for _ in 0..20 {
-            let Some(range) = inspect_damage(&reader, NOW)?.into_iter().next() else { break };
-            for source in sources {
-                let mut repair = LogRepair::begin(&reader, &range)?.with_rules::<R>();
-                repair.restore_headers()?;
-                let mut copied = source.copy_to(&mut repair);
-                if copied == Err(RepairError::CompactedDifferently) {
-                    drop(repair);
-                    repair = LogRepair::rebuild(&reader).with_rules();
-                    copied = source.copy_to(&mut repair);
-                }
-                match copied {
-                    Err(RepairError::Rejected(_)) => continue,
-                    copied => copied.and_then(|()| repair.commit())?,
-                };
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn copy_to<R: RepairRules>(&self, repair: &mut LogRepair<R>) -> Result<(), RepairError> {
-        while let Some(offset) = repair.next_offset() {
-            let limit = ReadLimit::new(self.log.log_end_offset(), 200);
-            repair.accept(&self.log.reader().read(offset, limit).unwrap().records)?;
-        }
-        Ok(())
+    fn repair<R: RepairRules>(&self, sources: &[&Self], merges: bool) -> Result<(), RepairError> {
+        let sources = Vec::from_iter(sources.iter().map(|source| source.log.reader()));
+        driver::repair::<R>(&self.log.reader(), &sources, merges)
     }
 }
 
@@ -165,7 +149,6 @@ fn damage(segments: &[PathBuf], random: &mut Rng) {
     let sizes: Vec<usize> = Batches::new(&bytes).map(|batch| batch.total_bytes()).collect();
     let position: usize = sizes[..random.below(sizes.len() as u64) as usize].iter().sum();
     match random.below(5) {
-        // Under the checksum: a base offset that moves within a gap cannot be noticed.
         0 => bytes[position + 30 + random.below(30) as usize] ^= 1 << random.below(8),
         1 => bytes.truncate(position),
         2 => bytes.truncate(position + 40),
@@ -186,6 +169,8 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     let (passes, damage_seed) = (random.below(2) * 3, random.draw());
     let source_passes = random.below(2) * 3;
     let source = Replica::with(&written, 1, source_passes);
+    // A rebuild from one replica is what remains when a merge fails.
+    let merges = seed % 4 == 2;
     let diverged = Replica::with(&records(&mut random), 2, 0);
     let damaged = || {
         let replica = Replica::with(&written, 1, passes);
@@ -203,7 +188,7 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     // A twin shows how many steps the repair takes, so that the crash comes while it swaps.
     let (twin, _) = damaged();
     let before = twin.disk.steps();
-    twin.repair::<R>(&[&diverged, &source])
+    twin.repair::<R>(&[&diverged, &source], merges)
         .map_err(|error| format!("the repair fails: {error}"))?;
     let steps = twin.disk.steps() - before;
     let mut steps_from_end = vec![random.below(70)];
@@ -214,7 +199,7 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
     steps_from_end.into_iter().try_for_each(|from_end| {
         let (replica, expected) = damaged();
         replica.disk.fail_in((steps + 2).saturating_sub(from_end).max(1), InjectedFault::Crash);
-        check_interrupted_repair::<R>(replica, expected.as_ref(), &diverged, &source)
+        check_interrupted_repair::<R>(replica, expected.as_ref(), [&diverged, &source], merges)
     })
 }
 
@@ -222,10 +207,10 @@ fn run<R: RepairRules>(seed: u64, bug: Bug) -> Result<(), String> {
 fn check_interrupted_repair<R: RepairRules>(
     replica: Replica,
     expected: Option<&Table>,
-    diverged: &Replica,
-    source: &Replica,
+    [diverged, source]: [&Replica; 2],
+    merges: bool,
 ) -> Result<(), String> {
-    let repaired = replica.repair::<R>(&[diverged, source]);
+    let repaired = replica.repair::<R>(&[diverged, source], merges);
     if !replica.disk.has_crashed() {
         repaired.map_err(|error| format!("the repair fails: {error}"))?;
     }
@@ -234,7 +219,9 @@ fn check_interrupted_repair<R: RepairRules>(
         return Err("a consumer gets other values after the first repair".to_owned());
     }
     replica.scrub();
-    replica.repair::<R>(&[source]).map_err(|error| format!("the second repair fails: {error}"))?;
+    replica
+        .repair::<R>(&[source], merges)
+        .map_err(|error| format!("the second repair fails: {error}"))?;
     match replica.table() {
         None => Err("the damage stays although a replica has a copy".to_owned()),
         found if found.as_ref() != expected => {
@@ -248,23 +235,44 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
+/// A simulation under one set of rules.
+type Simulation = fn(u64, Bug) -> Result<(), String>;
+
+fn assert_holds(simulation: Simulation, default_seeds: u64) {
+    let seeds = seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(default_seeds)));
+    let violation = |seed| Some(format!("SEED={seed}: {}", simulation(seed, Bug::None).err()?));
+    assert_eq!(Vec::from_iter(seeds.into_iter().filter_map(violation)), [""; 0]);
+}
+
 #[test]
 fn a_repaired_log_has_the_same_table() {
-    for seed in seeds(&Vec::from_iter(0..number("REPAIR_SEEDS").unwrap_or(quick_or_long(8, SEEDS))))
-    {
-        assert_eq!(run::<SafeRepairRules>(seed, Bug::None), Ok(()), "SEED={seed}");
-    }
+    assert_holds(run::<SafeRepairRules>, quick_or_long(8, SEEDS));
+}
+
+#[test]
+fn three_damaged_replicas_repair_each_other() {
+    assert_holds(all_damaged::<SafeRepairRules>, quick_or_long(12, 500));
+}
+
+#[test]
+fn a_repair_waits_while_a_tombstone_may_be_lost() {
+    assert_holds(ambiguous_damage::<SafeRepairRules>, quick_or_long(3, 20));
+}
+
+#[test]
+fn a_repaired_copy_of_a_compacted_log_has_the_same_table() {
+    assert_holds(damaged_copy::<SafeRepairRules>, quick_or_long(12, 500));
 }
 
 /// Whether a bug is found. Prints the result for `cargo xtask mutants`, which sets the number of
 /// schedules; otherwise the first finding is enough, and `revealing_seed` is tried first.
-fn finds<R: RepairRules>(name: &str, bug: Bug, revealing_seed: u64) -> bool {
+fn finds(simulation: Simulation, name: &str, bug: Bug, revealing_seed: u64) -> bool {
     let seeds = number("REPAIR_BUG_SEEDS");
     let recorded = seeds.is_none().then_some(revealing_seed);
     let mut findings = recorded
         .into_iter()
         .chain(0..seeds.unwrap_or(SEEDS_PER_BUG))
-        .filter_map(|seed| Some((seed, run::<R>(seed, bug).err()?)));
+        .filter_map(|seed| Some((seed, simulation(seed, bug).err()?)));
     let Some((seed, violation)) = findings.next() else {
         println!("{name}: not found");
         return false;
@@ -317,12 +325,92 @@ impl RepairRules for SwapsDamagedFirst {
 #[test]
 fn planted_bugs_are_found() {
     let found = [
-        finds::<AnyEpoch>("a batch of another epoch is a copy", Bug::None, 2),
-        finds::<IgnoresOwnCompaction>("a compacted log is patched", Bug::None, 52),
-        finds::<IgnoresOtherCompaction>("a patch comes from a compacted log", Bug::None, 9),
-        finds::<RestoresAnyBaseOffset>("any base offset is recomputed", Bug::None, 75),
-        finds::<SwapsDamagedFirst>("a rebuild swaps the damaged segment first", Bug::None, 52),
-        finds::<SafeRepairRules>("sealed segments are not listed", Bug::NoManifest, 5),
+        finds(run::<AnyEpoch>, "a batch of another epoch is a copy", Bug::None, 0),
+        finds(run::<IgnoresOwnCompaction>, "a compacted log is patched", Bug::None, 82),
+        finds(run::<IgnoresOtherCompaction>, "a patch comes from a compacted log", Bug::None, 9),
+        finds(run::<RestoresAnyBaseOffset>, "any base offset is recomputed", Bug::None, 75),
+        finds(run::<SwapsDamagedFirst>, "a rebuild swaps the damaged segment first", Bug::None, 1),
+        finds(run::<SafeRepairRules>, "sealed segments are not listed", Bug::NoManifest, 5),
+    ];
+    assert_eq!(found, [true; 6]);
+}
+
+enum IgnoresActiveGaps {}
+
+impl RepairRules for IgnoresActiveGaps {
+    fn may_lack_tombstones(has_sealed_gap: bool, _: bool, has_damage: bool) -> bool {
+        has_sealed_gap || has_damage
+    }
+}
+
+enum IgnoresLaterDamage {}
+
+impl RepairRules for IgnoresLaterDamage {
+    fn may_lack_tombstones(has_sealed_gap: bool, has_active_gap: bool, _: bool) -> bool {
+        has_sealed_gap || has_active_gap
+    }
+}
+
+enum KeepsActiveSegment {}
+
+impl RepairRules for KeepsActiveSegment {
+    fn rebuilds_active_segment(_: bool) -> bool {
+        false
+    }
+}
+
+enum IgnoresCopyInProgress {}
+
+impl RepairRules for IgnoresCopyInProgress {
+    fn may_add_records(_: bool) -> bool {
+        true
+    }
+}
+
+#[test]
+fn planted_bugs_in_the_repair_of_a_copy_are_found() {
+    let found = [
+        finds(damaged_copy::<IgnoresActiveGaps>, "a patch ignores active gaps", Bug::None, 20),
+        finds(damaged_copy::<IgnoresLaterDamage>, "a patch ignores later damage", Bug::None, 93),
+        finds(damaged_copy::<KeepsActiveSegment>, "a rebuild keeps active gaps", Bug::None, 20),
+        finds(damaged_copy::<IgnoresCopyInProgress>, "a partial copy is mixed", Bug::None, 33),
+    ];
+    assert_eq!(found, [true; 4]);
+}
+
+enum KeepsAnyRecord {}
+
+impl RepairRules for KeepsAnyRecord {
+    fn keeps_record(_: bool) -> bool {
+        true
+    }
+}
+
+enum DropsDeletions {}
+
+impl RepairRules for DropsDeletions {
+    fn keeps_deletion(is_on_all_readable_replicas: bool) -> bool {
+        is_on_all_readable_replicas
+    }
+}
+
+enum LeavesAnyGap {}
+
+impl RepairRules for LeavesAnyGap {
+    fn may_leave_gap(_: bool) -> bool {
+        true
+    }
+}
+
+#[test]
+fn planted_bugs_in_the_repair_of_all_replicas_are_found() {
+    let found = [
+        finds(all_damaged::<KeepsAnyRecord>, "a merge keeps every record", Bug::None, 1),
+        finds(all_damaged::<DropsDeletions>, "a merge drops tombstones", Bug::None, 9),
+        finds(ambiguous_damage::<LeavesAnyGap>, "a merge trusts any gap", Bug::None, 0),
+        finds(all_damaged::<SafeRepairRules>, "replicas are not merged", Bug::NoMerge, 42),
+        finds(all_damaged::<SafeRepairRules>, "epochs come from the batches", Bug::NoEpochs, 0),
+        finds(all_damaged::<SafeRepairRules>, "gaps have no witnesses", Bug::NoWitnesses, 0),
     ];
     assert_eq!(found, [true; 6]);
 }

@@ -40,13 +40,15 @@ impl UnreadLog<'_> {
         checksum: Option<u32>,
     ) -> Result<(LeaderEpochHistory, bool), StorageError> {
         let Some(mut stored) = file.cloned() else {
-            let (rebuilt, _) = self.rebuild(None)?;
+            let (mut rebuilt, is_plausible) = self.rebuild(None)?;
+            rebuilt.is_unverified = !is_plausible;
             let is_changed = rebuilt.latest().is_some();
             return Ok((rebuilt, is_changed));
         };
         stored.truncate_to(self.end);
         let is_unchanged = checksum == Some(stored.checksum_below(self.end));
         if is_unchanged || self.agrees_with(&stored, checksum.is_some()) {
+            stored.is_unverified = false;
             return Ok((stored, false));
         }
         // The epoch in a batch has no checksum either, so the damage may be in the batch.

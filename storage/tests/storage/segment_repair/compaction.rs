@@ -10,8 +10,8 @@ use super::fixture::{Replica, damage_batch, set_len};
 use crate::support::keyed::*;
 use crate::support::*;
 
-#[test]
-fn a_copy_of_a_compacted_log_is_not_patched_with_a_deleted_key() {
+/// An uncompacted replica, and a leader that has removed a tombstone at offset 3 and its value.
+fn source_and_compacted_leader() -> (Replica, Replica) {
     let mut source = Replica::new(compacted());
     write(&mut source.log, NO_PRODUCER, &[pair("deleted", Some("x")), pair("a", Some("x"))]);
     write(&mut source.log, NO_PRODUCER, &[pair("b", Some("x"))]);
@@ -24,6 +24,30 @@ fn a_copy_of_a_compacted_log_is_not_patched_with_a_deleted_key() {
         write(&mut source.log, NO_PRODUCER, &[pair("filler", Some("x"))]);
     }
     source.settle();
+    (source, leader)
+}
+
+#[test]
+fn a_gap_in_the_active_segment_brings_no_deleted_key_back() {
+    let (source, leader) = source_and_compacted_leader();
+    let mut replica = Replica::new(compacted());
+    for (index, batch) in batches(&leader.log).iter().enumerate() {
+        replica.log.append_as_follower(batch, NOW).unwrap();
+        if index == 1 {
+            replica.log.roll(NOW).unwrap();
+        }
+    }
+    replica.settle();
+    let expected = table(&replica.committed());
+    let replica = replica.restart(|files| damage_batch(&files[0], 0));
+    drop(replica.scrub());
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    assert_eq!(table(&replica.committed()), expected);
+}
+
+#[test]
+fn a_copy_of_a_compacted_log_is_not_patched_with_a_deleted_key() {
+    let (source, leader) = source_and_compacted_leader();
     let mut replica = leader.follower();
     replica.log.roll(NOW).unwrap();
     replica.settle();

@@ -8,10 +8,11 @@ use milena_protocol::record::control::ControlType;
 use milena_protocol::record::run::Batches;
 use milena_seeds::Rng;
 use milena_storage::{
-    CompactionBudget, DamagedRange, Disk, Log, LogConfig, LogDirectory, LogReader, LogRepair,
-    ReadError, ReadLimit, RealDisk, RepairError, SegmentScrub, inspect_damage,
+    CompactionBudget, DamagedRange, Disk, Log, LogConfig, LogDirectory, ReadError, ReadLimit,
+    RealDisk, RepairError, SafeRepairRules, SegmentScrub, inspect_damage,
 };
 
+use super::driver::repair;
 use crate::support::keyed::*;
 use crate::support::*;
 
@@ -118,27 +119,7 @@ impl Replica {
 
     /// Repairs as the broker does, until no damage is left or the source cannot help.
     pub fn repair_from(&self, source: &Self) -> Result<(), RepairError> {
-        let (reader, source) = (self.log.reader(), source.log.reader());
-        for _ in 0..100 {
-            let damage = inspect_damage(&reader, NOW)?;
-            let Some(range) = damage.first() else { return Ok(()) };
-            let mut repair = match LogRepair::begin(&reader, range) {
-                Err(RepairError::Disturbed) => continue,
-                begun => begun?,
-            };
-            repair.restore_headers()?;
-            match copy(&source, &mut repair) {
-                Err(RepairError::CompactedDifferently) => {
-                    drop(repair);
-                    repair = LogRepair::rebuild(&reader);
-                    copy(&source, &mut repair)?;
-                }
-                Err(RepairError::Rejected(_)) if repair.can_commit() => {}
-                copied => copied?,
-            }
-            repair.commit()?;
-        }
-        panic!("the repair does not end");
+        repair::<SafeRepairRules>(&self.log.reader(), &[source.log.reader()], true)
     }
 
     pub fn compact(&mut self, after_ms: i64) {
@@ -152,15 +133,6 @@ impl Replica {
     pub fn committed(&self) -> Vec<Found> {
         consume(&self.log, Offset(0), 500, true)
     }
-}
-
-fn copy(source: &LogReader, repair: &mut LogRepair) -> Result<(), RepairError> {
-    while let Some(offset) = repair.next_offset().filter(|_| !repair.is_segment_full()) {
-        let limit = ReadLimit::new(source.offsets().log_end_offset, 600);
-        let slice = source.read(offset, limit).map_err(|_| RepairError::Rejected("unreadable"))?;
-        repair.accept(&slice.records)?;
-    }
-    Ok(())
 }
 
 pub fn flip(path: &Path, position: usize, bit: u64) {

@@ -2,6 +2,9 @@
 
 mod compaction;
 mod damage;
+pub mod driver;
 pub mod fixture;
+mod headers;
 mod missing_files;
+mod nested_batches;
 mod transactions;

@@ -12,7 +12,7 @@ use milena_client::connection::Connection;
 use milena_protocol::api::fetch::{FetchPartition, FetchReplicaState, FetchRequest, FetchTopic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
-use milena_storage::{DamagedRange, LogRepair, RepairError};
+use milena_storage::{DamagedRange, LogMerge, LogRepair, RepairError};
 
 use crate::peers::{BrokerConnector, PeerPurpose};
 use crate::replicas::maintenance::context::MaintenanceContext;
@@ -42,6 +42,14 @@ enum SourceFailure {
     Unavailable(String),
     NoCopy(String),
     CompactedDifferently,
+}
+
+/// Why no source completed a repair.
+#[derive(Default)]
+struct SourceFailures {
+    replicas: BTreeMap<NodeId, SourceFailure>,
+    remote: Option<String>,
+    merge: Option<&'static str>,
 }
 
 /// The other replicas of a partition, during one attempt.
@@ -74,7 +82,39 @@ impl<'a> RepairSources<'a> {
         range: DamagedRange,
         skip: Option<Range<Offset>>,
     ) -> Result<RepairOutcome, RepairError> {
-        let reader = Arc::clone(self.partition.reader());
+        let mut failures = SourceFailures::default();
+        let mut repair = match self.patch(&range, &mut failures).await? {
+            (repair, Some(source)) => return commit(repair, source).await,
+            (repair, None) => repair,
+        };
+        if repair.is_partial() || failures.compacted_differently().next().is_some() {
+            // A rebuild writes files of the same names.
+            drop(repair);
+            if let Some(outcome) = self.rebuild(&mut failures).await? {
+                return Ok(outcome);
+            }
+            if skip.is_none() {
+                return Ok(failures.into_outcome());
+            }
+            repair = match self.patch(&range, &mut SourceFailures::default()).await? {
+                (repair, Some(source)) => return commit(repair, source).await,
+                (repair, None) => repair,
+            };
+        }
+        let skipped = on_disk(move || {
+            let skipped = skip.map(|lost| repair.skip(&lost)).transpose()?.flatten();
+            skipped.map(|offsets| repair.commit().map(|_| offsets)).transpose()
+        });
+        Ok(skipped.await?.map_or_else(|| failures.into_outcome(), RepairOutcome::Skipped))
+    }
+
+    /// Collects the batches of one range. Also returns their source if they can be committed.
+    async fn patch(
+        &mut self,
+        range: &DamagedRange,
+        failures: &mut SourceFailures,
+    ) -> Result<(LogRepair, Option<String>), RepairError> {
+        let (reader, range) = (Arc::clone(self.partition.reader()), range.clone());
         let mut repair = on_disk(move || {
             let mut repair = LogRepair::begin(&reader, &range)?;
             repair.restore_headers()?;
@@ -82,39 +122,66 @@ impl<'a> RepairSources<'a> {
         })
         .await?;
         if repair.can_commit() {
-            return commit(repair, "the same segment".to_owned()).await;
+            return Ok((repair, Some("the same segment".to_owned())));
         }
-        let mut failures = BTreeMap::new();
         for replica in self.replicas() {
             let failure;
             (repair, failure) = self.copy(replica, repair).await?;
             if repair.can_commit() {
-                return commit(repair, format!("broker {replica}")).await;
+                return Ok((repair, Some(format!("broker {replica}"))));
             }
-            failures.extend(failure.map(|failure| (replica, failure)));
+            failures.replicas.extend(failure.map(|failure| (replica, failure)));
         }
-        let mut remote_failure = None;
         if self.partition.reader().uploaded_end().is_some() {
-            (repair, remote_failure) = self.copy_uploaded(repair).await?;
-            if repair.can_commit() {
-                return commit(repair, "the remote tier".to_owned()).await;
-            }
+            (repair, failures.remote) = self.copy_uploaded(repair).await?;
         }
-        for (replica, failure) in &mut failures {
-            if matches!(failure, SourceFailure::CompactedDifferently) {
-                match self.copy(*replica, LogRepair::rebuild(self.partition.reader())).await? {
-                    (_, Some(found)) => *failure = found,
-                    (rebuild, None) => return commit(rebuild, format!("broker {replica}")).await,
+        let source = repair.can_commit().then(|| "the remote tier".to_owned());
+        Ok((repair, source))
+    }
+
+    /// Replaces all sealed segments of a compacted log: with a merge of all replicas, or else with
+    /// those of one. Returns `None` if neither is possible.
+    async fn rebuild(
+        &mut self,
+        failures: &mut SourceFailures,
+    ) -> Result<Option<RepairOutcome>, RepairError> {
+        match self.merge().await {
+            Err(RepairError::Rejected(reason)) => failures.merge = Some(reason),
+            merged => return merged.map(Some),
+        }
+        for replica in failures.compacted_differently().collect::<Vec<_>>() {
+            let reader = Arc::clone(self.partition.reader());
+            let rebuild = on_disk(move || LogRepair::rebuild(&reader)).await?;
+            match self.copy(replica, rebuild).await? {
+                (_, Some(failure)) => failures.replicas.insert(replica, failure),
+                (rebuild, None) => {
+                    return commit(rebuild, format!("broker {replica}")).await.map(Some);
                 }
-            }
+            };
         }
-        let skipped = on_disk(move || {
-            let skipped = skip.map(|lost| repair.skip(&lost)).transpose()?.flatten();
-            skipped.map(|offsets| repair.commit().map(|_| offsets)).transpose()
-        });
-        Ok(skipped
-            .await?
-            .map_or_else(|| no_copy(&failures, remote_failure), RepairOutcome::Skipped))
+        Ok(None)
+    }
+
+    async fn merge(&mut self) -> Result<RepairOutcome, RepairError> {
+        let (reader, replicas) = (Arc::clone(self.partition.reader()), self.replicas());
+        let count = replicas.len();
+        let mut merge = on_disk(move || LogMerge::begin(&reader, count)).await?;
+        loop {
+            let next;
+            (next, merge) = on_disk(move || Ok((merge.next_fetch()?, merge))).await?;
+            let Some((index, offset)) = next else { break };
+            let records = match replicas.get(index) {
+                Some(replica) => self.fetch(*replica, offset).await.unwrap_or_default(),
+                None => Bytes::new(),
+            };
+            merge = on_disk(move || {
+                merge.accept(index, &records);
+                Ok(merge)
+            })
+            .await?;
+        }
+        let offsets = on_disk(move || merge.commit()).await?;
+        Ok(RepairOutcome::Repaired { offsets, source: "all replicas".to_owned() })
     }
 
     /// Returns the other replicas, in-sync replicas first.
@@ -241,23 +308,34 @@ impl<'a> RepairSources<'a> {
     }
 }
 
-fn no_copy(failures: &BTreeMap<NodeId, SourceFailure>, remote: Option<String>) -> RepairOutcome {
-    let (mut reasons, mut unavailable) = (Vec::new(), Vec::new());
-    for (replica, failure) in failures {
-        match failure {
-            SourceFailure::Unavailable(reason) => {
-                unavailable.push(replica.0);
-                reasons.push(format!("broker {replica} is unavailable ({reason})"));
+impl SourceFailures {
+    fn compacted_differently(&self) -> impl Iterator<Item = NodeId> {
+        let differs =
+            |failure: &SourceFailure| matches!(failure, SourceFailure::CompactedDifferently);
+        self.replicas.iter().filter(move |(_, failure)| differs(failure)).map(|(id, _)| *id)
+    }
+
+    fn into_outcome(self) -> RepairOutcome {
+        let (mut reasons, mut unavailable) = (Vec::new(), Vec::new());
+        for (replica, failure) in &self.replicas {
+            match failure {
+                SourceFailure::Unavailable(reason) => {
+                    unavailable.push(replica.0);
+                    reasons.push(format!("broker {replica} is unavailable ({reason})"));
+                }
+                SourceFailure::NoCopy(reason) => {
+                    reasons.push(format!("broker {replica}: {reason}"))
+                }
+                SourceFailure::CompactedDifferently => {}
             }
-            SourceFailure::NoCopy(reason) => reasons.push(format!("broker {replica}: {reason}")),
-            SourceFailure::CompactedDifferently => {}
         }
+        if self.replicas.is_empty() {
+            reasons.push("the partition has no other replica".to_owned());
+        }
+        reasons.extend(self.remote.map(|reason| format!("the remote tier: {reason}")));
+        reasons.extend(self.merge.map(|reason| format!("all replicas together: {reason}")));
+        RepairOutcome::NoCopy { reasons: reasons.join("; "), unavailable }
     }
-    if failures.is_empty() {
-        reasons.push("the partition has no other replica".to_owned());
-    }
-    reasons.extend(remote.map(|reason| format!("the remote tier: {reason}")));
-    RepairOutcome::NoCopy { reasons: reasons.join("; "), unavailable }
 }
 
 async fn commit(repair: LogRepair, source: String) -> Result<RepairOutcome, RepairError> {

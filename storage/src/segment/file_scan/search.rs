@@ -1,0 +1,131 @@
+//! Searches for the first intact batch after damage.
+//!
+//! A record's value may hold valid batches, which must not become part of the log. Two things tell
+//! them from the log's own:
+//!
+//! * If the damaged batch's length leads to another header, nothing within that length counts,
+//!   unless the batch's checksum shows that it ends there.
+//! * Otherwise the intact batches from a candidate on must fit between their neighbours: damage on
+//!   either side of them has the size and the offsets of at least one batch.
+
+use std::io;
+
+use milena_protocol::ids::Offset;
+use milena_protocol::record::batch::{
+    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, MAGIC_POSITION, crc32c,
+};
+
+use super::{FileScan, LARGE_BATCH_BYTES};
+use crate::segment::batch_check::{BatchCursor, BatchPrefix, PREFIX_BYTES};
+use crate::segment::gap_witness::GapWitness;
+
+/// Bytes that a search examines at a time.
+const SEARCH_BYTES: usize = 64 << 10;
+
+impl FileScan {
+    /// Moves to the next possible header, and ends the damage there if it is one of the log's.
+    pub(super) fn search(&mut self) -> io::Result<()> {
+        let Some((start, base_offset)) = self.find_header(self.position)? else {
+            self.position = self.size.min(self.position + SEARCH_BYTES as u64);
+            return Ok(());
+        };
+        self.position = start;
+        let mut found = None;
+        let mut note = |batch: &Batch<'_>| found = Some(GapWitness::of(start, batch));
+        let Ok((len, _)) = self.check_at(start, self.cursor, &mut note)? else {
+            if start == self.claimed.end {
+                self.claim(start)?;
+            }
+            self.position += 1;
+            return Ok(());
+        };
+        let nested_end = if self.claimed.contains(&start) {
+            (!self.is_end_of_claimed(start)?).then_some(self.claimed.end.min(start + len))
+        } else if start == self.claimed.end {
+            None
+        } else {
+            self.end_of_nested(start, base_offset)?
+        };
+        match nested_end {
+            Some(end) => self.position = end,
+            None => self.end_damage(found),
+        }
+        Ok(())
+    }
+
+    /// Notes the bytes of the damaged batch at `start`, if its length leads to another batch.
+    pub(super) fn claim(&mut self, start: u64) -> io::Result<()> {
+        let end = self.length_at(start)?.map(|len| start + len as u64);
+        self.claimed = match end {
+            Some(end) if self.is_boundary(end)? => start..end,
+            _ => start..start,
+        };
+        Ok(())
+    }
+
+    /// Whether the claimed length is damaged, and the batch really ends at `end`.
+    fn is_end_of_claimed(&mut self, end: u64) -> io::Result<bool> {
+        let bytes = self.window.bytes(self.claimed.start, (end - self.claimed.start) as usize)?;
+        let Some((head, covered)) = bytes.split_at_checked(ATTRIBUTES_POSITION) else {
+            return Ok(false);
+        };
+        Ok(head.get(CRC_POSITION..) == Some(&crc32c(covered).to_be_bytes()))
+    }
+
+    /// Returns the end of the intact batches from `start` on, if they are within a record.
+    fn end_of_nested(&mut self, start: u64, base_offset: Offset) -> io::Result<Option<u64>> {
+        let (mut end, mut cursor) = (start, self.cursor);
+        while let Ok((len, next)) = self.check_at(end, cursor, &mut |_| ())? {
+            (end, cursor) = (end + len, next);
+            if end >= self.size || end - start > LARGE_BATCH_BYTES as u64 {
+                return Ok(None);
+            }
+        }
+        let fits = base_offset > self.cursor.next_offset
+            && match self.find_intact(end + 1)? {
+                Some((position, base)) => {
+                    position - end >= HEADER_BYTES as u64 && base > cursor.next_offset
+                }
+                None => {
+                    self.size - end >= PREFIX_BYTES as u64 || self.is_cut_header(end, cursor)?
+                }
+            };
+        Ok((!fits).then_some(end))
+    }
+
+    /// Whether the last bytes of the file are the start of the next batch, rather than the zero
+    /// that ends a record without headers.
+    fn is_cut_header(&mut self, position: u64, cursor: BatchCursor) -> io::Result<bool> {
+        let expected = cursor.next_offset.0.to_be_bytes();
+        let bytes = self.window.bytes(position, expected.len())?;
+        Ok(bytes.len() > 1 && expected.starts_with(bytes))
+    }
+
+    /// The position and base offset of the first batch with a matching checksum from `from` on.
+    fn find_intact(&mut self, mut from: u64) -> io::Result<Option<(u64, Offset)>> {
+        while from < self.size {
+            let Some((position, base_offset)) = self.find_header(from)? else {
+                from += SEARCH_BYTES as u64;
+                continue;
+            };
+            if let Some(len) = self.readable_length_at(position)? {
+                let batch = Batch::parse(self.window.bytes(position, len)?);
+                if batch.is_ok_and(|(batch, _)| batch.verify_crc().is_ok()) {
+                    return Ok(Some((position, base_offset)));
+                }
+            }
+            from = position + 1;
+        }
+        Ok(None)
+    }
+
+    /// The first possible header within [`SEARCH_BYTES`], with its base offset.
+    fn find_header(&mut self, from: u64) -> io::Result<Option<(u64, Offset)>> {
+        let bytes = self.window.bytes(from, SEARCH_BYTES + MAGIC_POSITION)?;
+        let offsets = self.cursor.next_offset..self.rules.offsets.end;
+        Ok(bytes.windows(PREFIX_BYTES).zip(from..).find_map(|(prefix, position)| {
+            let prefix = BatchPrefix::decode(prefix)?;
+            offsets.contains(&prefix.base_offset).then_some((position, prefix.base_offset))
+        }))
+    }
+}

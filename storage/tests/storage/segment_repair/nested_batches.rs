@@ -1,0 +1,73 @@
+//! Valid batches in the value of a damaged record do not become part of the log.
+
+use std::path::Path;
+
+use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::record::batch::patch;
+
+use super::fixture::{Replica, config, flip, positions};
+use crate::support::keyed::batches;
+use crate::support::*;
+
+/// The batch at offsets 2 to 4 ends with a value that holds batches at `nested`.
+fn with_nested(nested: &[i64], is_last: bool) -> Replica {
+    let mut value = Vec::new();
+    for offset in nested {
+        let mut inner = batch(&[b"inner".to_vec()]);
+        patch::place(&mut inner, Offset(*offset), LeaderEpoch(0));
+        value.append(&mut inner);
+    }
+    let mut replica = Replica::new(config());
+    append(&mut replica.log, &[vec![1; 9], vec![2; 9]]).unwrap();
+    append(&mut replica.log, &[vec![3; 9], vec![4; 9], value]).unwrap();
+    if is_last {
+        replica.log.roll(NOW).unwrap();
+    }
+    (5..9).for_each(|number| _ = append(&mut replica.log, &[vec![number; 9]]).unwrap());
+    replica.log.roll(NOW).unwrap();
+    replica.settle();
+    replica
+}
+
+#[test]
+fn the_damage_ends_where_the_outer_batch_does() {
+    type Change = fn(&Path, usize);
+    let changes: [(&str, Change); 5] = [
+        ("record", |path, start| flip(path, start + 64, 0)),
+        ("magic", |path, start| flip(path, start + 16, 0)),
+        ("length", |path, start| flip(path, start + 11, 5)),
+        ("length beyond the file", |path, start| flip(path, start + 9, 0)),
+        ("header", |path, start| {
+            let mut bytes = std::fs::read(path).unwrap();
+            bytes[start..start + 61].fill(0);
+            std::fs::write(path, bytes).unwrap();
+        }),
+    ];
+    for (nested, is_last) in [(&[2][..], false), (&[3, 4], false), (&[6], false), (&[4], true)] {
+        let source = with_nested(nested, is_last);
+        for (name, change) in changes {
+            let case = format!("{name} with {nested:?}");
+            let bounds = positions(&source.segments()[0]);
+            let replica = with_nested(nested, is_last).restart(|it| change(&it[0], bounds[1]));
+            let found =
+                Vec::from_iter(replica.scrub().into_iter().map(|it| (it.bytes, it.offsets)));
+            let expected = (bounds[1] as u64..bounds[2] as u64, Offset(2)..Offset(5));
+            assert_eq!(found, [expected], "{case}");
+            assert_eq!(replica.repair_from(&source), Ok(()), "{case}");
+            assert_eq!(batches(&replica.log), batches(&source.log), "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_length_that_leads_to_a_later_batch_hides_none() {
+    let mut replica = Replica::new(config());
+    let len = (40..70).find(|len| batch(&[vec![0; *len]]).len() == 128).unwrap();
+    (0..6).for_each(|number| _ = append(&mut replica.log, &[vec![number; len]]).unwrap());
+    replica.settle();
+    let written = batches(&replica.log);
+    let replica = replica.restart(|files| flip(&files[0], 128 + 10, 0));
+    assert_eq!(replica.scrub()[0].offsets, Offset(1)..Offset(2));
+    assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()));
+    assert_eq!(batches(&replica.log), written);
+}
