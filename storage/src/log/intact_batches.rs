@@ -49,6 +49,7 @@ pub(crate) fn visit_parts(
 ) -> Result<Offset, StorageError> {
     let Some(map) = segment.map(environment)? else { return Ok(segment.base_offset) };
     let (rules, limit) = (rules_of(segment, end), segment.limit(&map));
+    let witnesses = segment.gap_witnesses(environment)?;
     let (mut position, mut cursor) = (0, rules.start());
     let mut is_damaged = false;
     while position < limit && cursor.next_offset < wanted.end && !is_damaged {
@@ -61,7 +62,8 @@ pub(crate) fn visit_parts(
             cursor.next_offset = batch.next_offset();
         } else {
             let following = map.bytes(next..limit.min(next + PREFIX_BYTES)).unwrap_or_default();
-            let Ok(checked) = rules.check(cursor, &batch, following) else { break };
+            let checked = witnesses.check(&rules, cursor, (position as u64, &batch), following);
+            let Ok(checked) = checked else { break };
             cursor = checked;
             if wanted.contains(&batch.base_offset()) {
                 visit(SegmentPart::Batch(&batch));

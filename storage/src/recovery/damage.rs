@@ -25,6 +25,7 @@ use crate::error::StorageError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::intact_batches;
 use crate::segment::batch_check::{BatchPrefix, DamagedRange};
+use crate::segment::gap_witness::GapWitnesses;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The unit in which a power cut loses writes.
@@ -53,6 +54,7 @@ pub(super) struct ScanPoint<'a> {
     pub(super) segment: &'a Segment,
     /// The segment's whole file.
     pub(super) file: &'a [u8],
+    pub(super) witnesses: &'a GapWitnesses,
     /// The base offset of the next segment.
     pub(super) next_segment: Option<Offset>,
     /// The first header of the next segment.
@@ -130,7 +132,10 @@ impl ProvenEnd<'_> {
             least_end,
         };
         let is_proven = point.offset < self.offset;
-        let end = if self.is_offset_wrong(point, batch, after) {
+        let witnessed = point.witnesses.base_offset_of(point.position as u64, batch);
+        let end = if let Some(base) = witnessed.filter(|base| *base != batch.base_offset()) {
+            Some(base.plus(count).max(least_end))
+        } else if self.is_offset_wrong(point, batch, after) {
             let next = after.header.map(|next| next.base_offset).or(point.next_segment);
             let next = after.mark.map(|mark| mark.end).or(next).filter(|end| *end >= least_end);
             next.or(Some(least_end).filter(|end| *end <= self.offset))
@@ -186,6 +191,14 @@ impl ProvenEnd<'_> {
                 _ => after.end == Some(mark.end),
             };
             return epoch != mark.epoch && is_exception;
+        }
+        let next_base = after.header.map(|next| next.base_offset);
+        let begins_later =
+            |mark: LogMark| mark.epoch == epoch && Some(mark.epoch_start) == next_base;
+        if point.epoch.is_some_and(|it| it < epoch)
+            && self.marks.highest().is_some_and(begins_later)
+        {
+            return true;
         }
         let stored = self.stored_epochs;
         if Some(epoch) == point.epoch || stored.is_some_and(|it| it.epoch_at(base) == epoch) {

@@ -153,8 +153,10 @@ impl LogRecovery<'_> {
             let map = opened.and_then(|file| SegmentMap::read_only(&file, len));
             self.environment.check_io("map a segment", map)?
         };
+        let witnesses = segment.gap_witnesses(self.environment)?;
         let mut point = ScanPoint {
             segment,
+            witnesses: &witnesses,
             file: map.bytes(0..map.published()).unwrap_or_default(),
             next_segment: next.map(|next| next.base_offset),
             next_header: next.and_then(first_header),

@@ -11,7 +11,7 @@ use milena_protocol::record::record::Records;
 
 use crate::disk::file_window::ReadSource;
 use crate::disk::{Disk, RealDisk};
-use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
+use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity, TailMark};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::SegmentFileKind;
 use crate::segment::batch_check::{BatchRules, DamageKind, DamagedRange};
@@ -76,7 +76,16 @@ impl LogVerifier {
             let path = SegmentFileKind::Log.path(directory, base);
             let size = std::fs::metadata(&path).map_or(0, |file| file.len());
             let mut epochs = epochs.clone().unwrap_or_default();
-            if next.is_none() {
+            let confirms = |tail: &TailMark| {
+                tail.epochs_checksum == Some(epochs.checksum_below(tail.offset))
+                    && next.map_or_else(
+                        || tail.segment == base && !has_header_at(&path, tail.position),
+                        |next| next <= tail.offset,
+                    )
+            };
+            if marks.tail.or(marks.foreign_tail).filter(confirms).is_some() {
+                epochs.is_unverified = false;
+            } else if next.is_none() {
                 // The file may lack the newest epochs, which recovery reads from the batches.
                 epochs.clear();
             }
@@ -110,13 +119,17 @@ impl LogVerifier {
 fn lost_end(range: DamagedRange, synced: Option<Offset>) -> Option<DamagedRange> {
     let start = range.offsets.start;
     let offsets = start..synced.unwrap_or(start).max(start);
-    let mut header = [0; HEADER_BYTES];
-    let read =
-        std::fs::File::open(&range.path).and_then(|it| it.read_at(&mut header, range.bytes.start));
-    if read.is_ok() && header != [0; HEADER_BYTES] {
+    if has_header_at(&range.path, range.bytes.start) {
         return Some(DamagedRange { offsets, ..range });
     }
     (!offsets.is_empty()).then_some(DamagedRange { offsets, kind: DamageKind::Missing, ..range })
+}
+
+/// Whether anything but zeros is where a header would be.
+fn has_header_at(path: &Path, position: u64) -> bool {
+    let mut header = [0; HEADER_BYTES];
+    let read = std::fs::File::open(path).and_then(|it| it.read_at(&mut header, position));
+    read.is_ok() && header != [0; HEADER_BYTES]
 }
 
 /// Checks a metadata snapshot: every batch, and that the file ends with its footer. The ranges of

@@ -186,6 +186,7 @@ impl Segment {
         let len = witnesses.bytes().len() as u64;
         let kept = witnesses.last_below(self.size()).map_or(0, |(_, end)| end);
         self.gaps.may_end_in_gap.store(len > 0, Ordering::Relaxed);
+        self.gaps.unload();
         if kept == len {
             return Ok(());
         }

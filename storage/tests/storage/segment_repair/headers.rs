@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{NodeId, Offset, Timestamp};
 use milena_protocol::record::run::Batches;
+use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
     CompactionBudget, DamageKind, DirectoryOptions, LogDirectory, LogRelocation, LogVerifier,
     ReadError, RealDisk,
@@ -188,21 +189,55 @@ fn a_log_without_gaps_has_no_witnesses() {
 
 #[test]
 fn a_leader_epoch_that_changes_into_its_neighbours_is_restored() {
-    for (n, is_restarted) in [(2, false), (3, false), (2, true), (3, true)] {
-        let (mut replica, case) = (Replica::new(config()), format!("{n}, {is_restarted}"));
+    let stops = [(true, false), (true, true), (false, true)];
+    for (n, (is_saved, is_restarted)) in [2, 3].into_iter().flat_map(|n| stops.map(|it| (n, it))) {
+        let case = format!("batch {n}, saved: {is_saved}, restarted: {is_restarted}");
+        let mut replica = Replica::new(config());
         for number in 0..6 {
             let batch = batch_at(Timestamp(NOW.0 + number), &[vec![1; 20]]);
             replica.log.append_as_leader(&batch, context(2 + number as i32 / 3)).unwrap();
         }
-        replica.settle();
+        if is_saved {
+            replica.settle();
+        }
         let (written, epochs) = (batches(&replica.log), replica.log.reader().epochs());
         let path = replica.segments().remove(0);
         flip(&path, positions(&path)[n] + 15, 0);
+        if is_saved {
+            assert_eq!(verify(&replica), [DamageKind::LeaderEpoch], "{case}");
+        }
         let replica = if is_restarted { replica.restart(|_| ()) } else { replica };
         let kinds: Vec<_> = replica.scrub().iter().map(|range| range.kind).collect();
         assert_eq!(kinds, [DamageKind::LeaderEpoch], "{case}");
         assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()), "{case}");
         assert_eq!((batches(&replica.log), replica.log.reader().epochs()), (written, epochs));
+    }
+}
+
+#[test]
+fn recovery_after_a_kill_serves_no_batch_that_has_moved_within_a_gap() {
+    let all = batches(&with_gaps().log);
+    for (n, change) in [(0, 1), (2, -2), (2, 3), (4, -1), (4, 1)] {
+        let mut follower = Replica::new(compacted());
+        follower.log.append_as_follower(&all[..5].concat(), NOW).unwrap();
+        assert_move_is_undone(follower, n, change);
+    }
+}
+
+#[test]
+fn no_crash_of_a_follower_leaves_a_batch_without_its_witness() {
+    let all = batches(&with_gaps().log)[..4].concat();
+    for step in 1.. {
+        let disk = FaultDisk::new();
+        let mut follower = Replica::new(compacted()).restart_on(Arc::new(disk.clone()), |_| ());
+        disk.fail_in(step, InjectedFault::Crash);
+        let _ = follower.log.append_as_follower(&all, NOW);
+        let follower = follower.restart(|_| ());
+        let bytes = follower.files("gaps").first().map_or(0, |it| it.metadata().unwrap().len());
+        assert_eq!(bytes, 28 * batches(&follower.log).len() as u64, "step {step}");
+        if !disk.has_crashed() {
+            break;
+        }
     }
 }
 
