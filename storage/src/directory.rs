@@ -11,6 +11,7 @@
 //! | `write-buffer`, `write-buffer-table` | the newest records of busy logs |
 //! | `sync-journal` | the newest records of logs that are synced often |
 //! | `loss-witness-writes`, `loss-witness-syncs` | the ids of that buffer and that journal |
+//! | `<topic>-<partition>.<id>.<hex>.undelivered` | records from both that their log lacks |
 //! | `<topic>-<partition>` | a log |
 //! | `<topic>-<partition>.<hex>-delete` | a deleted log, to be unlinked |
 //! | `<topic>-<partition>.<hex>-stray` | a log put aside because its topic is unknown |
@@ -37,6 +38,7 @@ use crate::directory::names::{
     holds_only_files, is_deleted_name, parse_future_name, parse_log_name,
 };
 use crate::directory::previous_process::LossWitness;
+use crate::directory::replay::undelivered::UndeliveredFiles;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::{Disk, DiskSpace, create_data_directory};
 use crate::environment::DirectoryEnvironment;
@@ -48,6 +50,7 @@ use crate::error::{OpenDirectoryError, StorageError};
 
 pub mod future_logs;
 mod identity;
+mod late_delivery;
 mod logs;
 pub mod losses;
 pub(crate) mod maintenance;
@@ -55,7 +58,7 @@ mod marks;
 pub(crate) mod move_progress;
 mod names;
 pub(crate) mod previous_process;
-mod replay;
+pub(crate) mod replay;
 mod restart;
 mod stop;
 #[cfg(test)]
@@ -122,6 +125,11 @@ pub struct LogDirectory {
     is_kernel_known: bool,
     has_lost_buffer: bool,
     has_damaged_journal: bool,
+    undelivered: Arc<UndeliveredFiles>,
+    /// The undelivered records of the node's other directories, whose logs may have moved here.
+    undelivered_elsewhere: Mutex<Vec<Arc<UndeliveredFiles>>>,
+    /// What the replay has repaired, by the names of logs that are not open yet.
+    replay_repairs: Mutex<BTreeMap<String, Vec<String>>>,
     known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
     futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
@@ -168,6 +176,9 @@ impl LogDirectory {
                 _ => {}
             }
         }
+        let space = disk.space(path).map_err(at(path))?;
+        // Find the reserve before anything is written, because the disk may be full.
+        let reserve = EmergencyReserve::find(path, space, &*disk);
         let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
         let last = previous.clone();
         let replayed = replay::replay(&*disk, path, (last.as_ref(), &kernel), &ledger, || {
@@ -181,10 +192,8 @@ impl LogDirectory {
         if let Some(previous) = &previous {
             witness.inherit(previous);
         }
-        let space = disk.space(path).map_err(at(path))?;
-        // Find the reserve before anything is written, because the disk may be full.
-        let reserve = EmergencyReserve::find(path, space, &*disk);
         let marks = marks::open_marks(&*disk, path, (previous.as_ref(), &witness), &ledger);
+        let undelivered = Arc::new(UndeliveredFiles::new(Arc::clone(&disk), path.to_owned()));
         let environment = Arc::new(DirectoryEnvironment::new(
             disk,
             path.to_owned(),
@@ -205,6 +214,9 @@ impl LogDirectory {
             is_kernel_known,
             has_lost_buffer: replayed.has_lost_buffer,
             has_damaged_journal: replayed.has_damaged_journal,
+            undelivered,
+            undelivered_elsewhere: Mutex::default(),
+            replay_repairs: Mutex::new(replayed.repairs),
             known: Mutex::default(),
             futures: Mutex::default(),
             links: BTreeSet::new(),
@@ -216,6 +228,7 @@ impl LogDirectory {
         // A new directory has lost nothing.
         witness.has_pending_loss &= directory.previous.is_some() || directory.log_count() > 0;
         directory.witness.get_mut().clone_from(&witness);
+        directory.undelivered.update_guard().map_err(at(path))?;
         if directory.previous.as_ref() != Some(&witness) {
             directory.write_witness(&witness).map_err(at(&path.join(WITNESS)))?;
         }
@@ -247,6 +260,7 @@ impl LogDirectory {
                 continue;
             }
             if !entry.is_directory {
+                self.undelivered.note_file(&entry.name);
                 if entry.name == KAFKA_CLEAN_SHUTDOWN {
                     // The marker is now stale: if Kafka takes the directory back, it must recover
                     // the logs.
@@ -257,7 +271,10 @@ impl LogDirectory {
                 continue;
             }
             let path = environment.root.join(&entry.name);
-            if is_deleted_name(&entry.name) && holds_only_files(&*environment.disk, &path)? {
+            // One that cannot be listed is left alone, and must not keep the other logs closed.
+            if is_deleted_name(&entry.name)
+                && holds_only_files(&*environment.disk, &path).unwrap_or(false)
+            {
                 let log = entry.name.rsplit_once('.').and_then(|(log, _)| parse_log_name(log));
                 deleted.extend(log.map(|(topic, partition)| TopicPartition::new(topic, partition)));
                 self.registry.unlink_directory(path, Duration::ZERO);
@@ -421,8 +438,19 @@ impl LogDirectory {
     /// Fails on a disk error. The next process then completes the segments.
     pub fn end_fast_writes(&self) -> Result<(), StorageError> {
         self.set_fast_writes(false);
+        self.undelivered.remove_obsolete();
         self.registry.environment.write_buffer.shut_down()?;
         self.registry.environment.sync_journal.shut_down()
+    }
+
+    /// Asserts the invariants of the write buffer and the sync journal, for tests. No other thread
+    /// may use the directory meanwhile, and its disk must not have failed.
+    ///
+    /// # Panics
+    /// If one is violated.
+    pub fn check_fast_write_invariants(&self) {
+        self.registry.environment.write_buffer.check_invariants();
+        self.registry.environment.sync_journal.check_invariants();
     }
 
     /// Returns the number of bytes of the write buffer that logs use.

@@ -48,6 +48,7 @@ pub use directory::future_logs::fits_future_name;
 pub use directory::losses::LossReport;
 pub use directory::move_progress::MoveMark;
 pub use directory::previous_process::LossWitness;
+pub use directory::replay::undelivered::UndeliveredRecords;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::checkpoint;
 pub use disk::map::views::{ensure_intact, is_intact, send_views};

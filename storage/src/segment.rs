@@ -31,6 +31,7 @@ use crate::segment::gap_file::GapFile;
 use crate::segment::integrity::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
 
 pub(crate) mod batch_check;
+pub(crate) mod batch_walk;
 mod checks;
 mod faults;
 pub(crate) mod file_scan;

@@ -121,6 +121,7 @@ impl LogDirectory {
         } else {
             repairs.extend(self.check_topic_id(&directory, topic_id, marks.tail, stored)?);
         }
+        repairs.extend(self.deliver_waiting_records(&key, topic_id)?);
         let target = RecoveryTarget {
             topic: Arc::clone(&topic),
             topic_id,
@@ -213,7 +214,10 @@ impl LogDirectory {
         let is_notified =
             expected.is_reserved() || mark.is_some_and(|mark| mark.topic_id == expected);
         let holds_records = recovery::holds_records(&*self.registry.environment.disk, directory);
-        let holds_records = self.registry.environment.check_io("list a log", holds_records)?;
+        let holds_records = holds_records.map_err(|error| {
+            let (path, passing) = (directory.into(), health::transient_error("list a log", &error));
+            passing.map_or(OpenLogError::Io { path, error }, OpenLogError::Storage)
+        })?;
         if holds_records && !is_notified {
             return Err(OpenLogError::TopicIdMissing { expected });
         }

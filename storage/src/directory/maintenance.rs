@@ -205,6 +205,9 @@ impl LogRegistry {
         let mut begun: Vec<_> = Vec::with_capacity(dirty.len());
         let mut rejected = Ok(());
         for state in dirty {
+            rejected = rejected.and(state.prepare_first_sync());
+        }
+        for state in dirty {
             match state.begin_sync_all() {
                 Ok(Some(reached)) => begun.push((state, reached)),
                 Ok(None) => {}

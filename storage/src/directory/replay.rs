@@ -1,32 +1,46 @@
 //! Completes the segments from the sync journal and the write buffer of the previous process.
 //!
-//! Both only ever hold bytes that a segment has or is about to get, so a copy fills zeros and
-//! changes nothing else. Recovery then reads the segments as after any crash.
+//! Both are removed only when each of their entries is on the disk in its segment (`delivery`), or
+//! in a file that waits for its log (`undelivered`). Recovery then reads the segments as after any
+//! crash.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use milena_protocol::ids::Uuid;
+
+use self::delivery::{Entry, deliver, segment_offsets};
+use self::undelivered::LogEntries;
 use super::logs::read_topic_id;
 use super::names::parse_log_name;
 use super::previous_process::LossWitness;
-use crate::disk::{Disk, OpenMode, is_unsupported};
+use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
 use crate::environment::segment_address::SegmentAddress;
-use crate::environment::sync_journal::file as journal;
+use crate::environment::sync_journal::file::{self as journal, JournalContent};
 use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
 use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
+
+mod delivery;
+pub(crate) mod undelivered;
 
 /// The outcome of [`replay`].
 #[derive(Debug, Default)]
 pub(super) struct Replayed {
     pub(super) has_lost_buffer: bool,
     pub(super) has_damaged_journal: bool,
+    /// Descriptions of the damage that entries have replaced, by the names of the logs.
+    pub(super) repairs: BTreeMap<String, Vec<String>>,
     /// The unlinked buffer, which is slow to close.
     pub(super) old_buffer: Option<File>,
 }
+
+/// Entries by the name and topic id of their log.
+type EntriesByLog = BTreeMap<(String, Uuid), LogEntries>;
 
 /// Copies and removes both, and marks the logs that may have lost records. If the buffer has,
 /// `distrust_page_cache` is called before its files are removed.
@@ -37,151 +51,128 @@ pub(super) fn replay(
     checkpoints: &CheckpointStore,
     distrust_page_cache: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Replayed> {
-    let mut replayed = Replayed::default();
-    if journal::exists(root) {
+    let (mut replayed, mut logs) = (Replayed::default(), EntriesByLog::new());
+    let (has_journal, has_buffer) = (journal::exists(root), buffer::exists(root));
+    if has_journal {
         let content = journal::read(root)?;
-        replay_journal(disk, root, &content.entries)?;
-        if content.is_damaged && previous.is_some_and(|it| it.is_of(kernel)) {
-            // The page cache still has the records, but the journal no longer says where.
-            disk.sync_all(root).or_else(|it| if is_unsupported(&it) { Ok(()) } else { Err(it) })?;
-        } else if content.is_damaged {
-            mark_lost_tails(disk, &topic_logs(disk, root)?)?;
-        }
+        collect_journal(&content, &mut logs);
         replayed.has_damaged_journal = content.is_damaged;
+    }
+    if has_buffer {
+        let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
+        replayed.has_lost_buffer = collect_buffer(root, was_rebooted, &mut logs)?;
+    }
+    // Otherwise the page cache still has the records, although the journal no longer says where.
+    let has_lost_journal =
+        replayed.has_damaged_journal && !previous.is_some_and(|it| it.is_of(kernel));
+    let may_have_lost = has_lost_journal || replayed.has_lost_buffer;
+    if may_have_lost {
+        // The address of a damaged entry may be damaged too.
+        for name in topic_logs(disk, root, checkpoints)? {
+            let log = root.join(&name);
+            let is_affected = has_lost_journal || was_active(disk, &log);
+            if is_affected && IncompleteLog::mark_lost_tail(disk, &log).is_err() {
+                let mark = LogEntries { entries: Vec::new(), is_tail_lost: true };
+                mark.keep(disk, root, (&name, Uuid::ZERO))?;
+            }
+        }
+    }
+    for ((name, topic_id), mut of_log) in logs {
+        of_log.entries.sort_by_key(|entry| (entry.base_offset, entry.position));
+        let log = root.join(&name);
+        // A log whose id is damaged may still be the right one: other content rejects the entries.
+        let is_here = log.is_dir()
+            && read_topic_id(&log).is_ok_and(|found| found.is_none_or(|id| id == topic_id));
+        // A failure recurs when the log is opened, and then concerns only that log.
+        let delivery = is_here.then(|| deliver(disk, &log, &of_log.entries).ok()).flatten();
+        if delivery.as_ref().is_none_or(|it| it.has_lost_records) {
+            of_log.is_tail_lost = may_have_lost;
+            of_log.keep(disk, root, (&name, topic_id))?;
+        }
+        let repairs = delivery.map(|it| it.repairs).filter(|it| !it.is_empty());
+        replayed.repairs.extend(repairs.map(|repairs| (name, repairs)));
+    }
+    if replayed.has_damaged_journal || replayed.has_lost_buffer {
+        disk.sync_all(root).or_else(|it| if is_unsupported(&it) { Ok(()) } else { Err(it) })?;
+    }
+    if has_journal {
         journal::remove(disk, root)?;
     }
-    if buffer::exists(root) {
-        let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
-        replayed.has_lost_buffer = replay_buffer(disk, root, checkpoints, was_rebooted)?;
-        if replayed.has_lost_buffer {
-            distrust_page_cache()?;
-        }
+    if replayed.has_lost_buffer {
+        distrust_page_cache()?;
+    }
+    if has_buffer {
         replayed.old_buffer = buffer::unlink(disk, root)?;
     }
     Ok(replayed)
 }
 
-/// Returns whether records may be lost, other than those that a power loss takes.
-fn replay_buffer(
-    disk: &dyn Disk,
-    root: &Path,
-    checkpoints: &CheckpointStore,
-    was_rebooted: bool,
-) -> io::Result<bool> {
-    let mut affected = Vec::new();
-    let damage = buffer::read_unwritten(root, |address, bytes| {
-        // Comparing saved bytes would read them from the disk. They are needed only if the file has
-        // been truncated.
-        let (saved, rest) = bytes.split_at(saved_bytes(checkpoints, &address).min(bytes.len()));
-        if let Some(file) = open_segment(disk, root, &address)?
-            && !fill(disk, &file, address.position + saved.len() as u64, rest)?
-            && !fill(disk, &file, address.position, bytes)?
-            && !was_rebooted
-        {
-            affected.push(root.join(address.directory));
-        }
-        Ok(())
-    })?;
-    let is_damaged = damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted);
-    if is_damaged {
-        // The address of a damaged entry may be damaged too.
-        affected.extend(topic_logs(disk, root)?.into_iter().filter(|log| was_active(disk, log)));
-    }
-    mark_lost_tails(disk, &affected)?;
-    Ok(is_damaged || !affected.is_empty())
+fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &'a mut Vec<Entry> {
+    &mut logs.entry((address.directory.to_owned(), address.topic_id)).or_default().entries
 }
 
-/// The number of bytes from an address on that the segment has, according to its log's tail mark.
-fn saved_bytes(checkpoints: &CheckpointStore, address: &SegmentAddress<'_>) -> usize {
-    let marks = parse_log_name(address.directory).map(|(topic, at)| checkpoints.marks(topic, at));
-    let mark = marks.and_then(|marks| marks.tail);
-    let mark =
-        mark.filter(|it| (it.topic_id, it.segment) == (address.topic_id, address.base_offset));
-    mark.map_or(0, |mark| mark.position.saturating_sub(address.position) as usize)
-}
-
-/// Lists all logs but the metadata log, which uses neither the buffer nor the journal.
-fn topic_logs(disk: &dyn Disk, root: &Path) -> io::Result<Vec<PathBuf>> {
-    let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
-    let entries = disk.list(root)?.into_iter();
-    let logs =
-        entries.filter(|it| it.is_directory && parse_log_name(&it.name).is_some_and(is_topic));
-    Ok(logs.map(|entry| root.join(entry.name)).collect())
-}
-
-/// Whether one of a log's last two segments ends in allocated space. An idle log is trimmed, and
-/// has nothing in the buffer.
-fn was_active(disk: &dyn Disk, log: &Path) -> bool {
-    let ends_in_zeros = |name: &String| -> io::Result<bool> {
-        let (file, mut last) = (File::open(log.join(name))?, [0; 8]);
-        let Some(start) = file.metadata()?.len().checked_sub(8) else { return Ok(false) };
-        file.read_exact_at(&mut last, start).map(|()| last == [0; 8])
-    };
-    // Opening the log reports what cannot be read.
-    let names = disk.list(log).unwrap_or_default().into_iter().map(|entry| entry.name);
-    let mut segments: Vec<_> = names
-        .filter(|name| matches!(SegmentFileKind::parse(name), Some((_, SegmentFileKind::Log))))
-        .collect();
-    segments.sort_unstable();
-    segments.iter().rev().take(2).any(|name| ends_in_zeros(name).unwrap_or(true))
-}
-
-fn mark_lost_tails(disk: &dyn Disk, logs: &[PathBuf]) -> io::Result<()> {
-    logs.iter().try_for_each(|log| IncompleteLog::mark_lost_tail(disk, log).map(drop))
-}
-
-fn replay_journal(disk: &dyn Disk, root: &Path, encoded: &[u8]) -> io::Result<()> {
-    let mut entries: Vec<_> = journal::decode_entries(encoded).collect();
+/// Joins the entries that touch or overlap, because there may be a million small ones.
+fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
+    let mut entries: Vec<_> = journal::decode_entries(&content.entries).collect();
     entries.sort_by_key(|(address, _)| *address);
     let start_of = |address| SegmentAddress { position: 0, ..address };
     for of_segment in entries.chunk_by(|a, b| start_of(a.0) == start_of(b.0)) {
         let Some((first, _)) = of_segment.first() else { continue };
-        let Some(file) = open_segment(disk, root, first)? else { continue };
-        // Joined, because there may be a million small entries.
-        let mut run = Vec::new();
-        for adjacent in of_segment.chunk_by(|a, b| a.0.position + a.1.len() as u64 == b.0.position)
-        {
-            run.clear();
-            adjacent.iter().for_each(|(_, bytes)| run.extend_from_slice(bytes));
-            fill(disk, &file, adjacent.first().map_or(0, |(it, _)| it.position), &run)?;
+        let joined = entries_of(logs, first);
+        for &(SegmentAddress { base_offset, position, .. }, bytes) in of_segment {
+            match joined.last_mut() {
+                Some(last) if last.base_offset == base_offset && position <= last.end() => {
+                    let new = bytes.get((last.end() - position) as usize..);
+                    last.bytes.extend_from_slice(new.unwrap_or_default());
+                }
+                _ => {
+                    let (bytes, is_current) = (bytes.to_vec(), content.is_current);
+                    joined.push(Entry { base_offset, position, bytes, is_current });
+                }
+            }
         }
-        disk.sync_data(&file)?;
     }
-    Ok(())
 }
 
-/// Opens a segment, unless it or its log is gone.
-fn open_segment(
+/// Returns whether records may be lost, other than those that a power loss takes.
+fn collect_buffer(root: &Path, was_rebooted: bool, logs: &mut EntriesByLog) -> io::Result<bool> {
+    let mut chunks = EntriesByLog::new();
+    let damage = buffer::read_unwritten(root, |address, bytes| {
+        let SegmentAddress { base_offset, position, .. } = address;
+        let entry = Entry { base_offset, position, bytes, is_current: false };
+        entries_of(&mut chunks, &address).push(entry);
+    })?;
+    // A power loss may keep a chunk, and take the unsynced bytes before it.
+    let is_current = !was_rebooted && damage != Some(BufferDamage::File);
+    for (log, of_log) in chunks {
+        let entries = of_log.entries.into_iter().map(|entry| Entry { is_current, ..entry });
+        logs.entry(log).or_default().entries.extend(entries);
+    }
+    Ok(damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted))
+}
+
+/// Names the logs that are here or have checkpoints here, but not the metadata log, which uses
+/// neither the buffer nor the journal.
+fn topic_logs(
     disk: &dyn Disk,
     root: &Path,
-    address: &SegmentAddress<'_>,
-) -> io::Result<Option<File>> {
-    let directory = root.join(address.directory);
-    // A log whose id is damaged may still be the right one, and `fill` rejects other content.
-    if read_topic_id(&directory)?.is_some_and(|id| id != address.topic_id) {
-        return Ok(None);
-    }
-    match disk.open(&SegmentFileKind::Log.path(&directory, address.base_offset), OpenMode::Write) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
-    }
+    checkpoints: &CheckpointStore,
+) -> io::Result<BTreeSet<String>> {
+    let present = disk.list(root)?.into_iter().filter(|it| it.is_directory || it.is_link);
+    let recorded = checkpoints.logs(|_| true).into_iter().map(|log| log.to_string());
+    let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
+    let names = present.map(|entry| entry.name).chain(recorded);
+    Ok(names.filter(|name| parse_log_name(name).is_some_and(is_topic)).collect())
 }
 
-/// Writes `bytes` at a position, unless the file ends before it or has other bytes there. Returns
-/// whether the file has them now.
-fn fill(disk: &dyn Disk, file: &File, position: u64, bytes: &[u8]) -> io::Result<bool> {
-    let Some(after) = file.metadata()?.len().checked_sub(position) else { return Ok(false) };
-    let mut present = vec![0; after.min(bytes.len() as u64) as usize];
-    // Read-ahead would fill the page cache with the zeros that follow.
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
-    file.read_exact_at(&mut present, position)?;
-    if present == bytes {
-        return Ok(true);
-    }
-    // Without an early exit, so that the compiler vectorizes it.
-    let pairs = present.iter().zip(bytes);
-    if pairs.fold(false, |differs, (old, new)| differs | (*old != 0) & (old != new)) {
-        return Ok(false);
-    }
-    disk.write_at(file, bytes, position).map(|()| true)
+/// Whether one of a log's last two segments ends in allocated space, or cannot be read. An idle log
+/// is trimmed, and has nothing in the buffer.
+fn was_active(disk: &dyn Disk, log: &Path) -> bool {
+    let ends_in_zeros = |base_offset| -> io::Result<bool> {
+        let (file, mut last) = (File::open(SegmentFileKind::Log.path(log, base_offset))?, [0; 8]);
+        let Some(start) = file.metadata()?.len().checked_sub(8) else { return Ok(false) };
+        file.read_exact_at(&mut last, start).map(|()| last == [0; 8])
+    };
+    let Ok(segments) = segment_offsets(disk, log) else { return true };
+    segments.into_iter().rev().take(2).any(|base_offset| ends_in_zeros(base_offset).unwrap_or(true))
 }

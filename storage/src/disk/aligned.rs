@@ -1,7 +1,13 @@
 //! Memory that direct I/O accepts.
 
+use std::fs::File;
+
+use rustix::fs::{AtFlags, StatxFlags};
+
 /// The alignment of the memory, position and length of a direct write, in bytes.
 pub(crate) const BLOCK_BYTES: usize = 4096;
+/// The largest sector that Linux supports, in bytes.
+pub(crate) const MAX_SECTOR_BYTES: usize = 64 << 10;
 
 /// One aligned block.
 #[repr(align(4096))]
@@ -18,4 +24,19 @@ pub(crate) fn copy_aligned<'a>(scratch: &'a mut Vec<u8>, parts: &[&[u8]]) -> &'a
     parts.iter().for_each(|part| scratch.extend_from_slice(part));
     scratch.resize(start + len, 0);
     scratch.split_at(start).1
+}
+
+/// Returns at least `len` zeros in `scratch` that direct I/O accepts on any device.
+pub(crate) fn sector_aligned(scratch: &mut Vec<u8>, len: usize) -> &mut [u8] {
+    let len = len.next_multiple_of(MAX_SECTOR_BYTES);
+    scratch.clear();
+    scratch.resize(len + MAX_SECTOR_BYTES, 0);
+    let skew = scratch.as_ptr().addr().wrapping_neg() % MAX_SECTOR_BYTES;
+    scratch.split_at_mut(skew).1.split_at_mut(len).0
+}
+
+/// Returns whether the kernel reports that a file's direct I/O needs more than [`BLOCK_BYTES`].
+pub(crate) fn needs_larger_blocks(file: &File) -> bool {
+    let stat = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+    stat.is_ok_and(|it| it.stx_dio_offset_align.max(it.stx_dio_mem_align) as usize > BLOCK_BYTES)
 }

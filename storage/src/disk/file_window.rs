@@ -48,6 +48,11 @@ impl FileWindow {
         Ok(Self { file, size, buffer: Vec::new(), skew: 0, start: 0, len: 0 })
     }
 
+    /// The size that the file should have.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
     /// Whether the file has the byte at `position`.
     pub(crate) fn reaches(&self, position: u64) -> bool {
         let metadata = self.file.as_ref().and_then(|file| file.metadata().ok());

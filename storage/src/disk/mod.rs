@@ -15,6 +15,7 @@ pub(crate) mod paths;
 mod real;
 pub mod state_file;
 mod unsupported;
+pub(crate) mod verified_writes;
 
 pub use fault::{FaultDisk, InjectedFault};
 pub use mount_identity::MountIdentity;

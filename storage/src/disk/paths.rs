@@ -12,7 +12,7 @@ pub(crate) fn broken_link(path: &Path) -> Option<io::Error> {
     let cause = std::fs::metadata(path).err()?;
     Some(io::Error::other(format!(
         "the symbolic link to {} cannot be followed: {cause}. Restore or mount its target, or \
-         remove the link, and restart the node",
+         remove the link and restart the node",
         target.display()
     )))
 }

@@ -5,7 +5,9 @@
 //! holds records, and is removed first. ext4 and XFS persist a directory's changes in order.
 //!
 //! Earlier releases and Apache Kafka would serve the segments without the newest records. So while
-//! there is a witness, `meta.properties` ends with a version that they reject.
+//! there is a witness, `meta.properties` ends with a version that they reject. While there are
+//! undelivered records it has another such line before that, which the releases that replay both
+//! files reject too.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,6 +17,7 @@ use std::path::Path;
 use rustix::fs::FlockOperation;
 
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode};
 
 const META: &str = "meta.properties";
@@ -23,6 +26,9 @@ const GUARD_START: &str = "\n# Fast writes";
 const GUARD: &str = "\n# Fast writes are in use. Before another program or an earlier release can \
                      use this\n# directory, start Milena and stop it with SIGTERM, which removes \
                      these lines.\nversion=milena-fast-writes\n";
+const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that their logs lack. \
+                                 These lines are removed\n# with the last of them: see \
+                                 docs/fast-writes.md.\nversion=milena-undelivered-records\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +66,9 @@ impl FileWitness {
         let other = if self == Self::BUFFER { Self::JOURNAL } else { Self::BUFFER };
         let _lock = lock(root)?;
         if !other.exists(root) {
-            set_guard(disk, root, false)?;
+            // Cutting a shared block needs space. The next start removes a guard that stays.
+            set_guard(disk, root, false)
+                .or_else(|it| if is_full(&it) { Ok(()) } else { Err(it) })?;
         }
         disk.remove_if_present(&root.join(self.0))
     }
@@ -68,21 +76,40 @@ impl FileWitness {
 
 /// Returns the text of `meta.properties` as this release reads it.
 pub(crate) fn without_guard(meta: &str) -> &str {
+    let meta = before_fast_writes_guard(meta);
+    meta.strip_suffix(UNDELIVERED_GUARD).unwrap_or(meta)
+}
+
+fn before_fast_writes_guard(meta: &str) -> &str {
     meta.split_once(GUARD_START).map_or(meta, |(before, _)| before)
+}
+
+/// Adds or removes the guard of undelivered records, and removes the other one if it is left over.
+pub(crate) fn update_guards(disk: &dyn Disk, root: &Path, has_undelivered: bool) -> io::Result<()> {
+    let (path, _lock) = (root.join(META), lock(root)?);
+    let old = std::fs::read_to_string(&path)?;
+    let has_witness = FileWitness::BUFFER.exists(root) || FileWitness::JOURNAL.exists(root);
+    let guards = [(has_undelivered, UNDELIVERED_GUARD), (has_witness, GUARD)];
+    let mut new = without_guard(&old).to_owned();
+    new.extend(guards.into_iter().filter_map(|(is_needed, guard)| is_needed.then_some(guard)));
+    if new == old {
+        return Ok(());
+    }
+    checkpoint::replace_atomically(disk, &path, new.as_bytes(), DurabilityLevel::PowerLoss)
 }
 
 /// Changes the file in place, so that removing the guard needs no free space.
 fn set_guard(disk: &dyn Disk, root: &Path, is_guarded: bool) -> io::Result<()> {
     let path = root.join(META);
     let text = std::fs::read_to_string(&path)?;
-    let end = without_guard(&text).len();
+    let end = before_fast_writes_guard(&text).len();
     if is_guarded == (end < text.len()) {
         return Ok(());
     }
     let file = match disk.open(&path, OpenMode::Write) {
         // Another user has formatted the directory. The new file belongs to this one.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let text = [without_guard(&text), if is_guarded { GUARD } else { "" }].concat();
+            let text = [text.split_at(end).0, if is_guarded { GUARD } else { "" }].concat();
             let durability = DurabilityLevel::PowerLoss;
             return checkpoint::replace_atomically(disk, &path, text.as_bytes(), durability);
         }

@@ -25,7 +25,7 @@ impl Default for WriteOptions {
             buffer_bytes: 256 << 20,
             chunk_bytes: 2 << 20,
             chunk_time: Duration::from_secs(2),
-            journal_bytes: 64 << 20,
+            journal_bytes: 128 << 20,
             journal_from_syncs: 100,
         }
     }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_protocol::partition::TopicPartition;
 
+use crate::disk::aligned::needs_larger_blocks;
 use crate::disk::map::{MapWriter, SegmentMap};
 use crate::environment::DirectoryEnvironment;
 use crate::environment::segment_address::SegmentAddress;
@@ -146,11 +147,16 @@ impl Buffering {
 fn open_segment(target: &AppendTarget<'_>) -> io::Result<Arc<BufferedSegment>> {
     let AppendTarget { environment, segment, topic, partition, .. } = *target;
     let path = segment.path(SegmentFileKind::Log);
+    let direct = environment.disk.open_direct(&path)?;
+    // A link may lead to another device than the buffer's.
+    if needs_larger_blocks(&direct) {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
     Ok(Arc::new(BufferedSegment {
         partition: TopicPartition::new(topic, partition),
         log: segment.log.0,
         file_id: segment.file_id,
-        direct: environment.disk.open_direct(&path)?,
+        direct,
         cached: segment.file(environment)?,
         reads: Arc::clone(target.reads),
         path,

@@ -217,6 +217,7 @@ impl LogState {
 
     fn sync_now(&self) -> Result<(), StorageError> {
         self.ensure_available()?;
+        self.rewrite_inherited()?;
         let environment = &self.environment;
         let from = self.recovery_point();
         let (target, mark, segments) = {
@@ -295,7 +296,7 @@ impl LogState {
     /// `None` if a sync is already running.
     pub(crate) fn begin_sync_all(&self) -> Result<Option<(Offset, LogMark)>, StorageError> {
         let mut sync = self.sync.lock();
-        if sync.running || self.is_deleted() {
+        if sync.running || sync.inherited.is_some() || self.is_deleted() {
             return Ok(None);
         }
         // Before the epochs and names, so that those of all that it covers are included.

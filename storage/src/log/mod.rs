@@ -9,6 +9,7 @@
 //! | `reader` | reading without a lock |
 //! | `flush`, `tail_checkpoint` | syncing, and bounding what the next start reads |
 //! | `marks` | recording how far it is written and durable |
+//! | `inherited` | writing again what the previous process left unsynced |
 //! | `start_offset`, `retention`, `truncate` | removing its start and its end |
 //! | `remote_prefix`, `remote_bounds`, `remote_batches`, `cut` | its part in the remote tier |
 //! | `derived`, `producer_replay` | verifying and rebuilding what is derived from the batches |
@@ -32,6 +33,7 @@ pub(crate) mod evidence;
 pub(crate) mod file_view;
 pub(crate) mod flush;
 pub(crate) mod growth_rate;
+pub(crate) mod inherited;
 pub(crate) mod intact_batches;
 mod invariants;
 pub(crate) mod marks;

@@ -160,6 +160,17 @@ pub(crate) struct SyncState {
     pub(crate) journaling: u32,
     /// With `flush.messages=1`: a segment before which all is durable, and its durable bytes.
     pub(crate) durable: Option<(Arc<JournaledSegment>, u64)>,
+    /// Until the first sync of a recovered log: the segments that may not be on the disk.
+    pub(crate) inherited: Option<Vec<InheritedSegment>>,
+}
+
+/// A segment as recovery has found it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InheritedSegment {
+    pub(crate) base_offset: Offset,
+    pub(crate) size: u64,
+    /// The position from which recovery has verified the batches.
+    pub(crate) checked_from: u64,
 }
 
 /// The initial state of a recovered or new log.

@@ -261,6 +261,9 @@ pub(crate) fn recover(
         }
     }
     files.suspects.extend(kept.iter().map(|damage| damage.offsets.start));
+    if !target.is_new {
+        state.note_inherited();
+    }
     state.suspect_at_open(&files.suspects);
     state.suspect_doubted(&state.tail.lock());
     state.compare_with_manifest()?;

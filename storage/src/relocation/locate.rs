@@ -18,7 +18,7 @@ pub struct LogLocation {
 
 /// Finds the directory that has a log, and completes or rolls back an interrupted move, so that no
 /// other directory has it afterwards. Returns `None` if there is no such log. Call it before
-/// opening the log.
+/// opening the log, which then also gets the undelivered records of the other directories.
 ///
 /// If several have it for no known reason, for example because an operator copied it, the directory
 /// with the id `named` wins, otherwise the first; the other logs are quarantined. Offline
@@ -40,6 +40,7 @@ pub fn locate_log(
     if let [only] = directories {
         return Ok(found(only, false).filter(|it| has_log(&&it.directory)));
     }
+    LogDirectory::share_undelivered_records(directories);
     let mut successor = None;
     for directory in directories.iter().filter(has_log) {
         match directory.move_mark(topic, partition) {

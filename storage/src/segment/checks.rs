@@ -34,6 +34,11 @@ impl Segment {
         self.integrity.is_end_checked.load(Ordering::Acquire)
     }
 
+    /// The position from which bytes are served unchecked.
+    pub(crate) fn checked_from(&self) -> u64 {
+        self.checked_from.load(Ordering::Acquire)
+    }
+
     /// Whether the bytes from a position on are served unchecked.
     pub(crate) fn is_trusted(&self, position: usize) -> bool {
         position as u64 >= self.checked_from.load(Ordering::Acquire)

@@ -124,11 +124,14 @@ impl Slot {
         self.map.table.raw.as_mut_ptr().wrapping_add(self.index * ENTRY_BYTES)
     }
 
-    fn store_word(&self, word: u64) {
+    fn word(&self) -> &AtomicU64 {
         // SAFETY: the entry is aligned and inside the table's mapping, and its word is only ever
         // accessed atomically.
-        let target = unsafe { AtomicU64::from_ptr(self.entry().cast()) };
-        target.store(word.to_le(), Ordering::Release);
+        unsafe { AtomicU64::from_ptr(self.entry().cast()) }
+    }
+
+    fn store_word(&self, word: u64) {
+        self.word().store(word.to_le(), Ordering::Release);
     }
 
     fn ensure_intact(&self) -> io::Result<()> {
@@ -147,6 +150,11 @@ impl FreeSlot {
     /// The slot's bytes in the buffer's file.
     pub(crate) fn range(&self) -> Range<usize> {
         self.0.start()..self.0.start() + self.0.map.slot_bytes
+    }
+
+    /// Whether the slot's entry is free, as it must be.
+    pub(crate) fn has_free_entry(&self) -> bool {
+        u64::from_le(self.0.word().load(Ordering::Acquire)) == FREE_WORD
     }
 
     /// Makes the slot's pages present and writable. Blocks; best effort.
@@ -209,6 +217,8 @@ impl SlotWriter {
             }
             filled += part.len();
         }
+        // After a fault the file lacks these bytes, and its entry must still match the earlier ones.
+        self.slot.ensure_intact()?;
         self.checksum = hasher.finalize();
         self.slot.store_word((filled as u64) << 32 | u64::from(self.checksum));
         self.slot.ensure_intact()?;
@@ -235,6 +245,17 @@ impl SlotReader {
     /// Removes the slot's entry, once the segment's file has all its bytes and no more follow.
     pub(crate) fn clear_entry(&self) {
         self.slot.store_word(FREE_WORD);
+    }
+
+    /// The length in the slot's entry, or `None` if the entry is free.
+    pub(crate) fn entry_bytes(&self) -> Option<usize> {
+        let word = self.slot.word().load(Ordering::Acquire);
+        (u64::from_le(word) != FREE_WORD).then(|| decode_word(word.to_ne_bytes()).0)
+    }
+
+    /// The slot's position in the buffer's file.
+    pub(crate) fn start(&self) -> usize {
+        self.slot.start()
     }
 
     /// Marks the segment's map as faulted, because its file cannot get the slot's bytes.

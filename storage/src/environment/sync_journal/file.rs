@@ -1,16 +1,20 @@
 //! The file of the sync journal. `docs/storage-format.md` has its layout.
 //!
-//! After a header block it has two halves, which successive generations use in turn. A group of
-//! entries begins at a new block, so a torn write never damages an earlier one.
+//! Between two copies of a header block it has two halves, which successive generations use in
+//! turn. A group of entries begins at a new block, so a torn write never damages an earlier one.
+//! Each group is written twice, because a damaged last group could not be told from a torn one.
+//! Earlier releases wrote one header and one copy of each group.
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
+use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::{Disk, OpenMode};
 use crate::environment::file_witness::FileWitness;
+use crate::environment::health::as_data_loss;
 use crate::environment::segment_address::SegmentAddress;
 
 const NAME: &str = "sync-journal";
@@ -19,8 +23,8 @@ const MAGIC: &[u8; 4] = b"MSJ1";
 const GROUP_HEAD_BYTES: usize = 8;
 /// The size of the writes that create the file: small enough for other syncs to pass between them.
 const FILL_BYTES: usize = 256 << 10;
-/// How far after an invalid group a valid one is searched for, in bytes.
-const SEARCH_BYTES: u64 = 256 << 10;
+/// The size that no group reaches, in bytes. The next valid one is searched for as far.
+const GROUP_LIMIT_BYTES: u64 = 2560 << 10;
 
 #[derive(Clone, Copy, Debug)]
 struct Header {
@@ -52,6 +56,11 @@ impl Header {
         BLOCK_BYTES as u64 + generation % 2 * self.half_bytes
     }
 
+    /// The position of the header's second copy, which ends the file.
+    fn copy_position(self) -> u64 {
+        BLOCK_BYTES as u64 + 2 * self.half_bytes
+    }
+
     fn checksum(self, generation: u64, position: u64, entries: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
         let fields = [self.id, generation, position, entries.len() as u64];
@@ -80,7 +89,7 @@ impl JournalFile {
         let file = disk.open_direct(&path)?;
         let id = FileWitness::new_id();
         let header = Header { id, half_bytes: bytes as u64 / 2, first_generation: 0 };
-        disk.allocate(&file, 0, (BLOCK_BYTES + bytes) as u64)?;
+        disk.allocate(&file, 0, (2 * BLOCK_BYTES + bytes) as u64)?;
         let mut scratch = Vec::new();
         let zeros = copy_aligned(&mut scratch, &[&vec![0; FILL_BYTES]]);
         for start in (0..bytes).step_by(FILL_BYTES) {
@@ -110,7 +119,8 @@ impl JournalFile {
 
     /// Whether the current generation has room for a group of these entries.
     pub(super) fn fits(&self, entries: &[u8]) -> bool {
-        self.position + (GROUP_HEAD_BYTES + entries.len()) as u64 <= self.header.half_bytes
+        let bytes = group_bytes(entries);
+        bytes < GROUP_LIMIT_BYTES && self.position + 2 * bytes <= self.header.half_bytes
     }
 
     /// Whether the other half holds a generation that is still needed.
@@ -127,21 +137,33 @@ impl JournalFile {
     /// Records durably that only the current generation is needed. Blocks.
     pub(super) fn retire_previous(&mut self, disk: &dyn Disk) -> io::Result<()> {
         let header = Header { first_generation: self.generation, ..self.header };
-        disk.write_at(&self.file, copy_aligned(&mut self.scratch, &[&header.encode()]), 0)?;
-        disk.sync_data(&self.file)?;
+        let block = copy_aligned(&mut self.scratch, &[&header.encode()]);
+        disk.write_at(&self.file, block, 0)?;
+        disk.write_at(&self.file, block, header.copy_position())?;
+        disk.sync_data(&self.file).map_err(as_data_loss)?;
         self.header = header;
         Ok(())
     }
 
     /// Appends a group that [fits](Self::fits), durably. Blocks.
     pub(super) fn append(&mut self, disk: &dyn Disk, entries: &[u8]) -> io::Result<()> {
-        let checksum = self.header.checksum(self.generation, self.position, entries);
-        let head = [checksum, entries.len() as u32].map(u32::to_be_bytes);
-        let group = copy_aligned(&mut self.scratch, &[head.as_flattened(), entries]);
-        disk.write_at(&self.file, group, self.header.start_of(self.generation) + self.position)?;
-        self.position += group.len() as u64;
-        disk.sync_data(&self.file)
+        let bytes = group_bytes(entries);
+        let [first, second] = [self.position, self.position + bytes].map(|position| {
+            let checksum = self.header.checksum(self.generation, position, entries);
+            [checksum, entries.len() as u32].map(u32::to_be_bytes)
+        });
+        let padding = [0; BLOCK_BYTES].split_at(bytes as usize - GROUP_HEAD_BYTES - entries.len());
+        let parts = [first.as_flattened(), entries, padding.0, second.as_flattened(), entries];
+        let copies = copy_aligned(&mut self.scratch, &parts);
+        disk.write_at(&self.file, copies, self.header.start_of(self.generation) + self.position)?;
+        self.position += 2 * bytes;
+        disk.sync_data(&self.file).map_err(as_data_loss)
     }
+}
+
+/// The size of one copy of a group.
+fn group_bytes(entries: &[u8]) -> u64 {
+    (GROUP_HEAD_BYTES + entries.len()).next_multiple_of(BLOCK_BYTES) as u64
 }
 
 /// Adds an entry to a group.
@@ -180,35 +202,65 @@ pub(crate) struct JournalContent {
     pub(crate) entries: Vec<u8>,
     /// Whether entries may be missing for another reason than a torn last write.
     pub(crate) is_damaged: bool,
+    /// Whether its witness names it. Otherwise logs may have changed since it was written.
+    pub(crate) is_current: bool,
 }
 
+/// Reads all intact entries. Blocks that the disk cannot read count as damaged.
 pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
-    let unusable =
-        || JournalContent { entries: Vec::new(), is_damaged: FileWitness::JOURNAL.exists(root) };
-    let file = match File::open(root.join(NAME)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(unusable()),
-        opened => opened?,
+    let (path, has_witness) = (root.join(NAME), FileWitness::JOURNAL.exists(root));
+    let len = match path.metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+        found => found?.len(),
     };
-    let (len, mut block) = (file.metadata()?.len(), [0; BLOCK_BYTES]);
-    if len >= BLOCK_BYTES as u64 {
-        file.read_exact_at(&mut block, 0)?;
-    }
-    let Some(header) = Header::decode(&block).filter(|it| it.half_bytes <= len) else {
-        return Ok(unusable());
+    let mut file = FileWindow::open(&path, len, ReadSource::Cache)?;
+    let last_block = len.saturating_sub(BLOCK_BYTES as u64);
+    let mut header_at = |position| -> io::Result<_> {
+        Ok(Header::decode(file.bytes(position, BLOCK_BYTES)?).filter(|it| it.half_bytes <= len))
+    };
+    let copy = header_at(last_block)?.filter(|it| it.copy_position() == last_block);
+    // They differ only if a crash has interrupted their update, when both are true.
+    let Some(header) = header_at(0)?.or(copy) else {
+        return Ok(JournalContent { is_damaged: has_witness, ..JournalContent::default() });
     };
     let mut entries = Vec::new();
-    let mut is_damaged = FileWitness::JOURNAL.contradicts(root, Some(header.id))?;
+    let is_foreign = FileWitness::JOURNAL.contradicts(root, Some(header.id))?;
+    let mut is_damaged = is_foreign;
     for number in [header.first_generation, header.first_generation.wrapping_add(1)] {
         let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
-        let generation = Generation { file: &file, header, number, available };
-        is_damaged |= generation.read(&mut entries)? | (available < header.half_bytes);
+        let groups =
+            Generation { file: &mut file, header, number, available }.read(&mut entries)?;
+        let is_complete = match header.copy_position() == last_block {
+            true => has_a_copy_of_each(&groups),
+            false => groups.iter().all(|group| group.gap_before == 0),
+        };
+        is_damaged |= !is_complete || available < header.half_bytes;
     }
-    Ok(JournalContent { entries, is_damaged })
+    Ok(JournalContent { entries, is_damaged, is_current: has_witness && !is_foreign })
+}
+
+/// Adjacent valid copies of a group.
+struct FoundGroup {
+    /// The invalid bytes between the previous group and this one.
+    gap_before: u64,
+    copy_bytes: u64,
+    copies: usize,
+}
+
+/// Whether every gap is exactly the missing copy of a neighbour. Each group is synced before the
+/// next is written, so only the last can be torn.
+fn has_a_copy_of_each(groups: &[FoundGroup]) -> bool {
+    let missing_at_end = groups.iter().try_fold(0, |missing, group| {
+        let own = if group.copies % 2 == 1 { group.copy_bytes } else { 0 };
+        let before = group.gap_before.checked_sub(missing).filter(|it| [0, own].contains(it))?;
+        Some(own - before)
+    });
+    missing_at_end.is_some()
 }
 
 /// A half of a journal that is being read.
 struct Generation<'a> {
-    file: &'a File,
+    file: &'a mut FileWindow,
     header: Header,
     number: u64,
     /// The number of bytes of the half that the file has.
@@ -216,46 +268,49 @@ struct Generation<'a> {
 }
 
 impl Generation<'_> {
-    /// Appends the entries up to the first invalid group, and returns whether a valid one follows
-    /// that. Each group is synced before the next is written, so only the last can be torn.
-    fn read(&self, entries: &mut Vec<u8>) -> io::Result<bool> {
-        let mut position = 0;
-        let claimed_end = loop {
-            match self.read_group(position, entries)? {
-                (true, next) => position = next,
-                (false, next) => break next,
+    /// Appends the entries of the valid groups, once each, and returns where they were found.
+    fn read(&mut self, entries: &mut Vec<u8>) -> io::Result<Vec<FoundGroup>> {
+        let mut groups: Vec<FoundGroup> = Vec::new();
+        let (mut position, mut end, mut last_start) = (0, 0, entries.len());
+        while position < self.available.min(end + GROUP_LIMIT_BYTES) {
+            let Some(found) = self.group_at(position)? else {
+                position += BLOCK_BYTES as u64;
+                continue;
+            };
+            let (gap_before, copy_bytes) = (position - end, group_bytes(found));
+            match groups.last_mut() {
+                Some(last) if gap_before == 0 && entries.get(last_start..) == Some(found) => {
+                    last.copies += 1;
+                }
+                _ => {
+                    last_start = entries.len();
+                    entries.extend_from_slice(found);
+                    groups.push(FoundGroup { gap_before, copy_bytes, copies: 1 });
+                }
             }
-        };
-        let nearby = (position..position + SEARCH_BYTES).step_by(BLOCK_BYTES).skip(1);
-        for later in nearby.chain([claimed_end]) {
-            if self.read_group(later, &mut Vec::new())?.0 {
-                return Ok(true);
-            }
+            position += copy_bytes;
+            end = position;
         }
-        Ok(false)
+        Ok(groups)
     }
 
-    /// Appends the entries of the group at `position` if it is valid. Returns whether it is, and
-    /// where the next group begins according to its length.
-    fn read_group(&self, position: u64, entries: &mut Vec<u8>) -> io::Result<(bool, u64)> {
-        let (start, body) = (self.header.start_of(self.number), position + GROUP_HEAD_BYTES as u64);
-        let mut head = [[0; 4]; 2];
-        if body <= self.available {
-            self.file.read_exact_at(head.as_flattened_mut(), start + position)?;
+    /// Returns the entries of the group at `position`, if it is valid.
+    fn group_at(&mut self, position: u64) -> io::Result<Option<&[u8]>> {
+        let start = self.header.start_of(self.number) + position;
+        let block = self.file.bytes(start, BLOCK_BYTES)?;
+        let Some(([a, b, c, d, len @ ..], rest)) = block.split_first_chunk::<GROUP_HEAD_BYTES>()
+        else {
+            return Ok(None);
+        };
+        let (checksum, len) = (u32::from_be_bytes([*a, *b, *c, *d]), u32::from_be_bytes(*len));
+        let bytes = GROUP_HEAD_BYTES as u64 + u64::from(len);
+        // Blocks in the middle of old groups are rejected without reading what they claim.
+        if bytes > GROUP_LIMIT_BYTES.min(self.available - position)
+            || SegmentAddress::decode(rest).is_none()
+        {
+            return Ok(None);
         }
-        let [checksum, len] = head.map(u32::from_be_bytes);
-        let (end, before) = (body + u64::from(len), entries.len());
-        let next = end.next_multiple_of(BLOCK_BYTES as u64);
-        if len == 0 || end > self.available {
-            return Ok((false, next));
-        }
-        entries.resize(before + len as usize, 0);
-        let group = entries.split_at_mut(before).1;
-        self.file.read_exact_at(group, start + body)?;
-        let is_valid = self.header.checksum(self.number, position, group) == checksum;
-        if !is_valid {
-            entries.truncate(before);
-        }
-        Ok((is_valid, next))
+        let entries = self.file.bytes(start, bytes as usize)?.get(GROUP_HEAD_BYTES..);
+        Ok(entries.filter(|it| self.header.checksum(self.number, position, it) == checksum))
     }
 }

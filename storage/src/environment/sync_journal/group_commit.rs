@@ -3,10 +3,14 @@
 //! One caller at a time writes all that has collected. A generation is retired by syncing the
 //! segments that it has bytes of. The file exists only while syncs are frequent.
 //!
+//! A snapshot or reflink copy shares the file's blocks, so a write to it can fail on a full disk.
+//! The logs then sync their segments, and the file is removed.
+//!
 //! Order of locks: `retiring` → `journal`. `queue` is never held together with another.
 
 use std::collections::HashMap;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,6 +20,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::file::{self, JournalFile};
 use crate::disk::descriptors::FileId;
+use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode, is_unsupported};
 use crate::environment::health::DirectoryHealth;
 use crate::environment::segment_address::SegmentAddress;
@@ -29,7 +34,7 @@ const MAX_GROUP_BYTES: usize = 2 << 20;
 /// The number of ticks with few syncs after which the file is removed.
 const IDLE_TICKS: u32 = 30;
 /// The journal is created only if the disk has this many times its size free.
-const SHARE_OF_SPACE: u64 = 16;
+const SHARE_OF_SPACE: u64 = 8;
 const OPERATION: &str = "write the sync journal";
 
 /// A segment that has bytes in the journal.
@@ -83,6 +88,8 @@ struct OpenJournal {
     file: JournalFile,
     current: JournaledSegments,
     previous: JournaledSegments,
+    /// Whether a write has failed for lack of space, so that no other may follow.
+    is_out_of_space: bool,
 }
 
 impl OpenJournal {
@@ -190,7 +197,9 @@ impl SyncJournal {
     fn write(&self, group: &Group) -> bool {
         let mut journal = self.journal.lock();
         let is_needed = !group.entries.is_empty() && !self.health.is_offline();
-        let Some(journal) = journal.as_mut().filter(|_| is_needed) else { return false };
+        let Some(journal) = journal.as_mut().filter(|it| is_needed && !it.is_out_of_space) else {
+            return false;
+        };
         if !journal.file.fits(&group.entries) {
             journal.advance();
         }
@@ -202,7 +211,17 @@ impl SyncJournal {
         }
         let appended = journal.file.append(&*self.disk, &group.entries);
         self.used_bytes.store(journal.file.used_bytes(), Ordering::Relaxed);
-        appended.map_err(|error| self.health.take_offline(OPERATION, &error)).is_ok()
+        match &appended {
+            Ok(()) => {}
+            Err(error) if is_full(error) => self.note_out_of_space(journal),
+            Err(error) => drop(self.health.take_offline(OPERATION, error)),
+        }
+        appended.is_ok()
+    }
+
+    fn note_out_of_space(&self, journal: &mut OpenJournal) {
+        journal.is_out_of_space = true;
+        self.is_open.store(false, Ordering::SeqCst);
     }
 
     /// Makes sure that the journal has no bytes of a log, except those committed from now on.
@@ -234,6 +253,24 @@ impl SyncJournal {
             journal.previous.clone()
         });
         let Some(segments) = segments.filter(|it| !it.is_empty()) else { return Ok(()) };
+        self.sync_segments(&segments)?;
+        let mut guard = self.journal.lock();
+        let Some(journal) = guard.as_mut() else { return Ok(()) };
+        match journal.file.retire_previous(&*self.disk) {
+            Ok(()) => journal.previous.clear(),
+            // Removing the file retires its entries too, and needs no space.
+            Err(error) if is_full(&error) => {
+                self.note_out_of_space(journal);
+                self.sync_segments(&journal.current)?;
+                self.remove_file()?;
+                *guard = None;
+            }
+            Err(error) => return Err(self.health.take_offline(OPERATION, &error)),
+        }
+        Ok(())
+    }
+
+    fn sync_segments(&self, segments: &JournaledSegments) -> Result<(), StorageError> {
         for segment in segments.values() {
             let file = match self.disk.open(&segment.path, OpenMode::Write) {
                 // Retention has removed it.
@@ -245,11 +282,6 @@ impl SyncJournal {
             let synced = self.disk.sync_data(&file);
             synced.map_err(|error| self.health.take_offline("fdatasync", &error))?;
         }
-        let mut journal = self.journal.lock();
-        let Some(journal) = journal.as_mut() else { return Ok(()) };
-        let retired = journal.file.retire_previous(&*self.disk);
-        retired.map_err(|error| self.health.take_offline(OPERATION, &error))?;
-        journal.previous.clear();
         Ok(())
     }
 
@@ -262,13 +294,14 @@ impl SyncJournal {
         let retiring = self.retiring.lock();
         let is_allowed = self.is_allowed.load(Ordering::SeqCst);
         let observe = |it: &OpenJournal| {
-            (it.file.is_unlinked(), it.file.has_previous() || it.file.is_filling())
+            let is_unusable = it.is_out_of_space || it.file.is_unlinked();
+            (is_unusable, it.file.has_previous() || it.file.is_filling())
         };
         let observed = self.journal.lock().as_ref().map(observe);
         match observed {
             None if is_allowed && is_busy => self.create(),
             None => {}
-            Some((is_unlinked, _)) if is_unlinked || !is_allowed || idle_ticks >= IDLE_TICKS => {
+            Some((is_unusable, _)) if is_unusable || !is_allowed || idle_ticks >= IDLE_TICKS => {
                 drop(retiring);
                 return self.shut_down();
             }
@@ -289,7 +322,8 @@ impl SyncJournal {
         match JournalFile::create(&*self.disk, &self.root, self.options.journal_bytes) {
             Ok(file) => {
                 let (current, previous) = Default::default();
-                *self.journal.lock() = Some(OpenJournal { file, current, previous });
+                let journal = OpenJournal { file, current, previous, is_out_of_space: false };
+                *self.journal.lock() = Some(journal);
                 self.is_open.store(true, Ordering::SeqCst);
             }
             Err(error) => {
@@ -309,8 +343,36 @@ impl SyncJournal {
         self.finish_group();
         self.retire_all()?;
         *self.journal.lock() = None;
+        self.remove_file()
+    }
+
+    fn remove_file(&self) -> Result<(), StorageError> {
         self.used_bytes.store(0, Ordering::Relaxed);
         let removed = file::remove(&*self.disk, &self.root);
         removed.map_err(|error| self.health.classify_failure("remove a file", &error))
+    }
+
+    /// Asserts what must hold while no other thread uses the journal or its logs. Reads the files.
+    pub(crate) fn check_invariants(&self) {
+        let journal = self.journal.lock();
+        let Some(OpenJournal { file, current, previous, is_out_of_space }) = &*journal else {
+            return assert!(!self.is_open(), "entries are accepted without a file");
+        };
+        assert!(!(*is_out_of_space && self.is_open()), "entries are accepted without space");
+        assert_eq!(file.has_previous(), !previous.is_empty(), "the older generation's segments");
+        let content = file::read(&self.root).expect("the journal can be read");
+        assert!(content.is_current && !content.is_damaged, "the next process would reject it");
+        for (address, bytes) in file::decode_entries(&content.entries) {
+            let name = format!("{}/{:020}.log", address.directory, address.base_offset.0);
+            let mut segments = current.values().chain(previous.values());
+            let segment = segments.find(|it| it.path.ends_with(&name));
+            assert!(segment.is_some(), "{name} would not be synced before its entry is retired");
+            // Retention may have removed it.
+            if let Ok(segment) = self.disk.open(&self.root.join(&name), OpenMode::Read) {
+                let mut found = vec![0; bytes.len()];
+                let is_read = segment.read_exact_at(&mut found, address.position).is_ok();
+                assert!(is_read && found == bytes, "an entry is stale: {address:?}");
+            }
+        }
     }
 }

@@ -99,6 +99,21 @@ impl Chunk {
         writer.append(parts).map(|()| true)
     }
 
+    /// Asserts that the table describes exactly the bytes that only this chunk has. Returns the
+    /// slot's position in the buffer's file.
+    pub(super) fn check_invariants(&self) -> usize {
+        let output = self.output.lock();
+        let ChunkOutput { slot, written } = output.as_ref().expect("a pool has no released chunk");
+        let len = slot.bytes().len();
+        assert!(*written <= len, "{written} of {len} bytes are written");
+        if self.status() == WRITTEN {
+            assert_eq!((*written, slot.entry_bytes()), (len, None), "a written chunk");
+        } else {
+            assert_eq!(slot.entry_bytes().unwrap_or(0), len, "the entry of an unwritten chunk");
+        }
+        slot.start()
+    }
+
     /// Ends the appends.
     pub(super) fn close(&self) {
         let _ = self.status.compare_exchange(OPEN, CLOSED, Ordering::AcqRel, Ordering::Acquire);

@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
 use crate::environment::file_witness::FileWitness;
@@ -35,7 +36,9 @@ impl BufferFiles {
     ) -> io::Result<(Self, Vec<FreeSlot>)> {
         let count = options.buffer_bytes / options.chunk_bytes;
         let chunks = Arc::new(disk.open(&root.join(CHUNKS), OpenMode::Replace)?);
-        disk.open_direct(&root.join(CHUNKS))?;
+        // Fails as unsupported on a device with larger sectors, as a chunk's write would.
+        let direct = disk.open_direct(&root.join(CHUNKS))?;
+        disk.write_at(&direct, &Block([0; BLOCK_BYTES]).0, BLOCK_BYTES as u64)?;
         let table = disk.open(&root.join(TABLE), OpenMode::Replace)?;
         let id = FileWitness::new_id();
         let mut entries = Vec::new();
@@ -98,7 +101,7 @@ pub(crate) enum BufferDamage {
 /// order of their addresses.
 pub(crate) fn read_unwritten(
     root: &Path,
-    mut visit: impl FnMut(SegmentAddress<'_>, &[u8]) -> io::Result<()>,
+    mut visit: impl FnMut(SegmentAddress<'_>, Vec<u8>),
 ) -> io::Result<Option<BufferDamage>> {
     let chunks = open_if_present(&root.join(CHUNKS))?;
     let Some((chunks, table)) = chunks.zip(open_if_present(&root.join(TABLE))?) else {
@@ -116,16 +119,16 @@ pub(crate) fn read_unwritten(
     };
     let mut decoded: Vec<_> = used().filter_map(Entry::decode).filter(is_inside).collect();
     decoded.sort_by_key(|entry| entry.address);
-    let (mut intact, mut bytes) = (0, Vec::new());
+    let mut intact = 0;
     for entry in decoded {
-        bytes.resize(entry.len, 0);
+        let mut bytes = vec![0; entry.len];
         chunks.read_exact_at(&mut bytes, entry.start)?;
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(entry.description);
         hasher.update(&bytes);
         if hasher.finalize() == entry.checksum {
             intact += 1;
-            visit(entry.address, &bytes)?;
+            visit(entry.address, bytes);
         }
     }
     let id = entries.last_chunk().copied().map(u64::from_be_bytes);

@@ -36,7 +36,7 @@ const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The interval at which old chunks are released.
 const TICK: Duration = Duration::from_secs(1);
 /// The buffer grows only while the disk has this many times its maximum size free.
-const SHARE_OF_SPACE: u64 = 4;
+const SHARE_OF_SPACE: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct WriteBuffer {
@@ -297,9 +297,7 @@ impl WriteBuffer {
         }
         let next = pool.files.clone().zip(pool.unallocated.pop());
         drop(pool);
-        let needed = self.options.buffer_bytes as u64 * SHARE_OF_SPACE;
-        let space = self.disk.space(&self.root);
-        let has_room = space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= needed));
+        let has_room = self.has_space(self.options.buffer_bytes.saturating_mul(SHARE_OF_SPACE));
         let has_grown = match next {
             None => has_room && self.create(),
             Some((files, slot)) => {
@@ -317,6 +315,11 @@ impl WriteBuffer {
         };
         self.pool.lock().should_grow |= has_grown;
         has_grown
+    }
+
+    fn has_space(&self, bytes: usize) -> bool {
+        let space = self.disk.space(&self.root);
+        space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= bytes as u64))
     }
 
     fn create(&self) -> bool {
@@ -355,9 +358,11 @@ impl WriteBuffer {
             let pool = self.pool.lock();
             (pool.files.clone(), pool.wanted_at, pool.is_draining)
         };
-        let is_unlinked = files.is_some_and(|files| files.is_unlinked());
+        // A snapshot or reflink copy shares the buffer's blocks, and an append then needs new ones.
+        let is_at_risk =
+            files.is_some_and(|it| it.is_unlinked() || !self.has_space(self.options.buffer_bytes));
         let is_idle = wanted_at.is_some_and(|at| at.elapsed() >= IDLE_TIME);
-        if is_draining || is_unlinked || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
+        if is_draining || is_at_risk || is_idle || !self.is_allowed.load(Ordering::SeqCst) {
             self.pool.lock().is_draining = true;
             return self.shut_down();
         }
@@ -391,6 +396,26 @@ impl WriteBuffer {
                 Some(_) => _ = self.changed.wait_until(&mut pool, tick_at),
                 None => self.changed.wait(&mut pool),
             }
+        }
+    }
+
+    /// Asserts what must hold while no other thread uses the buffer.
+    pub(crate) fn check_invariants(&self) {
+        let pool = self.pool.lock();
+        assert!(pool.files.is_some() || pool.capacity() == 0, "there are slots without files");
+        assert!(pool.files.is_none() || self.has_files.load(Ordering::Acquire));
+        assert!(pool.capacity() * self.options.chunk_bytes <= self.options.buffer_bytes);
+        let (mut slots, mut open_files) = (HashSet::new(), HashSet::new());
+        for slot in pool.free.iter().chain(&pool.unallocated) {
+            assert!(slot.has_free_entry(), "the next process would replay a free slot");
+            assert!(slots.insert(slot.range().start), "a slot is free twice");
+        }
+        for chunk in &pool.chunks {
+            let BufferedSegment { partition, file_id, .. } = &*chunk.segment;
+            assert!(slots.insert(chunk.check_invariants()), "a slot has two owners");
+            assert!(pool.partitions.contains(partition), "{partition} would not sync the table");
+            let is_second = chunk.status() == OPEN && !open_files.insert(*file_id);
+            assert!(!is_second, "a segment of {partition} has two open chunks");
         }
     }
 

@@ -124,23 +124,22 @@ fn written_chunks_stay_only_while_their_log_has_readers() {
     assert_eq!(values(&log), expected);
 }
 
-/// The replay must not read what was saved: that takes time, and damage there is not the buffer's.
 #[test]
-fn a_chunk_is_replayed_from_the_tail_mark_on() {
+fn a_chunk_restores_saved_records_that_are_damaged_in_the_segment() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(root.path(), Arc::new(FaultDisk::new()));
     let mut log = open_log(&directory, LogConfig::default());
-    fill_buffer(&directory, &mut log);
+    let mut expected = fill_buffer(&directory, &mut log);
     let saved_bytes = log.reader().size_bytes();
     directory.maintain().unwrap();
-    let newest = append_numbered(&mut log, 100);
-    assert!(!file_has(root.path(), &newest));
+    expected.push(append_numbered(&mut log, 100));
     drop((log, directory));
     let segment = OpenOptions::new().write(true).open(first_segment(root.path())).unwrap();
     segment.write_all_at(b"damage", saved_bytes - 20).unwrap();
 
     let directory = open_directory(root.path(), Arc::new(RealDisk));
-    assert!(!directory.has_lost_buffer() && file_has(root.path(), &newest));
+    assert!(!directory.has_lost_buffer());
+    assert_eq!(values(&open_log(&directory, LogConfig::default())), expected);
 }
 
 #[test]
@@ -263,4 +262,16 @@ fn readers_at_the_end_and_behind_it_see_intact_batches() {
     drop((reader, log, directory));
     let directory = open_directory(root.path(), Arc::new(RealDisk));
     assert_eq!(values(&open_log(&directory, config)).len(), 400);
+}
+
+/// If a copy shares its blocks, an append to the buffer needs new ones.
+#[test]
+fn the_buffer_is_removed_before_the_disk_is_full() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let expected = fill_buffer(&directory, &mut open_log(&directory, LogConfig::default()));
+    disk.limit_space(Some(CHUNK_BYTES as u64));
+    directory.maintain().unwrap();
+    assert!(!root.path().join("write-buffer").exists());
+    assert!(file_has(root.path(), expected.last().unwrap()));
 }

@@ -8,25 +8,27 @@ use milena_protocol::ids::PartitionIndex;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
-use super::fixture::{CHUNK_BYTES, durable, fill_buffer, fill_journal, open, values};
+use super::fixture::{
+    CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, crash_with, durable, edit,
+    files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
+};
 use crate::support::{TOPIC, TOPIC_ID, open_directory, open_log};
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";
 const JOURNAL: &str = "sync-journal";
-/// The position of the journal's second group.
-const SECOND_GROUP: usize = 2 * 4096;
+const BLOCK: usize = 4096;
+/// The position of the journal's second group, after the header and both copies of the first.
+const SECOND_GROUP: usize = 3 * BLOCK;
 
 type Damage = fn(&Path);
 
-fn edit(root: &Path, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut bytes = fs::read(root.join(name)).unwrap();
-    change(&mut bytes);
-    fs::write(root.join(name), bytes).unwrap();
-}
-
 fn delete(root: &Path, names: &[&str]) {
     names.iter().for_each(|name| fs::remove_file(root.join(name)).unwrap());
+}
+
+fn flip(bytes: &mut [u8], positions: [usize; 2]) {
+    positions.into_iter().for_each(|position| bytes[position] ^= 1);
 }
 
 fn flip_chunks(root: &Path) {
@@ -52,10 +54,6 @@ fn change_witness(root: &Path, field: &str) {
         let body = text.split_once("crc=").unwrap().0.replace(field, &format!("{field}1"));
         *bytes = format!("{body}crc={:08x}\n", crc32fast::hash(body.as_bytes())).into_bytes();
     });
-}
-
-fn is_tail_lost(log: &Log) -> bool {
-    log.incomplete().is_some_and(|it| it.is_tail_lost)
 }
 
 /// Kills a process whose newest records are only in the buffer. Partition 1 is idle.
@@ -131,10 +129,18 @@ fn records_that_are_lost_with_the_journal_are_reported() {
         ("no file", |root| delete(root, &[JOURNAL])),
         ("a stale file", |root| replace_by_stale(root, &[JOURNAL])),
         ("a truncated file", |root| edit(root, JOURNAL, |it| it.truncate(SECOND_GROUP))),
-        ("a flipped header", |root| edit(root, JOURNAL, |it| it[9] ^= 1)),
-        ("a flipped length", |root| edit(root, JOURNAL, |it| it[SECOND_GROUP + 4] ^= 1)),
-        ("a flipped record", |root| edit(root, JOURNAL, |it| it[SECOND_GROUP + 150] ^= 1)),
-        ("a zeroed block", |root| edit(root, JOURNAL, |it| it[SECOND_GROUP..][..4096].fill(0))),
+        ("both headers flipped", |root| {
+            edit(root, JOURNAL, |it| flip(it, [9, 9 + (128 << 10) + BLOCK]));
+        }),
+        ("both lengths flipped", |root| {
+            edit(root, JOURNAL, |it| flip(it, [SECOND_GROUP + 4, SECOND_GROUP + BLOCK + 4]));
+        }),
+        ("both records flipped", |root| {
+            edit(root, JOURNAL, |it| flip(it, [SECOND_GROUP + 150, SECOND_GROUP + BLOCK + 150]));
+        }),
+        ("two zeroed blocks", |root| {
+            edit(root, JOURNAL, |it| it[SECOND_GROUP..][..2 * BLOCK].fill(0));
+        }),
     ];
     for (name, damage) in damages {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
@@ -160,4 +166,73 @@ fn a_journal_that_is_deleted_after_a_kill_loses_nothing_in_a_later_power_cut() {
     let directory = open_directory(root.path(), Arc::new(disk));
     let log = open_log(&directory, durable());
     assert_eq!((values(&log), is_tail_lost(&log)), (expected, false));
+}
+
+/// The last group's too, whose damage looks like a torn write.
+#[test]
+fn any_one_damaged_block_of_the_journal_loses_nothing() {
+    // The header, five groups of one block and one of three in two copies, and the last block.
+    for block in (0..17).chain([33]) {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, durable());
+        let mut expected = fill_journal(&directory, &mut log);
+        expected.push(append_numbered(&mut log, 2 * BLOCK));
+        log.flush_handle().flush(log.log_end_offset()).unwrap();
+        drop((log, directory));
+        disk.cut_power(root.path()).unwrap();
+        edit(root.path(), JOURNAL, |it| it[block * BLOCK..][..BLOCK].fill(0xa5));
+
+        let directory = open_directory(root.path(), Arc::new(disk));
+        let log = open_log(&directory, durable());
+        assert_eq!(values(&log), expected, "block {block}");
+        assert!(!directory.has_damaged_journal() && !is_tail_lost(&log), "block {block}");
+    }
+}
+
+/// A journal without the header's copy is that of an earlier release, which has each group once.
+#[test]
+fn a_gap_in_the_journal_of_an_earlier_release_is_reported() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    crash_with(Holder::Journal, root.path(), &disk);
+    edit(root.path(), JOURNAL, |it| {
+        it.truncate(it.len() - BLOCK);
+        it[SECOND_GROUP + 150] ^= 1;
+    });
+    assert!(open_directory(root.path(), Arc::new(disk)).has_damaged_journal());
+}
+
+#[test]
+fn an_entry_replaces_damaged_bytes_of_the_segment_and_they_are_quarantined() {
+    for holder in [Holder::Buffer, Holder::Journal] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let expected = crash_with(holder, root.path(), &disk);
+        edit(root.path(), FIRST_SEGMENT, |it| {
+            let position = if matches!(holder, Holder::Buffer) { 5 * CHUNK_BYTES + 9 } else { 300 };
+            it[position..][..6].copy_from_slice(b"damage");
+        });
+
+        let directory = open_directory(root.path(), Arc::new(disk));
+        let log = open_log(&directory, LogConfig::default());
+        assert_eq!((values(&log), log.incomplete()), (expected, None), "{holder:?}");
+        assert_eq!(log.repairs_at_open().len(), 1, "{holder:?}");
+        let kept = files_ending_in(log.path(), ".quarantined");
+        assert_eq!(kept.iter().map(|it| fs::read(it).unwrap()).collect::<Vec<_>>(), [b"damage"]);
+    }
+}
+
+/// As when an operator has copied the log from another replica.
+#[test]
+fn an_entry_does_not_replace_other_intact_batches() {
+    let (other, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let directory = open_directory(other.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    let expected: Vec<_> = (0..20).map(|_| append_numbered(&mut log, 70)).collect();
+    let disk = FaultDisk::new();
+    crash_with(Holder::Journal, root.path(), &disk);
+    fs::copy(other.path().join(FIRST_SEGMENT), root.path().join(FIRST_SEGMENT)).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let log = open_log(&directory, LogConfig::default());
+    assert_eq!((values(&log), is_tail_lost(&log)), (expected, true));
 }

@@ -1,15 +1,18 @@
 //! Directories whose buffer and journal are small, and used from the start.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_protocol::ids::NodeId;
+use milena_storage::disk::FaultDisk;
 use milena_storage::{DirectoryOptions, Disk, Log, LogConfig, LogDirectory, WriteOptions};
 
-use crate::support::{append, read_all};
+use crate::support::{append, open_log, read_all};
 
 pub const CHUNK_BYTES: usize = 8 << 10;
+pub const FIRST_SEGMENT: &str = "orders-0/00000000000000000000.log";
 
 pub fn options() -> DirectoryOptions {
     let writes = WriteOptions {
@@ -49,7 +52,7 @@ pub fn values(log: &Log) -> Vec<Vec<u8>> {
 }
 
 pub fn first_segment(root: &Path) -> PathBuf {
-    root.join("orders-0/00000000000000000000.log")
+    root.join(FIRST_SEGMENT)
 }
 
 /// Whether the first segment's file has a value.
@@ -78,4 +81,42 @@ pub fn fill_journal(directory: &LogDirectory, log: &mut Log) -> Vec<Vec<u8>> {
     let first = commit(log);
     directory.maintain().unwrap();
     std::iter::once(first).chain((0..5).map(|_| commit(log))).collect()
+}
+
+/// Where the newest records of a killed process are.
+#[derive(Clone, Copy, Debug)]
+pub enum Holder {
+    Buffer,
+    /// After a power cut, which takes them from the segment.
+    Journal,
+}
+
+/// Leaves a directory whose log lacks its newest records. Returns all values.
+pub fn crash_with(holder: Holder, root: &Path, disk: &FaultDisk) -> Vec<Vec<u8>> {
+    let directory = open(root, Arc::new(disk.clone()));
+    let values = match holder {
+        Holder::Buffer => fill_buffer(&directory, &mut open_log(&directory, LogConfig::default())),
+        Holder::Journal => fill_journal(&directory, &mut open_log(&directory, durable())),
+    };
+    drop(directory);
+    if matches!(holder, Holder::Journal) {
+        disk.cut_power(root).unwrap();
+    }
+    assert!(!file_has(root, values.last().unwrap()));
+    values
+}
+
+pub fn edit(root: &Path, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(root.join(name)).unwrap();
+    change(&mut bytes);
+    fs::write(root.join(name), bytes).unwrap();
+}
+
+pub fn files_ending_in(directory: &Path, suffix: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.to_str().unwrap().ends_with(suffix)).collect()
+}
+
+pub fn is_tail_lost(log: &Log) -> bool {
+    log.incomplete().is_some_and(|it| it.is_tail_lost)
 }

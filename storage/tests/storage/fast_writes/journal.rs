@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use milena_protocol::ids::Offset;
-use milena_storage::disk::FaultDisk;
+use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
+use rustix::io::Errno;
 
 use super::fixture::{
     append_numbered, commit, durable, file_has, fill_buffer, fill_journal, open, values,
@@ -123,4 +124,34 @@ fn a_kill_and_then_a_power_cut_lose_nothing() {
     disk.cut_power(root.path()).unwrap();
     let directory = open_directory(root.path(), Arc::new(disk));
     assert_eq!(values(&open_log(&directory, durable())), expected);
+}
+
+/// Its blocks may be shared with a snapshot or a reflink copy.
+#[test]
+fn a_journal_that_runs_out_of_space_leaves_the_logs_to_sync_their_segments() {
+    for is_retired in [false, true] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, durable());
+        let mut expected = fill_journal(&directory, &mut log);
+        let full = InjectedFault::Error(Errno::NOSPC);
+        if is_retired {
+            // The header is written after the segment is synced.
+            disk.fail_in(2, full);
+            log.truncate_to(Offset(3), NOW).unwrap();
+            expected.truncate(3);
+        } else {
+            expected.push(append_numbered(&mut log, 100));
+            disk.fail_in(1, full);
+            log.flush_handle().flush(log.log_end_offset()).unwrap();
+            directory.check_fast_write_invariants();
+            directory.maintain().unwrap();
+        }
+        assert!(!root.path().join("sync-journal").exists());
+        expected.push(commit(&mut log));
+        drop((log, directory));
+        disk.cut_power(root.path()).unwrap();
+        let directory = open_directory(root.path(), Arc::new(disk));
+        assert_eq!(values(&open_log(&directory, durable())), expected);
+    }
 }

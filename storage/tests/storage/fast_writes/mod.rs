@@ -2,6 +2,8 @@
 
 mod buffer;
 mod damage;
+mod failed_syncs;
 mod fixture;
 mod journal;
 mod model;
+mod undelivered;

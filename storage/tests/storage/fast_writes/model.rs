@@ -1,5 +1,5 @@
-//! Random appends, syncs, truncations and writebacks on two logs, ended by a crash at a random
-//! step of the disk and perhaps a power cut.
+//! Random appends, syncs, truncations and writebacks on two logs, ended by a crash or a failed
+//! sync at a random step of the disk, and perhaps a power cut.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn open_logs(directory: &LogDirectory) -> [Log; 2] {
     })
 }
 
-/// Returns `None` at the crash.
+/// Returns `None` at the fault.
 fn step(
     random: &mut Rng,
     directory: &LogDirectory,
@@ -83,24 +83,26 @@ fn a_crash_or_power_cut_keeps_what_was_promised() {
                 assert!(expected.values.starts_with(&found), "{at}: wrong records");
                 (expected.values, expected.appended) = (found, count);
             }
-            let fault = [InjectedFault::Crash, InjectedFault::Torn][random.below(2) as usize];
+            let faults = [InjectedFault::Crash, InjectedFault::Torn, InjectedFault::FailedSync];
+            let fault = faults[random.below(3) as usize];
             disk.fail_in(1 + random.below(900), fault);
-            while !disk.has_crashed() {
+            // A failed sync of a journal or buffer that is being created stops nothing.
+            for _ in 0..900 {
                 let index = random.below(2) as usize;
                 let done = step(&mut random, &directory, &mut logs[index], &mut expected[index]);
-                assert!(
-                    done.is_some() || disk.has_crashed(),
-                    "SEED={seed}: failed without a fault"
-                );
+                let has_failed = done.is_none() && fault == InjectedFault::FailedSync;
+                if disk.has_crashed() || directory.is_offline() || has_failed {
+                    break;
+                }
+                assert!(done.is_some(), "SEED={seed}: {:?}", directory.failures());
+                directory.check_fast_write_invariants();
             }
             buffered += usize::from(directory.buffered_bytes() > 0);
             journaled += usize::from(root.path().join("sync-journal").exists());
             drop((logs, directory));
             was_power_cut = random.below(2) == 0;
             if was_power_cut {
-                disk.cut_power(root.path()).unwrap();
-                // A test cannot reboot, so remove the file that another kernel would ignore.
-                let _ = std::fs::remove_file(root.path().join("milena-tail-checkpoint"));
+                disk.cut_power_torn(root.path(), || random.draw()).unwrap();
             }
             disk = disk.restarted();
         }

@@ -1,0 +1,202 @@
+//! Writes again what recovery has found above the recovery point, before a sync counts it.
+//!
+//! If a sync of the previous process has failed, those bytes are clean in the page cache and absent
+//! from the disk, and no later sync would write them. The work is part of the log's first sync, so
+//! that it does not delay the start. The pages may be evicted until then, so the batches are
+//! verified afterwards.
+//!
+//! Other files need less. Checkpoints and snapshots are new files each time, and recovery derives
+//! the indexes and leader epochs above the recovery point again.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+
+use crate::disk::OpenMode;
+use crate::disk::file_window::{FileWindow, ReadSource};
+use crate::disk::verified_writes::{VerifiedWriter, pieces};
+use crate::error::StorageError;
+use crate::log::state::{InheritedSegment, LogState, PARTITION_METADATA};
+use crate::segment::batch_walk::{batch_end, intact_batch};
+use crate::segment::{Segment, SegmentFileKind};
+
+const OPERATION: &str = "write the unsynced records of the previous process";
+/// Older bytes than these are written only if the disk lacks them. A log without a recovery point
+/// would otherwise be written as a whole.
+const ALWAYS_WRITTEN_BYTES: u64 = 256 << 20;
+
+impl LogState {
+    /// Notes what a log that was just recovered has above its recovery point.
+    pub(crate) fn note_inherited(&self) {
+        let (from, segments) = (self.recovery_point(), self.segments.load());
+        let first = match from < self.log_end() {
+            true => Self::segment_index(&segments, from),
+            false if self.was_never_synced() => segments.len(),
+            false => return,
+        };
+        let inherited = segments.iter().skip(first).map(|segment| InheritedSegment {
+            base_offset: segment.base_offset,
+            size: segment.size(),
+            checked_from: segment.checked_from(),
+        });
+        self.sync.lock().inherited = Some(inherited.collect());
+    }
+
+    fn was_never_synced(&self) -> bool {
+        self.recovery_point() <= self.log_start()
+    }
+
+    /// Runs [`Self::rewrite_inherited`] before a sync of the whole file system, unless a sync of
+    /// this log is running.
+    pub(crate) fn prepare_first_sync(&self) -> Result<(), StorageError> {
+        let mut sync = self.sync.lock();
+        if sync.running || sync.inherited.is_none() {
+            return Ok(());
+        }
+        sync.running = true;
+        drop(sync);
+        let rewritten = self.ensure_available().and_then(|()| self.rewrite_inherited());
+        self.sync.lock().running = false;
+        self.sync_ended.notify_all();
+        rewritten.or_else(|error| if self.is_deleted() { Ok(()) } else { Err(error) })
+    }
+
+    /// Makes sure that the next sync covers the inherited bytes. The caller is the running sync.
+    pub(crate) fn rewrite_inherited(&self) -> Result<(), StorageError> {
+        let Some(inherited) = self.sync.lock().inherited.clone() else { return Ok(()) };
+        if self.was_never_synced() {
+            self.environment.check_io(OPERATION, self.rewrite_topic_id())?;
+        }
+        let (segments, mut newer_bytes) = (self.segments.load_full(), 0);
+        for found in inherited.iter().rev() {
+            let Some(segment) = segments.iter().rfind(|it| it.base_offset == found.base_offset)
+            else {
+                continue;
+            };
+            match self.rewrite_segment(segment, found, newer_bytes) {
+                // Retention or compaction has removed it.
+                Err(StorageError::Deleted) => {}
+                rewritten => rewritten?,
+            }
+            newer_bytes += found.size;
+        }
+        self.sync.lock().inherited = None;
+        Ok(())
+    }
+
+    fn rewrite_topic_id(&self) -> io::Result<()> {
+        use io::ErrorKind::{NotFound, PermissionDenied};
+        let (disk, path) = (&*self.environment.disk, self.directory.join(PARTITION_METADATA));
+        let file = match disk.open(&path, OpenMode::Write) {
+            // No process of this user has left it unsynced.
+            Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => return Ok(()),
+            opened => opened?,
+        };
+        let mut writer = VerifiedWriter::new(disk, &file, &path);
+        pieces(0..file.metadata()?.len())
+            .try_for_each(|piece| writer.write(&read(&file, &piece)?, piece.start))
+    }
+
+    fn rewrite_segment(
+        &self,
+        segment: &Segment,
+        found: &InheritedSegment,
+        newer_bytes: u64,
+    ) -> Result<(), StorageError> {
+        let environment = &self.environment;
+        let mut end = segment.size();
+        if self.truncation_count() == 0 {
+            end = end.min(found.size);
+        } else {
+            // Newer batches may have taken the place of some.
+            environment.write_buffer.release_segment(segment.file_id)?;
+        }
+        let start = self.first_unsynced_position(segment)?;
+        if start >= end {
+            return Ok(());
+        }
+        let file = match segment.file(environment) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => environment.check_io(OPERATION, file)?,
+        };
+        segment.ensure_not_truncated(environment, &file)?;
+        let path = segment.path(SegmentFileKind::Log);
+        let mut writer = VerifiedWriter::new(&*environment.disk, &file, &path);
+        let rewritten = pieces(start..end).try_for_each(|piece| {
+            let bytes = read(&file, &piece)?;
+            let is_old = newer_bytes + (end - piece.end) >= ALWAYS_WRITTEN_BYTES;
+            if is_old && writer.is_on_disk(&bytes, piece.start)?
+                || writer.try_write(&bytes, piece.start)?
+            {
+                return Ok(());
+            }
+            let _no_trim_or_append = (self.saving.lock(), self.tail.lock());
+            writer.force(&bytes, piece.start)
+        });
+        environment.check_io(OPERATION, rewritten)?;
+        self.verify_rewritten(segment, start..end, found.checked_from)
+    }
+
+    fn first_unsynced_position(&self, segment: &Segment) -> Result<u64, StorageError> {
+        let (environment, from) = (&self.environment, self.recovery_point());
+        if from <= segment.base_offset {
+            return Ok(0);
+        }
+        let map = segment.map(environment)?;
+        // A damaged batch hides where the next one begins.
+        let position = map.and_then(|map| segment.position_of_end(environment, &map, from).ok());
+        Ok(position.unwrap_or(0) as u64)
+    }
+
+    /// Damage in what recovery has not read is repaired like any other. Batches that it has found
+    /// intact may have been served since, so the log must be recovered again if they are gone.
+    fn verify_rewritten(
+        &self,
+        segment: &Segment,
+        Range { start, end }: Range<u64>,
+        checked_from: u64,
+    ) -> Result<(), StorageError> {
+        let (environment, path) = (&self.environment, segment.path(SegmentFileKind::Log));
+        let verify = || -> io::Result<_> {
+            let mut file = FileWindow::open(&path, end, ReadSource::Cache)?;
+            Ok(match first_damage(&mut file, start..end)? {
+                Some(position) if position >= checked_from => (None, Some(position)),
+                // After a truncation, no batch may begin where recovery began.
+                Some(position) if self.truncation_count() == 0 => {
+                    (Some(position), first_damage(&mut file, checked_from..end)?)
+                }
+                damaged => (damaged, None),
+            })
+        };
+        let (damaged, evicted) = environment.check_io(OPERATION, verify())?;
+        if segment.is_replaced() || evicted.is_some() && !path.exists() {
+            return Ok(());
+        }
+        if let Some(position) = evicted {
+            let cause = format!(
+                "the records at byte {position} were only in the page cache, which has dropped them"
+            );
+            return Err(environment.health.take_log_offline(self.number.0, path, OPERATION, cause));
+        }
+        damaged.into_iter().for_each(|position| self.suspect(segment.base_offset, position));
+        Ok(())
+    }
+}
+
+fn read(file: &File, range: &Range<u64>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; (range.end - range.start) as usize];
+    file.read_exact_at(&mut bytes, range.start).map(|()| bytes)
+}
+
+/// Returns the position of the first batch in a range that is not intact.
+fn first_damage(file: &mut FileWindow, range: Range<u64>) -> io::Result<Option<u64>> {
+    let mut position = range.start;
+    while position < range.end {
+        match batch_end(file, position)? {
+            Some(end) if intact_batch(file, position..end)?.is_some() => position = end,
+            _ => return Ok(Some(position)),
+        }
+    }
+    Ok(None)
+}
