@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs nodes on real file systems that fill up or shut down. Needs root and loop devices.
+"""Runs nodes on real file systems that fill up or fail. Needs root and loop devices.
 
 Exits with 0 if all scenarios pass, 1 if one fails, and 2 if something that it needs is missing.
 """
@@ -10,6 +10,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import shutil
 import struct
 import subprocess
@@ -18,11 +19,17 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 # XFS needs at least 300 MB.
 IMAGE_BYTES = {"ext4": 128 << 20, "xfs": 320 << 20, "btrfs": 256 << 20}
+# Fast writes need 1 GiB of free space. The image is sparse.
+LARGE_IMAGE_BYTES = 2 << 30
+# The tmpfs under a thin volume: the sync journal, and some more.
+POOL_BYTES = 256 << 20
 FS_IOC_SHUTDOWN = 0x8004587D
 SHUTDOWN_WITHOUT_FLUSH = 2
 TIMEOUT_SECONDS = 90
@@ -48,42 +55,99 @@ def until(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.3)
 
 
+def prepare(*command: object) -> str:
+    """Runs a command that this machine may not support, and returns its output."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise UnavailableError(f"{' '.join(words)}: {done.stderr.strip()}")
+    return done.stdout.strip()
+
+
+def fill(directory: Path) -> None:
+    with (directory / "filler").open("ab", buffering=0) as filler:
+        # Allocating is faster than writing, and leaves the image sparse.
+        with contextlib.suppress(OSError):
+            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(directory).free - (8 << 20))
+        # Delayed allocation gives some space back at each sync.
+        for chunk_bytes in (1 << 20, 4096, 4096):
+            try:
+                while True:
+                    filler.write(b"x" * chunk_bytes)
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+            subprocess.run(["sync", "-f", str(directory)], check=True)
+
+
+@dataclass(frozen=True)
+class Volume:
+    """The device that a scenario needs."""
+
+    is_large: bool = False
+    # Whether its blocks come from a pool that can run out, so that writes fail.
+    is_thin: bool = False
+    sector_bytes: int = 512
+
+
 class Disk:
     """A file system in an image file."""
 
-    def __init__(self, root: Path, file_system: str) -> None:
-        self.file_system = file_system
-        self.image = root / "image"
+    def __init__(self, root: Path, file_system: str, volume: Volume) -> None:
+        self.file_system, self.volume = file_system, volume
+        self.pool = root / "pool"
+        self.image = self.pool / "image"
         self.path = root / "disk"
+        self.device: str | None = None
+        self.pool.mkdir()
         self.path.mkdir()
 
     def format_and_mount(self) -> None:
+        if self.volume.is_thin:
+            prepare("mount", "-t", "tmpfs", "-o", f"size={POOL_BYTES}", "tmpfs", self.pool)
         self.image.unlink(missing_ok=True)
+        is_large, sector_bytes = self.volume.is_large, self.volume.sector_bytes
         with self.image.open("wb") as image:
-            image.truncate(IMAGE_BYTES[self.file_system])
-        for command in (
-            [f"mkfs.{self.file_system}", "-q", str(self.image)],
-            ["mount", "-o", "loop", str(self.image), str(self.path)],
-        ):
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise UnavailableError(f"{' '.join(command)}: {done.stderr.strip()}")
+            image.truncate(LARGE_IMAGE_BYTES if is_large else IMAGE_BYTES[self.file_system])
+        self.device = prepare("losetup", "-f", "--show", "-b", sector_bytes, self.image)
+        options: list[object] = []
+        if sector_bytes > 4096:
+            options = ["-b", f"size={sector_bytes}", "-s", f"size={sector_bytes}"]
+        elif self.volume.is_thin:
+            options = ["-J", "size=8", "-N", 2048, "-E", "lazy_itable_init=0"]
+        prepare(f"mkfs.{self.file_system}", "-q", *options, self.device)
+        if self.volume.is_thin:
+            # The metadata has its blocks, so that only writes of data fail.
+            with self.image.open("r+b") as image:
+                for start, length in self.metadata_ranges():
+                    os.posix_fallocate(image.fileno(), start, length)
+        prepare("mount", self.device, self.path)
+
+    def metadata_ranges(self) -> Iterator[tuple[int, int]]:
+        """The bytes of an empty ext4 that are in use."""
+        report = prepare("dumpe2fs", self.device)
+        block_bytes, end = int(re.findall(r"Block size: +(\d+)", report)[0]), 0
+        for first, last in re.findall(r"  Free blocks: (\d+)-(\d+)", report):
+            if int(first) > end:
+                yield end * block_bytes, (int(first) - end) * block_bytes
+            end = int(last) + 1
+
+    def remount(self) -> None:
+        """Empties the page cache."""
+        prepare("umount", self.path)
+        prepare("mount", self.device, self.path)
 
     def unmount(self) -> None:
         """Also detaches the loop device. Does nothing if the disk is not mounted."""
-        subprocess.run(["umount", str(self.path)], capture_output=True, check=False)
+        commands = [["umount", str(self.path)]]
+        commands += [["losetup", "-d", self.device]] if self.device else []
+        commands += [["umount", "--lazy", str(self.pool)]] if self.volume.is_thin else []
+        for command in commands:
+            subprocess.run(command, capture_output=True, check=False)
+        self.device = None
 
     def fill(self) -> None:
-        # Delayed allocation gives some space back at each sync.
-        for chunk_bytes in (1 << 20, 4096, 4096):
-            with (self.path / "filler").open("ab", buffering=0) as filler:
-                try:
-                    while True:
-                        filler.write(b"x" * chunk_bytes)
-                except OSError as error:
-                    if error.errno != errno.ENOSPC:
-                        raise
-            self.sync()
+        fill(self.path)
 
     def free(self) -> None:
         (self.path / "filler").unlink()
@@ -166,17 +230,22 @@ class Node:
     def consume(self) -> list[str]:
         return self.call("topic consume orders --exit").stdout.splitlines()
 
+    def restart(self) -> None:
+        self.stop()
+        self.start()
+        until("the node is healthy after a restart", lambda: self.is_healthy(1))
+
 
 class Run:
     """The disk and the nodes of one scenario."""
 
-    def __init__(self, binary: str, first_port: int, root: Path, file_system: str) -> None:
-        self.binary, self.first_port, self.root = binary, first_port, root
-        self.disk = Disk(root, file_system)
+    def __init__(self, binary: str, first_port: int, root: Path, disk: Disk) -> None:
+        self.binary, self.first_port, self.root, self.disk = binary, first_port, root, disk
         self.nodes: list[Node] = []
 
-    def add_node(self, directories: list[Path]) -> Node:
+    def add_node(self, directories: list[Path], *settings: str) -> Node:
         node = Node(self, len(self.nodes) + 1, directories)
+        node.settings += settings
         node.start(join=self.nodes[0] if self.nodes else None)
         self.nodes.append(node)
         return node
@@ -210,9 +279,7 @@ def full_disk(run: Run) -> None:
         run.disk.free()
     until("records are accepted again", lambda: produce(10))
     until("the node is healthy again", lambda: node.is_healthy(1))
-    node.stop()
-    node.start()
-    until("the node is healthy after a restart", lambda: node.is_healthy(1))
+    node.restart()
     check(node.consume() == acknowledged, "the records differ after a restart")
     check(not list(run.disk.path.glob("data/*/*.quarantined")), "a partial batch was left")
 
@@ -259,19 +326,136 @@ def replace_disk(run: Run, holds_metadata: bool) -> None:
     produce_to_all("replaced")
 
 
-SCENARIOS: dict[str, Callable[[Run], None]] = {
-    "full": full_disk,
-    "shutdown": lambda run: replace_disk(run, holds_metadata=False),
-    "metadata": lambda run: replace_disk(run, holds_metadata=True),
+class Load:
+    """Produces to a new topic, and remembers what was acknowledged."""
+
+    def __init__(self, node: Node, options: str) -> None:
+        until("the node is healthy", lambda: node.is_healthy(1))
+        check(node.call(f"topic create orders {options}").returncode == 0, "no topic")
+        self.node, self.sent = node, 0
+        self.acknowledged: set[str] = set()
+
+    def produce(self, count: int, value_bytes: int = 1000) -> bool:
+        """Returns whether all records were acknowledged."""
+
+        def attempt(value: str) -> bool:
+            with contextlib.suppress(OSError, ScenarioError):
+                return self.node.try_produce(value)
+            return False
+
+        values = [f"{self.sent + number}:".ljust(value_bytes, "v") for number in range(count)]
+        self.sent += count
+        with ThreadPoolExecutor(8) as threads:
+            outcomes = list(threads.map(attempt, values))
+        self.acknowledged |= {value for value, ok in zip(values, outcomes, strict=True) if ok}
+        return all(outcomes)
+
+    def check_nothing_is_lost(self) -> None:
+        lost = self.acknowledged - set(self.node.consume())
+        check(not lost, f"{len(lost)} of {len(self.acknowledged)} acknowledged records are lost")
+
+
+def use_journal(load: Load, data: Path) -> None:
+    """Syncs many partitions at once, so that even a slow machine reaches the threshold."""
+    load.node.call("topic create many --partitions 60 -c flush.messages=1")
+    records = "".join(f"{key}:v\n" for key in range(200))
+
+    def is_in_use() -> bool:
+        load.node.call("topic produce many -K :", records)
+        return (data / "loss-witness-syncs").exists()
+
+    until("the sync journal is in use", is_in_use)
+    check(load.produce(20), "a record was rejected")
+
+
+def rejected_write_back(run: Run, has_fast_writes: bool) -> None:
+    """A thin volume runs out of blocks, which leaves clean pages that the disk does not have."""
+    data = run.disk.path / "data"
+    node = run.add_node([data], f"milena.log.fast.writes.enable={str(has_fast_writes).lower()}")
+    load = Load(node, "--partitions 1 -c flush.messages=1")
+    if has_fast_writes:
+        use_journal(load, data)
+    check(load.produce(100), "a record was rejected")
+    fill(run.disk.pool)
+    until("a sync fails", lambda: not load.produce(40, 100_000))
+    node.stop()
+    (run.disk.pool / "filler").unlink()
+    node.restart()
+    until("records are accepted again", lambda: load.produce(100))
+    node.stop()
+    run.disk.remount()
+    node.start()
+    until("the node serves again", lambda: load.produce(1))
+    load.check_nothing_is_lost()
+    until("the node is healthy after the remount", lambda: node.is_healthy(1))
+
+
+def shared_blocks(run: Run) -> None:
+    """The disk fills up after a reflink copy, so that no block can be overwritten."""
+    data = run.disk.path / "data"
+    node = run.add_node([data])
+    load = Load(node, "--partitions 1 -c flush.messages=1")
+    use_journal(load, data)
+    prepare("cp", "-a", "--reflink=always", data, run.disk.path / "copy")
+    # The segment gets new blocks for many small records, and the journal for few.
+    check(load.produce(1, 10), "a record was rejected")
+    run.disk.fill()
+    for _ in range(5):
+        load.produce(100, 10)
+        node.check_alive()
+    load.check_nothing_is_lost()
+    run.disk.free()
+    until("records are accepted again", lambda: load.produce(100))
+    node.restart()
+    load.check_nothing_is_lost()
+
+
+def large_sectors(run: Run) -> None:
+    """The device rejects the direct writes of the write buffer and the sync journal."""
+    node = run.add_node([run.disk.path / "data"])
+    load = Load(node, "--partitions 1")
+    for setting, value_bytes in (("flush.messages=1000000", 200_000), ("flush.messages=1", 100)):
+        check(node.call(f"topic alter orders --set {setting}").returncode == 0, "not altered")
+        for _ in range(4):
+            values = [f"{load.sent + n}:".ljust(value_bytes, "v") for n in range(20)]
+            load.sent += len(values)
+            done = node.call("topic produce orders", "".join(f"{value}\n" for value in values))
+            node.check_alive()
+            check(done.returncode == 0 and load.produce(100), "a record was rejected")
+            load.acknowledged.update(values)
+    node.restart()
+    load.check_nothing_is_lost()
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """What happens, and on which file systems and device."""
+
+    play: Callable[[Run], None]
+    file_systems: tuple[str, ...] = tuple(IMAGE_BYTES)
+    volume: Volume = Volume()
+
+
+THIN = Volume(is_large=True, is_thin=True)
+SCENARIOS = {
+    "full": Scenario(full_disk),
+    "shutdown": Scenario(lambda run: replace_disk(run, holds_metadata=False)),
+    "metadata": Scenario(lambda run: replace_disk(run, holds_metadata=True)),
+    "thin": Scenario(lambda run: rejected_write_back(run, has_fast_writes=True), ("ext4",), THIN),
+    "thin-without-fast-writes": Scenario(
+        lambda run: rejected_write_back(run, has_fast_writes=False), ("ext4",), THIN
+    ),
+    "reflink": Scenario(shared_blocks, ("xfs",), Volume(is_large=True)),
+    "sectors": Scenario(large_sectors, ("xfs",), Volume(is_large=True, sector_bytes=16 << 10)),
 }
 
 
 @contextlib.contextmanager
-def mounted(binary: str, first_port: int, file_system: str) -> Iterator[Run]:
+def mounted(binary: str, first_port: int, file_system: str, volume: Volume) -> Iterator[Run]:
     if not shutil.which(f"mkfs.{file_system}"):
         raise UnavailableError(f"mkfs.{file_system} is not installed")
     with tempfile.TemporaryDirectory(prefix="milena-disks-") as root:
-        run = Run(binary, first_port, Path(root), file_system)
+        run = Run(binary, first_port, Path(root), Disk(Path(root), file_system, volume))
         try:
             run.disk.format_and_mount()
             yield run
@@ -301,9 +485,14 @@ def main() -> int:
     statuses = set()
     for file_system in arguments.file_system or IMAGE_BYTES:
         for name in arguments.scenario or SCENARIOS:
+            scenario = SCENARIOS[name]
+            if file_system not in scenario.file_systems:
+                continue
             try:
-                with mounted(arguments.binary, arguments.first_port, file_system) as run:
-                    SCENARIOS[name](run)
+                with mounted(
+                    arguments.binary, arguments.first_port, file_system, scenario.volume
+                ) as run:
+                    scenario.play(run)
                 status, outcome = 0, "ok"
             except (ScenarioError, OSError) as error:
                 status, outcome = 1, f"FAILED: {error}"
@@ -311,7 +500,7 @@ def main() -> int:
                 status, outcome = 2, f"NOT TESTED: {error}"
             print(f"{file_system} {name}: {outcome}", flush=True)
             statuses.add(status)
-    return 1 if 1 in statuses else max(statuses)
+    return 1 if 1 in statuses else max(statuses, default=2)
 
 
 if __name__ == "__main__":
