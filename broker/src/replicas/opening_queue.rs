@@ -1,5 +1,5 @@
 //! Partitions of this broker whose logs are not open: those that wait for their turn after the
-//! start, and those for which there was no space or descriptor.
+//! start, and those that are retried after a failure.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,7 +47,7 @@ impl OpeningQueue {
 #[derive(Debug, Default)]
 pub(super) struct UnopenedLogs {
     waiting: BTreeSet<TopicIdPartition>,
-    without_room: BTreeSet<TopicIdPartition>,
+    deferred: BTreeSet<TopicIdPartition>,
 }
 
 impl UnopenedLogs {
@@ -56,27 +56,27 @@ impl UnopenedLogs {
         self.waiting.extend(partitions);
     }
 
-    /// Adds logs that could not be opened for lack of space or descriptors.
+    /// Adds logs that could not be opened for a reason that may pass.
     pub(super) fn defer(&mut self, partitions: impl IntoIterator<Item = TopicIdPartition>) {
-        self.without_room.extend(partitions);
+        self.deferred.extend(partitions);
     }
 
     /// Requeues the deferred logs for another attempt.
     pub(super) fn retry_deferred(&mut self) {
-        self.waiting.append(&mut self.without_room);
+        self.waiting.append(&mut self.deferred);
     }
 
     /// Removes a log. Returns whether it was there.
     pub(super) fn remove(&mut self, partition: &TopicIdPartition) -> bool {
         // Remove from both sets; a log is in at most one of them.
-        self.waiting.remove(partition) | self.without_room.remove(partition)
+        self.waiting.remove(partition) | self.deferred.remove(partition)
     }
 
     /// Removes the logs of a topic.
     pub(super) fn remove_topic(&mut self, topic_id: Uuid) -> Vec<TopicIdPartition> {
         let key = |index| TopicIdPartition::new(topic_id, PartitionIndex(index));
         let all = key(i32::MIN)..=key(i32::MAX);
-        let found = self.waiting.range(all.clone()).chain(self.without_room.range(all));
+        let found = self.waiting.range(all.clone()).chain(self.deferred.range(all));
         let found: Vec<TopicIdPartition> = found.copied().collect();
         for partition in &found {
             self.remove(partition);

@@ -274,6 +274,7 @@ impl ReplicaManager {
             }
         }
         self.apply_roles(&mut unopened, image, &changes.partitions, logs, is_first);
+        self.discard_undelivered_records(image, changes);
         drop(unopened);
         self.configure(image, changes);
         self.update_brokers(image, changes);
@@ -316,7 +317,7 @@ impl ReplicaManager {
         self.unopened.grew().await;
     }
 
-    /// Requeues the logs that could not be opened for lack of space or descriptors.
+    /// Requeues the logs that could not be opened for a reason that may pass.
     pub fn retry_failed_logs(&self) {
         self.unopened.lock().retry_deferred();
     }

@@ -22,11 +22,11 @@ use milena_protocol::record::run::Batches;
 use rustix::fs::FallocateFlags;
 use serde_json::Value;
 
-const HTTP: &str = "http.listeners=http://127.0.0.1:0";
+pub const HTTP: &str = "http.listeners=http://127.0.0.1:0";
 
 /// Builds a command for the binary without root's exemption from file permissions. Its log goes to
 /// a file.
-fn unprivileged(log: &Path) -> Command {
+pub fn unprivileged(log: &Path) -> Command {
     let mut command = Command::new(milena());
     if rustix::process::geteuid().is_root() {
         command = Command::new("setpriv");
@@ -40,7 +40,7 @@ fn unprivileged(log: &Path) -> Command {
     command
 }
 
-fn set_mode(path: &Path, mode: u32) {
+pub fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
@@ -66,7 +66,7 @@ fn fetch_count(connection: &mut Connection, topic: &str) -> Result<usize, ErrorC
     Ok(Batches::new(&records_of(partition)).inspect(|it| it.verify_crc().unwrap()).count())
 }
 
-fn get(process: &Process, path: &str) -> Reply {
+pub fn get(process: &Process, path: &str) -> Reply {
     let address = process.http.as_deref().unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
@@ -74,7 +74,7 @@ fn get(process: &Process, path: &str) -> Reply {
 }
 
 /// Waits until `milena cluster health` and HTTP both report one item of this kind with all `words`.
-fn until_health_names(process: &Process, kind: &str, words: &[&str]) {
+pub fn until_health_names(process: &Process, kind: &str, words: &[&str]) {
     let is_named = |health: Value| {
         let findings = health["findings"].as_array().cloned().unwrap_or_default();
         let finding = findings.iter().find(|finding| finding["kind"] == kind);

@@ -4,6 +4,7 @@ mod bucket_restore;
 mod crash;
 mod disk_full;
 mod failed_disks;
+mod fast_writes;
 mod lost_replicas;
 mod metadata_directory;
 mod released_formats;

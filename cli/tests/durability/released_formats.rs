@@ -1,6 +1,7 @@
 //! Data directories left behind by killed brokers of earlier releases.
 //!
-//! `fixtures/make_data_directory.py` made each archive, with the release that first had its format.
+//! `fixtures/make_data_directory.py` and `fixtures/make_fast_writes.py` made the archives, each with
+//! the release that first had its format.
 
 use std::process::Command;
 
@@ -19,10 +20,7 @@ const SETTINGS: [&str; 2] =
 /// An upgrade from 0.1.0 keeps all records, settings, offsets and transactions.
 #[test]
 fn format_1_opens_whole() {
-    let directory = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1.tar.gz");
-    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(directory.path()).status();
-    assert!(unpacked.unwrap().success());
+    let directory = unpack("format-1");
     // The second start opens the directory as the first one left it.
     for _ in 0..2 {
         let broker = Process::start(directory.path(), &SETTINGS);
@@ -31,6 +29,41 @@ fn format_1_opens_whole() {
         check_transactions(&broker);
         broker.kill();
     }
+}
+
+/// The newest records of `busy` are only in the write buffer. Those of `durable` are in the sync
+/// journal too, which alone has them after a power cut.
+#[test]
+fn format_3_opens_whole() {
+    let lines = |count: usize, bytes: usize| -> String {
+        (0..count).map(|number| format!("{number:v<bytes$}\n")).collect()
+    };
+    for is_power_cut in [false, true] {
+        let directory = unpack("format-3");
+        if is_power_cut {
+            let path = directory.path().join("durable-0/00000000000000000000.log");
+            let mut bytes = std::fs::read(&path).unwrap();
+            let newest = bytes.windows(4).position(|it| it == b"590v").unwrap();
+            bytes[newest..].fill(0);
+            std::fs::write(path, bytes).unwrap();
+        }
+        for _ in 0..2 {
+            let broker = Process::start(directory.path(), &[]);
+            assert!(ask(&broker, "topic consume busy -e") == lines(150, 50_000));
+            assert_eq!(ask(&broker, "topic consume durable -e"), lines(600, 20));
+            ask(&broker, "cluster health");
+            broker.kill();
+        }
+    }
+}
+
+fn unpack(name: &str) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = format!("{}/tests/fixtures/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked =
+        Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory.path()).status();
+    assert!(unpacked.unwrap().success());
+    directory
 }
 
 fn check_topics(broker: &Process) {

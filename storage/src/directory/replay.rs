@@ -15,7 +15,7 @@ use milena_protocol::ids::Uuid;
 use self::delivery::{Entry, deliver, segment_offsets};
 use self::undelivered::LogEntries;
 use super::logs::read_topic_id;
-use super::names::parse_log_name;
+use super::names::{METADATA_TOPIC, parse_log_name};
 use super::previous_process::LossWitness;
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
@@ -160,7 +160,7 @@ fn topic_logs(
 ) -> io::Result<BTreeSet<String>> {
     let present = disk.list(root)?.into_iter().filter(|it| it.is_directory || it.is_link);
     let recorded = checkpoints.logs(|_| true).into_iter().map(|log| log.to_string());
-    let is_topic = |(topic, _): (&str, _)| topic != "__cluster_metadata";
+    let is_topic = |(topic, _): (&str, _)| topic != METADATA_TOPIC;
     let names = present.map(|entry| entry.name).chain(recorded);
     Ok(names.filter(|name| parse_log_name(name).is_some_and(is_topic)).collect())
 }

@@ -34,8 +34,8 @@ pub async fn maintain_directories(directories: Vec<Arc<LogDirectory>>) {
     }
 }
 
-/// Opens the logs that were left closed at startup, and retries those that failed for lack of
-/// space, until the runtime shuts down.
+/// Opens the logs that were left closed at startup, and retries those that could not be
+/// opened, until the runtime shuts down.
 pub async fn open_remaining_logs(context: Arc<MaintenanceContext>) {
     loop {
         let began = Instant::now();

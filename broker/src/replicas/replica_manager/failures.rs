@@ -1,13 +1,18 @@
 //! Reports offline storage to operators, and offline logs to the controller. Offline directories
-//! reach the controller with the broker's heartbeats.
+//! reach the controller with the broker's heartbeats. Also ends the wait of records whose log will
+//! not come back.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_cluster::controller::directories::DirectoryAssignment;
+use milena_cluster::metadata::delta::MetadataChanges;
+use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::{FailureScope, LogDirectory, OpenLogError, StorageFailure};
+use milena_storage::{
+    FailureScope, LogDirectory, OpenLogError, StorageFailure, UndeliveredRecords,
+};
 
 use super::super::disk_failures::log_failure;
 use super::ReplicaManager;
@@ -89,7 +94,47 @@ impl ReplicaManager {
         if known.as_ref() != Some(&failure) {
             log_failure(&failure);
         }
-        self.report_lost(replica);
+        // The log is retried every second.
+        let image = self.image.load();
+        let partition = image.partition(replica.topic_id, replica.partition);
+        if partition.and_then(|it| it.directory_of(self.node)) != Some(Uuid::LOST_DIRECTORY) {
+            self.report_lost(replica);
+        }
+    }
+
+    /// Deletes the undelivered records of deleted topics, and quarantines those of other partitions
+    /// that this broker does not host. The image must be from this run.
+    pub(super) fn discard_undelivered_records(
+        &self,
+        image: &MetadataImage,
+        changes: &MetadataChanges,
+    ) {
+        for directory in self.directories() {
+            for records in directory.undelivered_records() {
+                let path = records.path.display();
+                let mut removed = changes.removed_topics.iter();
+                let discarded = if removed.any(|(id, _)| records.topic_id == Some(*id)) {
+                    directory.delete_undelivered(&records)
+                } else if self.hosts(image, &records) {
+                    continue;
+                } else {
+                    tracing::warn!(%path, "setting aside the undelivered records of a stray log");
+                    directory.quarantine_undelivered(&records)
+                };
+                if let Err(error) = discarded {
+                    tracing::error!(%path, %error, "cannot discard undelivered records");
+                }
+            }
+        }
+    }
+
+    fn hosts(&self, image: &MetadataImage, records: &UndeliveredRecords) -> bool {
+        let topic = match records.topic_id {
+            Some(topic_id) => image.topic_by_id(topic_id),
+            None => image.topic(&records.partition.topic),
+        };
+        let partition = topic.and_then(|topic| topic.partition(records.partition.partition));
+        partition.is_some_and(|partition| partition.replicas.contains(&self.node))
     }
 
     /// Takes a replica out of the ISR and the elections, unless no other replica is eligible.

@@ -49,12 +49,14 @@ impl ReplicaAssignment<'_> {
 struct OpenedReplicas {
     partitions: Vec<Arc<Partition>>,
     failed: Vec<TopicIdPartition>,
-    without_room: Vec<TopicIdPartition>,
+    deferred: Vec<TopicIdPartition>,
 }
 
-/// Whether opening a log may succeed later, once there is space or a descriptor.
-fn is_out_of_resources(error: &OpenLogError) -> bool {
+/// Whether opening a log may succeed later, once there is space or a descriptor, or its files are
+/// back.
+fn is_retriable(error: &OpenLogError) -> bool {
     matches!(error, OpenLogError::Storage(error) if error.is_transient())
+        || matches!(error, OpenLogError::Io { .. })
 }
 
 impl ReplicaManager {
@@ -244,8 +246,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Opens logs, in parallel if there are many. Returns those that failed for lack of space or
-    /// descriptors.
+    /// Opens logs, in parallel if there are many. Returns those that must be retried.
     fn open(&self, assignments: &[ReplicaAssignment<'_>]) -> Vec<TopicIdPartition> {
         let mut opened = OpenedReplicas::default();
         if assignments.len() < PARALLEL_FROM {
@@ -260,7 +261,7 @@ impl ReplicaManager {
                     let other = worker.join().expect("opening a log does not panic");
                     opened.partitions.extend(other.partitions);
                     opened.failed.extend(other.failed);
-                    opened.without_room.extend(other.without_room);
+                    opened.deferred.extend(other.deferred);
                 }
             });
         }
@@ -279,7 +280,7 @@ impl ReplicaManager {
             self.registry.insert(opened.partitions);
             tiered.iter().for_each(|partition| partition.notify_tiering());
         }
-        opened.without_room
+        opened.deferred
     }
 
     fn open_each(&self, assignments: &[ReplicaAssignment<'_>]) -> OpenedReplicas {
@@ -290,8 +291,8 @@ impl ReplicaManager {
                 Err(error) => {
                     self.note_open_failure(assignment.topic.name(), assignment.key(), &error);
                     opened.failed.push(assignment.key());
-                    if is_out_of_resources(&error) {
-                        opened.without_room.push(assignment.key());
+                    if is_retriable(&error) {
+                        opened.deferred.push(assignment.key());
                     }
                 }
             }
