@@ -179,18 +179,29 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
         }),
         leader_killed(one_damaged_log()),
         leader_killed(replication::ReplicationScope { min_insync: 2, ..one_damaged_log() }),
+        diverged(replication::ReplicationDesign::Permission),
     ];
     if size != ExplorationSize::Quick {
         runs.extend([
             right(two),
             right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
             right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
+            right(compared_logs()),
         ]);
     }
     if size == ExplorationSize::Large {
         runs.extend([
             right(replication::ReplicationScope { changes: 5, ..two }),
             right(replication::ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
+            ReplicationModel {
+                scope: replication::ReplicationScope {
+                    records: 3,
+                    epochs: 4,
+                    changes: 4,
+                    ..compared_logs()
+                },
+                ..diverged(replication::ReplicationDesign::Permission)
+            },
         ]);
     }
     runs
@@ -225,6 +236,12 @@ pub fn wrong_replications() -> Vec<ReplicationModel> {
         wrong(ReplicationDesign::NoEligibleLeaders, two),
         wrong(ReplicationDesign::IncompleteLeads, one_damaged_log()),
         wrong(ReplicationDesign::LogsNotCompared, one_damaged_log()),
+        diverged(ReplicationDesign::LastEpochWins),
+        diverged(ReplicationDesign::HighWatermarkDecides),
+        diverged(ReplicationDesign::ShortPrefixWins),
+        diverged(ReplicationDesign::LongestWins),
+        diverged(ReplicationDesign::FirstFetchCounts),
+        diverged(ReplicationDesign::EpochRecordedAtFetch),
     ]
 }
 
@@ -238,21 +255,17 @@ fn two_replicas() -> replication::ReplicationScope {
         crashes: 1,
         damages: 0,
         is_durable: false,
+        compares_logs: false,
     }
 }
 
 /// Returns the correct model, starting from the state in which both replicas have acknowledged a
 /// record and the leader is killed.
 fn leader_killed(scope: replication::ReplicationScope) -> ReplicationModel {
-    use replication::{ReplicationAction, ReplicationDesign, ReplicationMessage};
-    let mut opening = vec![ReplicationAction::Append(0)];
-    for log_end in [(0, 0), (1, 1)] {
-        let fetch =
-            ReplicationMessage::Fetch { from: 1, to: 0, broker_epoch: 1, epoch: 1, log_end };
-        opening.extend([ReplicationAction::Fetch(1), ReplicationAction::Serve(fetch, true)]);
-    }
-    opening.push(ReplicationAction::Kill(0));
-    ReplicationModel { design: ReplicationDesign::Permission, scope, opening }
+    use replication::ReplicationAction::{Append, Fetch, Kill, Replicate};
+    let opening =
+        vec![Append(0), Fetch(1), Replicate(1, true), Fetch(1), Replicate(1, true), Kill(0)];
+    ReplicationModel { design: replication::ReplicationDesign::Permission, scope, opening }
 }
 
 /// Returns a scope large enough for the last in-sync replica to lose its log and hand over
@@ -267,18 +280,31 @@ fn one_damaged_log() -> replication::ReplicationScope {
     }
 }
 
+/// Returns a scope large enough for a leader to commit a record that a former leader has replaced.
+fn compared_logs() -> replication::ReplicationScope {
+    replication::ReplicationScope {
+        replicas: 3,
+        min_insync: 1,
+        changes: 3,
+        crashes: 0,
+        compares_logs: true,
+        ..two_replicas()
+    }
+}
+
+/// Returns a model that starts from the state in which replicas 0 and 1 have each led, and have
+/// each written a record that no other replica has.
+fn diverged(design: replication::ReplicationDesign) -> ReplicationModel {
+    use replication::ReplicationAction::{Append, Elect, Learn};
+    let opening = vec![Append(0), Elect(1), Learn(1), Append(1)];
+    ReplicationModel { design, scope: compared_logs(), opening }
+}
+
 /// Replica 1 fetches a record from leader 0. Then replica 2, which does not have it, leads epoch 2,
 /// and replica 0 truncates it. Replica 0 leads again in epoch 3, while replica 1 still follows
 /// epoch 1.
 fn truncated_and_back() -> Vec<replication::ReplicationAction> {
     use replication::{ReplicationAction, ReplicationMessage};
-    let fetch = |from, to, epoch, log_end| {
-        let broker_epoch = 1;
-        ReplicationAction::Serve(
-            ReplicationMessage::Fetch { from, to, broker_epoch, epoch, log_end },
-            true,
-        )
-    };
     let join = ReplicationMessage::Alter {
         from: 2,
         leader_epoch: 2,
@@ -288,18 +314,16 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
     };
     vec![
         ReplicationAction::Append(0),
-        ReplicationAction::Fetch(1),
-        fetch(1, 0, 1, (0, 0)),
+        ReplicationAction::Replicate(1, true),
         ReplicationAction::Fetch(1),
         ReplicationAction::Fence(1),
         ReplicationAction::Fence(0),
         ReplicationAction::Unfence(0),
         ReplicationAction::Learn(2),
         ReplicationAction::Learn(0),
-        ReplicationAction::Fetch(0),
-        fetch(0, 2, 2, (1, 1)),
-        ReplicationAction::Fetch(0),
-        fetch(0, 2, 2, (0, 0)),
+        ReplicationAction::Replicate(0, true),
+        ReplicationAction::Replicate(0, true),
+        ReplicationAction::Replicate(0, true),
         ReplicationAction::Propose(2, 0),
         ReplicationAction::Alter(join),
         ReplicationAction::Fence(2),

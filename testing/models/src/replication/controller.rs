@@ -131,6 +131,15 @@ impl Controller {
         Some(())
     }
 
+    /// Makes another in-sync replica the leader: `controller::elections::elect_leaders`.
+    pub(super) fn move_leadership(&mut self, id: u8) -> Option<()> {
+        (contains_replica(self.isr & self.active, id) && self.leader != Some(id)).then_some(())?;
+        self.leader = Some(id);
+        self.leader_epoch += 1;
+        self.partition_epoch += 1;
+        Some(())
+    }
+
     fn leave_isr(&mut self, rules: ReplicationRules, id: u8) {
         let isr = self.isr & !(1 << id);
         // Without eligible leaders the last replica stays in the ISR, even if it lost records.

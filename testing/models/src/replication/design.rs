@@ -29,6 +29,18 @@ pub enum ReplicationDesign {
     IncompleteLeads,
     /// The last replica in sync leads with a log that has lost records, without comparing it.
     LogsNotCompared,
+    /// The log whose last record has the latest epoch wins a comparison.
+    LastEpochWins,
+    /// The same, but only among the logs that reach every known high watermark.
+    HighWatermarkDecides,
+    /// The log that followed the newest epoch wins, even if another one extends it.
+    ShortPrefixWins,
+    /// The longest log wins.
+    LongestWins,
+    /// A leader counts a fetch before the follower has recorded the leader's epoch.
+    FirstFetchCounts,
+    /// A follower records an epoch when it fetches, before the leader has accepted its log.
+    EpochRecordedAtFetch,
 }
 
 /// A request. It stays in the network for ever.
@@ -46,6 +58,8 @@ pub enum ReplicationMessage {
         epoch: u8,
         /// The last epoch and end offset of the follower's log.
         log_end: (u8, u8),
+        /// Whether the follower has recorded that its log is a prefix of this leader's.
+        has_followed: bool,
     },
     /// A leader proposes a new ISR.
     Alter {
@@ -75,11 +89,22 @@ pub struct ReplicationScope {
     /// The number of partition epochs.
     pub changes: u8,
     pub crashes: u8,
-    /// The number of logs that lose records while their broker is down and another replica is
-    /// intact.
+    /// The number of logs that lose records while their broker is down and another replica that
+    /// has acknowledged the last record is intact.
     pub damages: u8,
     /// Whether records are synced before they are acknowledged. If so, power may fail at all
     /// replicas at once. Otherwise it fails at fewer than `min.insync.replicas` until they have
     /// caught up again.
     pub is_durable: bool,
+    /// Whether every state is checked for the log that would win if logs were damaged right then.
+    /// The leadership also moves without a fault, and to make room for that, no fetch is late.
+    pub compares_logs: bool,
+}
+
+impl ReplicationScope {
+    /// Whether logs are ever compared. If not, what only a comparison reads stays constant, which
+    /// saves states.
+    pub(super) fn has_comparisons(self) -> bool {
+        self.damages > 0 || self.compares_logs
+    }
 }

@@ -1,6 +1,7 @@
 //! Models the replicas of a partition: the ISR, the high watermark, leader epochs, eligible leaders
 //! (KIP-966) and the loss witness.
 
+mod comparison;
 mod controller;
 mod design;
 mod model;

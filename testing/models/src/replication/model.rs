@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
 
-use super::controller::{Controller, ReplicationRules, contains_replica};
+use super::comparison::{best_log, survives_any_damage};
+use super::controller::{Controller, ReplicaSet, ReplicationRules, contains_replica};
 use super::design::{ReplicationDesign, ReplicationMessage, ReplicationScope};
 use super::replica::Replica;
 use crate::check::DesignModel;
@@ -24,6 +25,7 @@ const SHOWN: &str = "records that a consumer has read stay";
 const AGREE: &str = "logs agree below their high watermarks";
 const COVERED: &str = "the leader counts every replica that the controller may elect";
 const ELECTABLE: &str = "every replica that may be elected has every acknowledged record";
+const COMPARED: &str = "the best log has every acknowledged record if one of its replicas has";
 const SOME_EPOCHS: &str = "two epochs acknowledge";
 const SOME_RETURN: &str = "a replica that lost records is in sync again";
 const SOME_SUCCESSOR: &str = "a replica leads in place of one that has lost records";
@@ -48,6 +50,9 @@ pub struct ReplicationState {
     /// which some were.
     acknowledged: Log,
     acknowledged_in: u8,
+    /// The replicas that acknowledged the last of them, and have kept their disks since. Only
+    /// tracked if logs are damaged.
+    acknowledged_by: ReplicaSet,
     /// Whether two leaders have acknowledged different records at one offset.
     is_contradicted: bool,
     /// The replicas that have not been in sync since their power failed.
@@ -69,6 +74,8 @@ pub enum ReplicationAction {
     Fetch(u8),
     /// A leader receives a fetch. The flag says whether the response arrives.
     Serve(ReplicationMessage, bool),
+    /// A follower fetches, and the leader receives that fetch at once and never again.
+    Replicate(u8, bool),
     /// A leader proposes that a follower leaves or joins the ISR.
     Propose(u8, u8),
     /// The controller receives a proposal.
@@ -83,6 +90,10 @@ pub enum ReplicationAction {
     PowerCut(u8, u8),
     /// The log of a stopped broker is truncated to this many records.
     Damage(u8, u8),
+    /// A stopped broker loses its log, and everything that it knew about it.
+    Wipe(u8),
+    /// The controller moves the leadership to an in-sync replica, as a preferred election does.
+    Elect(u8),
     /// An incomplete replica reports its log as lost.
     Withdraw(u8),
     /// An incomplete leader compares all logs, and leads or proposes the best replica.
@@ -107,11 +118,30 @@ impl ReplicationModel {
         }
         let prefix = replica.log.prefix(replica.high_watermark);
         if prefix.starts_with(&state.acknowledged) {
+            if self.scope.has_comparisons() && prefix != state.acknowledged {
+                state.acknowledged_by = replica.maximal_isr().map_or(0, |(isr, _)| isr);
+            }
             state.acknowledged = prefix;
             state.acknowledged_in = state.acknowledged_in.max(replica.epoch);
         } else if !state.acknowledged.starts_with(&prefix) {
             state.is_contradicted = true;
         }
+    }
+
+    /// Returns the fetch that a replica sends, if it knows a leader.
+    fn begin_fetch(&self, state: &mut ReplicationState, from: u8) -> Option<ReplicationMessage> {
+        let replica = &mut state.replicas[usize::from(from)];
+        if self.design == ReplicationDesign::EpochRecordedAtFetch {
+            replica.record_followed_epoch(self.rules());
+        }
+        Some(ReplicationMessage::Fetch {
+            from,
+            to: replica.leader?,
+            broker_epoch: state.controller.broker_epochs[usize::from(from)],
+            epoch: replica.epoch,
+            log_end: replica.log_end(),
+            has_followed: replica.followed_epoch == replica.epoch || !self.scope.has_comparisons(),
+        })
     }
 
     fn serve(
@@ -120,7 +150,9 @@ impl ReplicationModel {
         fetch: ReplicationMessage,
         has_response: bool,
     ) -> Option<()> {
-        let ReplicationMessage::Fetch { from, to, broker_epoch, epoch, log_end } = fetch else {
+        let ReplicationMessage::Fetch { from, to, broker_epoch, epoch, log_end, has_followed } =
+            fetch
+        else {
             return None;
         };
         let leader = &mut state.replicas[usize::from(to)];
@@ -129,7 +161,8 @@ impl ReplicationModel {
             return None;
         }
         let is_prefix = leader.log.continues(log_end.0, log_end.1);
-        if is_prefix || counts_old {
+        let is_counted = has_followed || self.design == ReplicationDesign::FirstFetchCounts;
+        if is_prefix && is_counted || counts_old {
             leader.record_fetch(self.rules(), from, log_end.1, broker_epoch);
             self.advance(state, to);
         }
@@ -143,6 +176,7 @@ impl ReplicationModel {
             return Some(());
         }
         if is_prefix {
+            follower.record_followed_epoch(self.rules());
             log.get(log_end.1).into_iter().for_each(|record| follower.log.append(record));
             let known = high_watermark.min(follower.log.end_offset());
             follower.high_watermark = follower.high_watermark.max(known);
@@ -177,8 +211,9 @@ impl ReplicationModel {
         let mut best = id;
         if self.design != ReplicationDesign::LogsNotCompared {
             state.replicas.iter().all(is_known).then_some(())?;
-            let rank = |at: &u8| (state.replicas[usize::from(*at)].log_end(), *at == id);
-            best = (0..self.scope.replicas).max_by_key(rank)?;
+            let log = best_log(self.design, &state.replicas)?;
+            let mut ids = [id].into_iter().chain(0..self.scope.replicas);
+            best = ids.find(|at| state.replicas[usize::from(*at)].log == log)?;
         }
         is_last.then_some(())?;
         if best == id {
@@ -211,16 +246,15 @@ impl ReplicationModel {
                 self.advance(state, id);
             }
             ReplicationAction::Fetch(id) => {
-                let replica = &state.replicas[usize::from(id)];
-                let (epoch, log_end) = (replica.epoch, replica.log_end());
-                let broker_epoch = state.controller.broker_epochs[usize::from(id)];
-                let to = replica.leader?;
-                let fetch =
-                    ReplicationMessage::Fetch { from: id, to, broker_epoch, epoch, log_end };
+                let fetch = self.begin_fetch(state, id)?;
                 state.messages.insert(fetch);
             }
             ReplicationAction::Serve(fetch, has_response) => {
                 self.serve(state, fetch, has_response)?
+            }
+            ReplicationAction::Replicate(id, has_response) => {
+                let fetch = self.begin_fetch(state, id)?;
+                self.serve(state, fetch, has_response)?;
             }
             ReplicationAction::Propose(id, follower) => {
                 let proposal = state.replicas[usize::from(id)].propose(rules, id, follower)?;
@@ -248,6 +282,12 @@ impl ReplicationModel {
                 replica.is_incomplete = true;
                 state.damages += 1;
             }
+            ReplicationAction::Wipe(id) => {
+                self.step(state, ReplicationAction::Damage(id, 0))?;
+                state.replicas[usize::from(id)].followed_epoch = 0;
+                state.acknowledged_by &= !(1 << id);
+            }
+            ReplicationAction::Elect(id) => state.controller.move_leadership(id)?,
             ReplicationAction::Withdraw(id) => state.controller.withdraw(rules, id)?,
             ReplicationAction::Compare(id) => self.compare(state, id)?,
             ReplicationAction::Start(id) => {
@@ -278,6 +318,7 @@ impl Model for ReplicationModel {
             messages: BTreeSet::new(),
             acknowledged: Log::default(),
             acknowledged_in: 0,
+            acknowledged_by: 0,
             is_contradicted: false,
             lost: 0,
             has_returned: false,
@@ -291,7 +332,7 @@ impl Model for ReplicationModel {
     }
 
     fn actions(&self, state: &ReplicationState, actions: &mut Vec<ReplicationAction>) {
-        let ReplicationScope { replicas, min_insync, is_durable, .. } = self.scope;
+        let ReplicationScope { replicas, min_insync, is_durable, compares_logs, .. } = self.scope;
         for (id, replica) in (0..).zip(&state.replicas) {
             let is_active = contains_replica(state.controller.active, id);
             if is_active {
@@ -300,13 +341,16 @@ impl Model for ReplicationModel {
             if !replica.is_up {
                 actions.push(ReplicationAction::Start(id));
                 let is_good_copy = |(at, other): (u8, &Replica)| {
-                    at != id && other.log.starts_with(&state.acknowledged)
+                    let has_acknowledged = contains_replica(state.acknowledged_by, at)
+                        || state.acknowledged.end_offset() == 0;
+                    at != id && has_acknowledged && other.log.starts_with(&state.acknowledged)
                 };
                 if state.damages < self.scope.damages
                     && (0..).zip(&state.replicas).any(is_good_copy)
                 {
                     let kept = 0..replica.log.end_offset();
                     actions.extend(kept.map(|kept| ReplicationAction::Damage(id, kept)));
+                    actions.push(ReplicationAction::Wipe(id));
                 }
                 continue;
             }
@@ -317,6 +361,9 @@ impl Model for ReplicationModel {
                 actions.push(ReplicationAction::Unfence(id));
             }
             actions.push(ReplicationAction::Learn(id));
+            if compares_logs {
+                actions.push(ReplicationAction::Elect(id));
+            }
             if is_durable && replica.synced < replica.log.end_offset() {
                 actions.push(ReplicationAction::Sync(id));
             }
@@ -324,8 +371,14 @@ impl Model for ReplicationModel {
                 if state.records < self.scope.records && replica.has_min_isr(self.rules()) {
                     actions.push(ReplicationAction::Append(id));
                 }
-                actions
-                    .extend((0..replicas).map(|follower| ReplicationAction::Propose(id, follower)));
+                // Fencing also removes a follower, with fewer states.
+                let is_proposed = |follower: &u8| {
+                    !compares_logs || !contains_replica(state.controller.isr, *follower)
+                };
+                let followers = (0..replicas).filter(is_proposed);
+                actions.extend(followers.map(|follower| ReplicationAction::Propose(id, follower)));
+            } else if compares_logs {
+                actions.extend([false, true].map(|it| ReplicationAction::Replicate(id, it)));
             } else if !is_durable || replica.synced == replica.log.end_offset() {
                 actions.push(ReplicationAction::Fetch(id));
             }
@@ -411,10 +464,18 @@ impl Model for ReplicationModel {
                 })
             }),
         ];
-        if self.scope.epochs > 1 && self.scope.records > 1 {
+        if self.scope.epochs > 1 && self.scope.records > 1 && !self.scope.compares_logs {
             properties.push(Property::<Self>::sometimes(SOME_EPOCHS, |_, state| {
                 let epochs = state.acknowledged.records().iter().map(|record| record.epoch);
                 epochs.collect::<BTreeSet<_>>().len() > 1
+            }));
+        }
+        if self.scope.compares_logs {
+            properties.push(Property::<Self>::always(COMPARED, |model, state| {
+                let ReplicationState { replicas, acknowledged, acknowledged_by, .. } = state;
+                (0..3).filter(|id| contains_replica(*acknowledged_by, *id)).all(|intact| {
+                    survives_any_damage(model.design, replicas, usize::from(intact), acknowledged)
+                })
             }));
         }
         if self.scope.damages > 0 {
@@ -457,17 +518,20 @@ impl DesignModel for ReplicationModel {
             crashes,
             damages,
             is_durable,
+            compares_logs,
         } = self.scope;
+        let compared = if compares_logs { ", logs compared" } else { "" };
         let durable = if is_durable { ", durable" } else { "" };
         format!(
             "{replicas} replicas, min.insync {min_insync}, {records} records, {epochs} epochs, \
-             {changes} partition epochs, {crashes} crashes, {damages} damaged logs{durable}, {} \
-             steps given",
+             {changes} partition epochs, {crashes} crashes, {damages} damaged logs{durable}\
+             {compared}, {} steps given",
             self.opening.len()
         )
     }
 
     fn refuted_by(&self) -> Option<&'static str> {
-        (self.design != ReplicationDesign::Permission).then_some(KEPT)
+        let property = if self.scope.compares_logs { COMPARED } else { KEPT };
+        (self.design != ReplicationDesign::Permission).then_some(property)
     }
 }

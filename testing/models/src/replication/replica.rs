@@ -4,8 +4,8 @@ use super::controller::{Controller, ReplicaSet, ReplicationRules, contains_repli
 use super::design::{ReplicationDesign, ReplicationMessage};
 use crate::log::Log;
 
-/// The state of a replica. Only the log survives a crash, and a power cut can remove records that
-/// were not synced.
+/// The state of a replica. Only the log and its followed epoch survive a crash, and a power cut can
+/// remove records that were not synced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
     pub(super) is_up: bool,
@@ -20,6 +20,8 @@ pub(super) struct Replica {
     /// The end of the synced records. Used only if records are synced before they are acknowledged.
     pub(super) synced: u8,
     pub(super) high_watermark: u8,
+    /// The newest epoch whose leader's log this one was found to be a prefix of.
+    pub(super) followed_epoch: u8,
     /// The leader epoch known to the replica.
     pub(super) epoch: u8,
     pub(super) leader: Option<u8>,
@@ -49,6 +51,7 @@ impl Replica {
             log: Log::default(),
             synced: 0,
             high_watermark: 0,
+            followed_epoch: 1,
             epoch: 0,
             leader: None,
             leads: None,
@@ -62,6 +65,12 @@ impl Replica {
 
     pub(super) fn log_end(&self) -> (u8, u8) {
         (self.log.last_epoch(), self.log.end_offset())
+    }
+
+    pub(super) fn record_followed_epoch(&mut self, rules: ReplicationRules) {
+        if rules.scope.has_comparisons() {
+            self.followed_epoch = self.epoch;
+        }
     }
 
     /// Applies the current state of the metadata log. It may have missed earlier ones.
@@ -92,6 +101,7 @@ impl Replica {
                 }
             }
             _ => {
+                self.record_followed_epoch(rules);
                 self.leads = Some(LeaderState {
                     partition_epoch,
                     isr,
@@ -198,7 +208,8 @@ impl Replica {
         log.truncate(kept.unwrap_or(log.end_offset()));
         let synced = self.synced.min(log.end_offset());
         let is_lossy = self.is_lossy || kept.is_some();
-        let is_incomplete = self.is_incomplete;
-        *self = Self { is_up: false, is_lossy, is_incomplete, log, synced, ..Self::new() };
+        let Self { is_incomplete, followed_epoch, .. } = *self;
+        let new = Self::new();
+        *self = Self { is_up: false, is_lossy, is_incomplete, log, synced, followed_epoch, ..new };
     }
 }
