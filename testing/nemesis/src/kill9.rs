@@ -31,12 +31,15 @@ pub fn plan(
     rounds: usize,
     seed: u64,
     directory: PathBuf,
+    has_new_mounts: bool,
 ) -> RunPlan {
     RunPlan {
         broker,
         previous: None,
         minio: None,
         nodes: 1,
+        has_new_mounts,
+        slowdown: 1,
         wiring: NetworkMode::Loopback,
         faults: vec![Kind::Kill, Kind::KillStart],
         damages: Vec::new(),

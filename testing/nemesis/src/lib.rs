@@ -11,6 +11,7 @@
 //! | `run` | a run from cluster startup to the verdict |
 //! | [`runner`] | one round of faults, and the recovery from it |
 //! | `kill9` | the `nemesis kill9` run |
+//! | [`pairs`] | `nemesis pairs`: many short runs with overlapping faults |
 //! | [`namespace`], [`tool`] | kernel namespaces and system tools |
 //!
 //! The workload, and the runs that use it, need the feature `librdkafka`.
@@ -23,6 +24,7 @@ pub mod history;
 pub mod kill9;
 pub mod namespace;
 pub mod network;
+pub mod pairs;
 pub mod report;
 #[cfg(feature = "librdkafka")]
 pub mod run;

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use milena_nemesis::cluster::broker::BrokerProgram;
@@ -14,6 +14,7 @@ use milena_nemesis::fault::schedule::DurationRange;
 use milena_nemesis::fault::wiring::{NetworkMode, WiringRequest};
 use milena_nemesis::history::check::verdict::HistoryVerdict;
 use milena_nemesis::history::{file, model};
+use milena_nemesis::pairs::{self, PairsOutcome, PairsPlan};
 use milena_nemesis::run::{self, FaultPace, RunPlan};
 use milena_nemesis::workload::clients::ClientCounts;
 use milena_nemesis::workload::foreign::{self, Language};
@@ -34,6 +35,8 @@ struct Line {
 enum Command {
     /// Start brokers, inject faults under load, and check what clients saw.
     Run(Box<Run>),
+    /// Do many short runs on several clusters at once, with two faults in every round.
+    Pairs(Pairs),
     /// Kill one node repeatedly, including during startup, while an idempotent producer writes to
     /// it.
     Kill9(Kill9),
@@ -66,6 +69,7 @@ enum ProducerName {
 }
 
 #[derive(Args, Debug)]
+#[command(args_override_self = true)]
 struct Run {
     /// The broker under test.
     #[arg(long, value_enum, default_value = "milena")]
@@ -150,6 +154,10 @@ struct Run {
     /// The pause before each fault, in seconds.
     #[arg(long, default_value = "1..3", value_parser = span)]
     rest_seconds: DurationRange,
+    /// Make the pauses, polls and backoffs of clients this many times as long. That saves CPU time,
+    /// and makes the measured recovery times less precise.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10))]
+    slowdown: u32,
     /// Make brokers sync each record before they acknowledge it.
     #[arg(long)]
     durable: bool,
@@ -174,6 +182,28 @@ struct Run {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Args, Debug)]
+struct Pairs {
+    /// The number of faults in all runs together.
+    #[arg(long, default_value_t = 2_000)]
+    rounds: u64,
+    /// The number of clusters that run at a time.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=64))]
+    clusters: u64,
+    /// The kinds of faults to inject.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = pairs::FAULTS)]
+    faults: Vec<Kind>,
+    /// The seed of the first run. Defaults to one derived from the clock.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// The directory for the files of the runs. Defaults to a temporary directory.
+    #[arg(long)]
+    directory: Option<PathBuf>,
+    /// Further options of each `nemesis run`, such as `--binary`.
+    #[arg(last = true)]
+    run_options: Vec<OsString>,
 }
 
 #[derive(Args, Debug)]
@@ -203,6 +233,9 @@ struct Programs {
     /// installs.
     #[arg(long)]
     jars: Option<PathBuf>,
+    /// Restart nodes in the same mounts. By default each start has new ones, as in a container.
+    #[arg(long)]
+    same_mounts: bool,
 }
 
 #[derive(Args, Debug)]
@@ -229,6 +262,7 @@ struct Model {
 fn main() -> ExitCode {
     let outcome = match Line::parse().command {
         Command::Run(run) => run_nemesis(&run),
+        Command::Pairs(pairs) => run_pairs(pairs),
         Command::Kill9(kill9) => run_kill9(&kill9),
         Command::Under { parent, program } => {
             Err(process::exec_with_parent_death_signal(parent, &program).into())
@@ -268,6 +302,13 @@ fn scratch() -> std::io::Result<TempDir> {
 }
 
 impl Programs {
+    fn has_new_mounts(&self) -> bool {
+        let report = |error: &std::io::Error| eprintln!("no mount namespaces here: {error}");
+        let has_new = !self.same_mounts && namespace::check_mounts().inspect_err(report).is_ok();
+        eprintln!("mounts: {}", if has_new { "new at each start" } else { "the same" });
+        has_new
+    }
+
     fn build(&self, language: Language, into: &Path) -> std::io::Result<foreign::ProducerCommand> {
         foreign::build(language, into, &|| kafka::class_path(self.jars.as_deref()))
     }
@@ -316,6 +357,8 @@ fn run_nemesis(run: &Run) -> Result<bool, CommandError> {
         previous: previous.transpose()?,
         minio: run.tiered.then(|| store::find_minio(run.minio.as_deref())).transpose()?,
         nodes: usize::from(run.nodes),
+        has_new_mounts: run.programs.has_new_mounts(),
+        slowdown: run.slowdown,
         wiring,
         faults: run.faults.clone(),
         damages,
@@ -371,8 +414,31 @@ fn keep_evidence(scratch: TempDir, plan: &RunPlan) {
     eprintln!("the files of this run are kept in {}", plan.directory.display());
 }
 
+fn run_pairs(pairs: Pairs) -> Result<bool, CommandError> {
+    let scratch = scratch()?;
+    let kinds: Vec<&str> = pairs.faults.iter().map(|kind| kind.name()).collect();
+    let faults = ["--faults".into(), kinds.join(",").into()];
+    let plan = PairsPlan {
+        faults: pairs.rounds,
+        clusters: pairs.clusters,
+        seed: seed_or_clock(pairs.seed),
+        directory: pairs.directory.unwrap_or_else(|| scratch.path().to_owned()),
+        arguments: faults.into_iter().chain(pairs.run_options).collect(),
+    };
+    let began = Instant::now();
+    let PairsOutcome { faults, acknowledged, failed_runs } = plan.run()?;
+    let seconds = began.elapsed().as_secs();
+    println!(
+        "{faults} faults in {seconds} s, {acknowledged} acknowledged, {failed_runs} runs failed"
+    );
+    if failed_runs > 0 && plan.directory == scratch.path() {
+        drop(scratch.keep());
+    }
+    Ok(failed_runs == 0)
+}
+
 fn run_kill9(kill9: &Kill9) -> Result<bool, CommandError> {
-    let seed = seed_or_clock(kill9.seed);
+    let (seed, has_new_mounts) = (seed_or_clock(kill9.seed), kill9.programs.has_new_mounts());
     for client in &kill9.clients {
         let (name, language) = match client {
             ProducerName::Librdkafka => ("librdkafka", None),
@@ -385,7 +451,7 @@ fn run_kill9(kill9: &Kill9) -> Result<bool, CommandError> {
         let producer = language.map(build).transpose()?;
         let broker = BrokerProgram::milena(kill9.programs.binary.as_deref())?;
         let directory = kept.clone().unwrap_or_else(|| scratch.path().to_owned());
-        let mut plan = kill9::plan(broker, producer, kill9.rounds, seed, directory);
+        let mut plan = kill9::plan(broker, producer, kill9.rounds, seed, directory, has_new_mounts);
         plan.history = kept.map(|directory| directory.join("history"));
         println!("{} kills under {name}, seed {seed}", kill9.rounds);
         let outcome = run::run(&plan)?;

@@ -41,6 +41,20 @@ pub fn check_network() -> io::Result<()> {
     tool::run(&mut before(unshare(true), &ip()), PARTS)
 }
 
+/// Checks whether this machine allows mount namespaces.
+///
+/// # Errors
+/// When it does not, with the message of the kernel or its tools.
+pub fn check_mounts() -> io::Result<()> {
+    tool::run(&mut in_new_mounts(&tool::find("true")), "")
+}
+
+/// Wraps a command so that it sees the same files through new mounts, as a new container does.
+#[must_use]
+pub fn in_new_mounts(program: &Command) -> Command {
+    before(unshare(false), program)
+}
+
 /// Re-executes this process in a new mount namespace and, optionally, a new network namespace.
 /// Returns only on failure.
 #[must_use]

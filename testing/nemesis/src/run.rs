@@ -88,6 +88,10 @@ pub struct RunPlan {
     pub is_secure: bool,
     /// The number of nodes.
     pub nodes: usize,
+    /// Whether each start of a node is in new mounts.
+    pub has_new_mounts: bool,
+    /// The factor by which the pauses, polls and backoffs of clients are longer than usual.
+    pub slowdown: u32,
     /// How the nodes are connected.
     pub wiring: NetworkMode,
     /// The kinds of faults to inject.
@@ -140,7 +144,12 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
     let mut random = Rng::from_state(plan.seed);
     let mut injector = prepare(plan, runtime.handle(), &mut random)?;
     let bootstrap = injector.members.bootstrap();
-    let settings = ClientSettings { bootstrap, partitions: plan.partitions, size: plan.size };
+    let settings = ClientSettings {
+        bootstrap,
+        partitions: plan.partitions,
+        size: plan.size,
+        slowdown: plan.slowdown,
+    };
     injector.start()?;
     let made = topics::create(&settings, plan.nodes, min_in_sync(plan.nodes), plan.is_durable);
     runtime.block_on(made).map_err(|why| startup_failure(&injector.members, &why))?;
@@ -155,8 +164,9 @@ pub fn run(plan: &RunPlan) -> Result<RunOutcome, RunError> {
 
     let recorder = HistoryRecorder::default();
     let queue = QueueRecorder::default();
-    let watch = ClusterWatcher::begin(runtime.handle(), injector.members.nodes(), TOPIC);
-    let probe = ControllerProbe::begin(runtime.handle(), &settings.bootstrap, &recorder);
+    let watch =
+        ClusterWatcher::begin(runtime.handle(), injector.members.nodes(), TOPIC, plan.slowdown);
+    let probe = ControllerProbe::begin(runtime.handle(), &settings, &recorder);
     if plan.has_topic_churn {
         churn::begin(runtime.handle(), &settings.bootstrap);
     }
@@ -307,11 +317,13 @@ fn members(
         }
     }
     let is_dynamic = plan.faults.iter().any(|kind| kind.needs_dynamic_quorum());
-    let is_storage_busy = plan.has_compacted_topic || plan.faults.contains(&Kind::Damage);
+    let is_storage_busy =
+        plan.has_compacted_topic || plan.faults.iter().any(|kind| kind.is_damage());
     let storage = BUSY_STORAGE.iter().filter(|_| is_storage_busy).map(ToString::to_string);
     let storage = storage.chain(store.into_iter().flat_map(ObjectStore::node_settings));
     let options = LaunchOptions {
         secure,
+        has_new_mounts: plan.has_new_mounts,
         broker: plan.broker.clone(),
         previous: plan.previous.clone(),
         quorum: if is_dynamic { QuorumKind::Dynamic } else { QuorumKind::Static },

@@ -1,12 +1,15 @@
 //! Starts and kills the processes of a cluster, and detects nodes that exit on their own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use parking_lot::Mutex;
+use rustix::process::Signal;
 
 use super::broker::BrokerProgram;
 use super::clock;
@@ -15,6 +18,10 @@ use super::process::ChildProcess;
 use super::properties::{self, QuorumKind};
 use super::secure::{self, ClientIdentity};
 use crate::{namespace, tool};
+
+/// How long a node may take to exit after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+const STOP_POLL: Duration = Duration::from_millis(5);
 
 /// The process ids of the running nodes.
 pub type NodePids = Arc<Mutex<BTreeMap<NodeId, u32>>>;
@@ -34,6 +41,8 @@ pub struct LaunchOptions {
     pub clock_library: Option<PathBuf>,
     /// The identity of the clients, if the nodes run with `--secure`.
     pub secure: Option<ClientIdentity>,
+    /// Whether each start gets a mount namespace of its own, as in a container.
+    pub has_new_mounts: bool,
 }
 
 /// The nodes with their processes.
@@ -170,6 +179,10 @@ impl NodeProcesses {
             Some(library) => clock::with_own_clock(library, node, &command),
             None => command,
         };
+        let command = match self.options.has_new_mounts {
+            true => namespace::in_new_mounts(&command),
+            false => command,
+        };
         let command = match &node.network {
             Some(network) => namespace::inside(network, &command),
             None => command,
@@ -205,6 +218,33 @@ impl NodeProcesses {
         process.kill()?;
         self.running.remove(&id);
         self.ids.lock().remove(&id);
+        Ok(())
+    }
+
+    /// Sends SIGTERM to these nodes, and waits until they have exited. One that fails or hangs is
+    /// left for [`Self::take_exited`] to report.
+    ///
+    /// # Errors
+    /// When a signal cannot be sent.
+    pub fn stop(&mut self, ids: &[NodeId]) -> io::Result<()> {
+        for id in ids {
+            self.process(*id).map_or(Ok(()), ChildProcess::terminate)?;
+        }
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        for id in ids {
+            let Some(process) = self.process(*id) else { continue };
+            while process.ended()?.is_none() && Instant::now() < deadline {
+                std::thread::sleep(STOP_POLL);
+            }
+            // A node that has only just started does not handle the signal yet.
+            let is_clean =
+                |it: ExitStatus| it.success() || it.signal() == Some(Signal::TERM.as_raw());
+            match process.ended()? {
+                Some(status) if is_clean(status) => self.forget(*id),
+                Some(_) => {}
+                None => process.kill()?,
+            }
+        }
         Ok(())
     }
 

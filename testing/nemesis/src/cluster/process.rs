@@ -89,6 +89,21 @@ impl ChildProcess {
         self.signal(Signal::CONT)
     }
 
+    /// Requests a shutdown with SIGTERM, and resumes the process in case it is suspended.
+    ///
+    /// # Errors
+    /// When the signals cannot be sent.
+    pub fn terminate(&mut self) -> io::Result<()> {
+        for signal in [Signal::TERM, Signal::CONT] {
+            if let Err(error) = self.signal(signal)
+                && self.ended()?.is_none()
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Interrupts the process with SIGINT.
     ///
     /// # Errors

@@ -54,11 +54,11 @@ pub struct ClusterWatcher {
 impl ClusterWatcher {
     /// Starts polling each node about a topic, for as long as the runtime lives.
     #[must_use]
-    pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str) -> Self {
+    pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str, slowdown: u32) -> Self {
         let watch = Self::default();
         watch.update_addresses(nodes);
         for node in nodes {
-            runtime.spawn(follow(watch.clone(), node.id, topic.to_owned()));
+            runtime.spawn(follow(watch.clone(), node.id, topic.to_owned(), PERIOD * slowdown));
         }
         watch
     }
@@ -169,7 +169,7 @@ impl ClusterWatcher {
     }
 }
 
-async fn follow(watch: ClusterWatcher, id: NodeId, topic: String) {
+async fn follow(watch: ClusterWatcher, id: NodeId, topic: String, period: Duration) {
     let options = ConnectionOptions {
         client_id: "nemesis".to_owned(),
         connect_timeout: TIMEOUT,
@@ -183,11 +183,11 @@ async fn follow(watch: ClusterWatcher, id: NodeId, topic: String) {
                 let requested_at = Instant::now();
                 let Ok(view) = ask(&connection, &topic).await else { break };
                 watch.learn(id, requested_at, view);
-                tokio::time::sleep(PERIOD).await;
+                tokio::time::sleep(period).await;
             }
         }
         watch.views.lock().remove(&id);
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(period).await;
     }
 }
 

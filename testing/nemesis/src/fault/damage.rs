@@ -1,12 +1,14 @@
-//! Damages the files of one replica, and checks that the node has repaired them.
+//! Damages the files of a replica or of a data directory, and checks that the node has repaired
+//! them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use milena_protocol::record::batch::{Batch, HEADER_BYTES};
+use milena_protocol::record::batch::{Batch, CRC_POSITION, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use milena_seeds::Rng;
 
 use crate::topic_names::TOPIC;
@@ -19,13 +21,24 @@ const TIER_START_FILE: &str = "milena-tier-start";
 /// The directory of the metadata log.
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// What happens to the files of a replica.
+/// Parts of the names of the files that a data directory has for all its logs.
+const STATE_FILES: [&str; 5] = ["marks", "-checkpoint", "witness", "write-buffer", "sync-journal"];
+/// How much of such a file is searched for a byte that is in use.
+const SEARCHED_BYTES: u64 = 1 << 20;
+/// The number of batches at the end of a log that count as its last ones.
+const LAST_BATCHES: usize = 3;
+
+/// What happens to the files of a replica or of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Damage {
     /// One bit of a segment flips.
     FlipBit,
     /// One bit of a batch's base offset flips, which the checksum does not cover.
     FlipBaseOffset,
+    /// One bit of a batch's leader epoch flips, which the checksum does not cover either.
+    FlipEpoch,
+    /// One bit flips before the checksum of one of the log's last batches.
+    FlipLastHeader,
     /// A segment loses all its bytes.
     EmptySegment,
     /// A segment loses its tail.
@@ -40,67 +53,164 @@ pub enum Damage {
     FlipDerived,
     /// The partition directory is moved and replaced by a symbolic link.
     LinkDirectory,
+    /// One bit flips in the marks, a checkpoint, the loss witness, the write buffer or the sync
+    /// journal.
+    FlipState,
+    /// Such a file loses its tail.
+    CutState,
+    /// Such a file is deleted.
+    DeleteState,
 }
 
-/// A replica whose files were damaged.
+impl Damage {
+    fn is_of_data_directory(self) -> bool {
+        matches!(self, Self::FlipState | Self::CutState | Self::DeleteState)
+    }
+
+    fn is_within_one_batch(self) -> bool {
+        matches!(
+            self,
+            Self::FlipBit | Self::FlipBaseOffset | Self::FlipEpoch | Self::FlipLastHeader
+        )
+    }
+}
+
+/// A replica or a data directory whose files were damaged.
 #[derive(Clone, Debug)]
-pub struct DamagedReplica {
-    directory: PathBuf,
+pub struct DamagedFiles {
+    /// The directory of the replica; `None` if any replica of the node may have lost records.
+    replica: Option<PathBuf>,
     /// What was done, for the log of the run.
     pub description: String,
 }
 
-/// Applies one of `damages` to a replica in the data directory of a stopped node. Returns `None` if
-/// no replica has a record yet.
+/// Applies one of `damages` to the data directory of a stopped node, but to no log that `earlier`
+/// has hit on another node. Returns `None` if there is nothing to damage.
 ///
 /// # Errors
 /// When a file cannot be read or changed.
 pub fn inject(
     data: &Path,
     damages: &[Damage],
+    earlier: &[DamagedFiles],
     random: &mut Rng,
-) -> io::Result<Option<DamagedReplica>> {
-    let mut replicas = Vec::new();
-    for directory in list(data)?.into_iter().filter(|path| is_target(path)) {
-        let mut written = Vec::new();
-        for segment in segments(&directory)? {
-            let positions = batch_positions(&fs::read(&segment)?);
-            if positions.len() > 1 {
-                written.push((segment, positions));
-            }
-        }
-        if !written.is_empty() {
-            replicas.push((directory, written));
-        }
+) -> io::Result<Option<DamagedFiles>> {
+    let is_allowed = |damage: &&Damage| earlier.is_empty() || !damage.is_of_data_directory();
+    let damages: Vec<Damage> = damages.iter().filter(is_allowed).copied().collect();
+    let Some(&damage) = damages.get(random.index(damages.len())) else { return Ok(None) };
+    if damage.is_of_data_directory() {
+        return damage_state_file(damage, data, random);
     }
-    let Some((directory, written)) = replicas.get(random.index(replicas.len())) else {
-        return Ok(None);
+    let is_spared = |path: &Path| {
+        let has_hit = |replica: &Path| file_name(replica) == file_name(path);
+        earlier.iter().any(|it| it.replica.as_deref().is_none_or(has_hit))
     };
-    let Some(damage) = damages.get(random.index(damages.len())) else { return Ok(None) };
-    // Favour the last segment, which has its own code path: recovery reads it on startup.
-    let index = if random.one_in(3) { written.len() - 1 } else { random.index(written.len()) };
-    let (segment, positions) = &written[index];
-    let detail = apply(*damage, directory, segment, positions, random)?;
-    let description = format!("{damage:?} {} {detail}", file_name(directory));
-    Ok(Some(DamagedReplica { directory: directory.clone(), description }))
+    let mut replicas = list(data)?;
+    replicas.retain(|path| is_target(path) && !is_spared(path));
+    while !replicas.is_empty() {
+        let directory = replicas.swap_remove(random.index(replicas.len()));
+        let written = written_segments(&directory)?;
+        let Some(last) = written.len().checked_sub(1) else { continue };
+        // Favour the last segment, which has its own code path: recovery reads it on startup.
+        let is_last = damage == Damage::FlipLastHeader || random.one_in(3);
+        let (segment, batches) = &written[if is_last { last } else { random.index(written.len()) }];
+        let batch = choose_batch(damage, batches, random);
+        let end = batches.last().map_or(0, |it| it.end);
+        let detail = apply(damage, &directory, (segment, end), batch, random)?;
+        return Ok(Some(DamagedFiles::of(directory, damage, &detail)));
+    }
+    Ok(None)
 }
 
-/// Returns which file and byte were hit. `positions` are those of [`batch_positions`].
+/// Damages every replica of one partition, each in another batch that all of them have. The nodes
+/// must be stopped.
+///
+/// # Errors
+/// When a file cannot be read or changed.
+pub fn inject_everywhere(
+    data: &[PathBuf],
+    damages: &[Damage],
+    random: &mut Rng,
+) -> io::Result<Vec<DamagedFiles>> {
+    let damages: Vec<_> = damages.iter().copied().filter(|it| it.is_within_one_batch()).collect();
+    let mut partitions = data.first().map_or(Ok(Vec::new()), |first| list(first))?;
+    partitions.retain(|path| path.is_dir() && is_dense(path));
+    let Some(partition) = partitions.get(random.index(partitions.len())) else {
+        return Ok(Vec::new());
+    };
+    let mut replicas = Vec::new();
+    for directory in data.iter().map(|it| it.join(file_name(partition))).filter(|it| it.is_dir()) {
+        let mut batches = BTreeMap::new();
+        for (segment, places) in written_segments(&directory)? {
+            batches.extend(places.into_iter().map(|it| (it.identity, (segment.clone(), it))));
+        }
+        replicas.push((directory, batches));
+    }
+    let first = replicas.first().into_iter().flat_map(|(_, batches)| batches.keys().copied());
+    let mut common: Vec<_> =
+        first.filter(|key| replicas.iter().all(|(_, batches)| batches.contains_key(key))).collect();
+    if replicas.len() < 2 || common.len() < replicas.len() || damages.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut damaged = Vec::new();
+    for (directory, batches) in replicas {
+        let damage = damages[random.index(damages.len())];
+        let key = choose_batch(damage, &common, random);
+        common.retain(|other| *other != key);
+        let (segment, batch) = &batches[&key];
+        let detail = apply(damage, &directory, (segment, batch.end), *batch, random)?;
+        damaged.push(DamagedFiles::of(directory, damage, &detail));
+    }
+    Ok(damaged)
+}
+
+fn choose_batch<T: Copy>(damage: Damage, batches: &[T], random: &mut Rng) -> T {
+    let choice = if damage == Damage::FlipLastHeader { LAST_BATCHES } else { batches.len() };
+    batches[batches.len() - 1 - random.index(choice.min(batches.len()))]
+}
+
+fn damage_state_file(
+    damage: Damage,
+    data: &Path,
+    random: &mut Rng,
+) -> io::Result<Option<DamagedFiles>> {
+    let mut files = list(data)?;
+    files.retain(|it| it.is_file() && STATE_FILES.iter().any(|part| file_name(it).contains(part)));
+    let Some(file) = files.get(random.index(files.len())) else { return Ok(None) };
+    let mut bytes = Vec::new();
+    File::open(file)?.take(SEARCHED_BYTES).read_to_end(&mut bytes)?;
+    // Most of these files are preallocated.
+    let used: Vec<u64> = (0..).zip(&bytes).filter(|(_, it)| **it != 0).map(|(at, _)| at).collect();
+    let detail = match (damage, used.get(random.index(used.len()))) {
+        (Damage::FlipState, Some(position)) => flip_bit(file, *position, random)?,
+        (Damage::CutState, Some(position)) => {
+            File::options().write(true).open(file)?.set_len(*position)?;
+            format!("{} at byte {position}", file_name(file))
+        }
+        (Damage::DeleteState, _) => fs::remove_file(file).map(|()| file_name(file).to_owned())?,
+        _ => return Ok(None),
+    };
+    Ok(Some(DamagedFiles { replica: None, description: format!("{damage:?} {detail}") }))
+}
+
+/// Returns which file and byte were hit. The batches of the segment end at `end`.
 fn apply(
     damage: Damage,
     directory: &Path,
-    segment: &Path,
-    positions: &[u64],
+    (segment, end): (&Path, u64),
+    batch: BatchPlace,
     random: &mut Rng,
 ) -> io::Result<String> {
-    let end = positions.last().copied().unwrap_or(0);
-    let batch = positions[random.index(positions.len() - 1)];
     let cut = |length| File::options().write(true).open(segment)?.set_len(length);
+    let mut flip_within =
+        |from: u64, bytes: u64| flip_bit(segment, from + random.below(bytes), random);
     match damage {
-        Damage::FlipBit => return flip_bit(segment, random.below(end), random),
-        Damage::FlipBaseOffset => return flip_bit(segment, batch + random.below(8), random),
+        Damage::FlipBit => return flip_within(batch.start, batch.end - batch.start),
+        Damage::FlipBaseOffset => return flip_within(batch.start, 8),
+        Damage::FlipEpoch => return flip_within(batch.start + LOG_OVERHEAD_BYTES as u64, 4),
+        Damage::FlipLastHeader => return flip_within(batch.start, CRC_POSITION as u64),
         Damage::EmptySegment => cut(0)?,
-        Damage::CutSegment => cut(if random.one_in(2) { batch } else { random.below(end) })?,
+        Damage::CutSegment => cut(if random.one_in(2) { batch.start } else { random.below(end) })?,
         Damage::DeleteSegment => fs::remove_file(segment)?,
         Damage::DeleteDirectory => fs::remove_dir_all(directory)?,
         Damage::DeleteDerived => derived_files(directory)?.iter().try_for_each(fs::remove_file)?,
@@ -117,6 +227,7 @@ fn apply(
             fs::rename(directory, &elsewhere)?;
             std::os::unix::fs::symlink(&elsewhere, directory)?;
         }
+        Damage::FlipState | Damage::CutState | Damage::DeleteState => {}
     }
     Ok(file_name(segment).to_owned())
 }
@@ -129,21 +240,25 @@ fn flip_bit(path: &Path, position: u64, random: &mut Rng) -> io::Result<String> 
     Ok(format!("{} byte {position} bit {bit}", file_name(path)))
 }
 
-impl DamagedReplica {
+impl DamagedFiles {
+    fn of(replica: PathBuf, damage: Damage, detail: &str) -> Self {
+        let description = format!("{damage:?} {} {detail}", file_name(&replica));
+        Self { replica: Some(replica), description }
+    }
+
     /// Reads the replica's segments without the broker's code.
     ///
     /// # Errors
     /// Reports the first invalid batch or missing offset. A running node can cause a transient
     /// error by changing a file.
     pub fn verify(&self) -> io::Result<()> {
-        let partition = file_name(&self.directory).rsplit_once('-');
-        // The other topics are compacted, so they have gaps.
-        let is_dense = partition.is_some_and(|(topic, _)| topic == TOPIC);
-        let segments = segments(&self.directory)?;
+        let Some(directory) = &self.replica else { return Ok(()) };
+        let (is_dense, segments) = (is_dense(directory), segments(directory)?);
         // The earlier records of a tiered replica are in the bucket.
-        let first = segments.first().filter(|_| self.directory.join(TIER_START_FILE).exists());
+        let first = segments.first().filter(|_| directory.join(TIER_START_FILE).exists());
         let local_start = first.and_then(|it| file_name(it).strip_suffix(".log")?.parse().ok());
         let mut next_offset: i64 = local_start.unwrap_or(0);
+        let mut epoch = 0;
         for segment in segments {
             let defect = |what: String| io::Error::other(format!("{}: {what}", segment.display()));
             let bytes = fs::read(&segment)?;
@@ -156,21 +271,47 @@ impl DamagedReplica {
                 if base_offset < next_offset || (is_dense && base_offset > next_offset) {
                     return Err(defect(format!("offset {base_offset} in place of {next_offset}")));
                 }
-                (next_offset, rest) = (batch.next_offset().0, after);
+                if batch.leader_epoch().0 < epoch {
+                    return Err(defect(format!("epoch {epoch} ends at offset {base_offset}")));
+                }
+                (next_offset, epoch, rest) = (batch.next_offset().0, batch.leader_epoch().0, after);
             }
         }
         Ok(())
     }
 }
 
-/// Returns the position of each batch, and the end of the last one.
-fn batch_positions(segment: &[u8]) -> Vec<u64> {
-    let (mut positions, mut rest) = (vec![0], segment);
-    while let Ok((_, after)) = Batch::parse(rest) {
-        rest = after;
-        positions.push((segment.len() - rest.len()) as u64);
+/// A batch in a segment.
+#[derive(Clone, Copy, Debug)]
+struct BatchPlace {
+    /// Its base offset and leader epoch.
+    identity: (i64, i32),
+    start: u64,
+    end: u64,
+}
+
+/// Returns the segments of a replica that have batches, with those.
+fn written_segments(directory: &Path) -> io::Result<Vec<(PathBuf, Vec<BatchPlace>)>> {
+    let mut written = Vec::new();
+    for segment in segments(directory)? {
+        let bytes = fs::read(&segment)?;
+        let (mut batches, mut rest) = (Vec::new(), bytes.as_slice());
+        while let Ok((batch, after)) = Batch::parse(rest) {
+            let [start, end] = [rest, after].map(|it| (bytes.len() - it.len()) as u64);
+            let identity = (batch.base_offset().0, batch.leader_epoch().0);
+            batches.push(BatchPlace { identity, start, end });
+            rest = after;
+        }
+        if !batches.is_empty() {
+            written.push((segment, batches));
+        }
     }
-    positions
+    Ok(written)
+}
+
+/// Returns whether a replica has every offset. The other topics are compacted.
+fn is_dense(directory: &Path) -> bool {
+    file_name(directory).rsplit_once('-').is_some_and(|(topic, _)| topic == TOPIC)
 }
 
 /// Returns whether this is a partition directory that exists for the whole run.
@@ -238,11 +379,54 @@ mod tests {
             };
             fs::create_dir(&directory).unwrap();
             write(0);
-            let damaged = inject(data.path(), &[damage], &mut Rng::from_state(1)).unwrap().unwrap();
+            let damaged =
+                inject(data.path(), &[damage], &[], &mut Rng::from_state(1)).unwrap().unwrap();
             write(2);
             assert!(damaged.verify().is_err(), "{}", damaged.description);
             write(0);
             damaged.verify().unwrap();
+        }
+    }
+
+    /// Writes a replica with four batches on each of three nodes, and returns their directories.
+    fn three_replicas(root: &Path) -> Vec<PathBuf> {
+        let data = ["1", "2", "3"].map(|node| root.join(node));
+        for directory in data.iter().map(|it| it.join(format!("{TOPIC}-0"))) {
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("0.log"), [0, 1, 2, 3].map(batch).concat()).unwrap();
+        }
+        data.to_vec()
+    }
+
+    #[test]
+    fn damage_to_all_replicas_leaves_two_copies_of_each_batch() {
+        for seed in 0..20 {
+            let root = tempfile::tempdir().unwrap();
+            let (data, mut random) = (three_replicas(root.path()), Rng::from_state(seed));
+            let damaged = inject_everywhere(&data, Damage::value_variants(), &mut random).unwrap();
+            let read = |it: &DamagedFiles| fs::read(it.replica.as_ref().unwrap().join("0.log"));
+            let logs: Vec<Vec<u8>> = damaged.iter().map(|it| read(it).unwrap()).collect();
+            let intact_copies = (0..4).map(|index| {
+                let is_intact = |log: &&Vec<u8>| {
+                    log.chunks(HEADER_BYTES).nth(index) == Some(&batch(index as i64)[..])
+                };
+                logs.iter().filter(is_intact).count()
+            });
+            let mut intact_copies: Vec<usize> = intact_copies.collect();
+            intact_copies.sort_unstable();
+            assert_eq!(intact_copies, [2, 2, 2, 3], "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_second_damage_spares_what_the_first_has_hit() {
+        for first in [Damage::FlipBit, Damage::DeleteState] {
+            let root = tempfile::tempdir().unwrap();
+            let (data, mut random) = (three_replicas(root.path()), Rng::from_state(1));
+            data.iter().for_each(|it| fs::write(it.join("loss-witness"), "1").unwrap());
+            let earlier = [inject(&data[0], &[first], &[], &mut random).unwrap().unwrap()];
+            let second = inject(&data[1], Damage::value_variants(), &earlier, &mut random);
+            assert!(second.unwrap().is_none(), "{first:?}");
         }
     }
 }

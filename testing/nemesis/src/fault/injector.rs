@@ -1,13 +1,13 @@
 //! Injects faults and heals them.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use milena_seeds::Rng;
 
 use super::cuts::disturbance;
-use super::damage::{self, Damage, DamagedReplica};
+use super::damage::{self, Damage, DamagedFiles};
 use super::kind::Kind;
 use super::schedule::PlannedFault;
 use super::{disk, sync};
@@ -40,8 +40,8 @@ pub struct FaultInjector {
     tracer: Option<ChildProcess>,
     /// The kinds of damage to choose from.
     damages: Vec<Damage>,
-    /// The replica that was damaged last, until it is repaired.
-    damaged: Option<DamagedReplica>,
+    /// The damage of the last round, until it is repaired.
+    damaged: Vec<DamagedFiles>,
     /// The node that was removed from the voters, until it is a voter again.
     removed_voter: Option<NodeId>,
     /// The node that is being drained, and the command that started the drain.
@@ -70,7 +70,7 @@ impl FaultInjector {
             ballast: None,
             tracer: None,
             damages,
-            damaged: None,
+            damaged: Vec::new(),
             removed_voter: None,
             draining: None,
             gateways,
@@ -101,7 +101,9 @@ impl FaultInjector {
         match planned.kind {
             Kind::Kill => self.kill(victim)?,
             Kind::KillStart => self.kill_during_start(victim, planned.random_seed)?,
-            Kind::KillAll => self.node_ids().into_iter().try_for_each(|id| self.kill(id))?,
+            Kind::Stop => self.stop(&[victim])?,
+            Kind::KillAll => self.kill_all()?,
+            Kind::StopAll => self.stop(&self.node_ids())?,
             Kind::Pause => self.members.process(victim).map_or(Ok(()), ChildProcess::pause)?,
             Kind::DiskFull => self.ballast = Some(disk::fill(&node.data())?),
             Kind::Fsync => {
@@ -110,9 +112,18 @@ impl FaultInjector {
                 }
             }
             Kind::Damage => {
-                self.kill(victim)?;
-                self.damaged = damage::inject(&node.data(), &self.damages, &mut random)?;
-                return Ok(self.damaged.iter().map(|it| it.description.as_str()).collect());
+                let is_killed = !random.one_in(3);
+                if is_killed { self.kill(victim) } else { self.stop(&[victim]) }?;
+                let signal = if is_killed { "SIGKILL" } else { "SIGTERM" };
+                return Ok(format!("{signal}, {}", self.damage(&node.data(), &mut random)?));
+            }
+            Kind::KillAllDamage => {
+                self.kill_all()?;
+                return self.damage_any(&node.data(), &mut random);
+            }
+            Kind::StopAllDamage => {
+                self.stop(&self.node_ids())?;
+                return self.damage_any(&node.data(), &mut random);
             }
             Kind::Wipe => {
                 self.kill(victim)?;
@@ -181,6 +192,39 @@ impl FaultInjector {
             network.down(victim);
         }
         self.members.kill(victim)
+    }
+
+    fn kill_all(&mut self) -> io::Result<()> {
+        self.node_ids().into_iter().try_for_each(|id| self.kill(id))
+    }
+
+    fn stop(&mut self, victims: &[NodeId]) -> io::Result<()> {
+        self.members.stop(victims)?;
+        self.network.iter().for_each(|network| victims.iter().for_each(|id| network.down(*id)));
+        Ok(())
+    }
+
+    /// Damages the data directory of a stopped node, and describes how.
+    fn damage(&mut self, data: &Path, random: &mut Rng) -> io::Result<String> {
+        let damaged = damage::inject(data, &self.damages, &self.damaged, random)?;
+        Ok(self.note_damage(damaged.into_iter().collect()))
+    }
+
+    /// Damages this data directory, or all of them. No node may be running.
+    fn damage_any(&mut self, data: &Path, random: &mut Rng) -> io::Result<String> {
+        if !random.one_in(3) {
+            return self.damage(data, random);
+        }
+        let all: Vec<PathBuf> = self.members.nodes().iter().map(|node| node.data()).collect();
+        let damaged = damage::inject_everywhere(&all, &self.damages, random)?;
+        Ok(self.note_damage(damaged))
+    }
+
+    fn note_damage(&mut self, damaged: Vec<DamagedFiles>) -> String {
+        let descriptions: Vec<&str> = damaged.iter().map(|it| it.description.as_str()).collect();
+        let description = descriptions.join(", ");
+        self.damaged.extend(damaged);
+        description
     }
 
     fn restart(&mut self, victim: NodeId) -> io::Result<()> {
@@ -289,8 +333,8 @@ impl FaultInjector {
             }
             self.rotating = None;
         }
-        self.damaged.as_ref().map_or(Ok(()), DamagedReplica::verify)?;
-        self.damaged = None;
+        self.damaged.iter().try_for_each(DamagedFiles::verify)?;
+        self.damaged.clear();
         Ok(())
     }
 }

@@ -11,6 +11,8 @@ pub enum Kind {
     Kill,
     /// kill -9, a second kill within the first milliseconds of startup, then a restart.
     KillStart,
+    /// SIGTERM, then a restart.
+    Stop,
     /// SIGSTOP, then SIGCONT.
     Pause,
     /// A node and the other nodes cannot reach each other. Clients reach all of them.
@@ -29,8 +31,14 @@ pub enum Kind {
     Fsync,
     /// kill -9 of all nodes.
     KillAll,
-    /// kill -9, damage to the files of one replica, then a restart.
+    /// SIGTERM to all nodes.
+    StopAll,
+    /// kill -9 or SIGTERM, damage to the files of one node, then a restart.
     Damage,
+    /// kill -9 of all nodes, then damage to the files of one, or to another batch on each.
+    KillAllDamage,
+    /// The same after SIGTERM.
+    StopAllDamage,
     /// kill -9, then a restart on an empty disk.
     Wipe,
     /// A node is rolled back to the previous release, and upgraded again afterwards.
@@ -60,6 +68,12 @@ impl Kind {
     #[must_use]
     pub fn is_of_network(self) -> bool {
         matches!(self, Self::Partition | Self::Oneway | Self::Bridge | Self::Loss | Self::Delay)
+    }
+
+    /// Returns whether the fault damages files.
+    #[must_use]
+    pub fn is_damage(self) -> bool {
+        matches!(self, Self::Damage | Self::KillAllDamage | Self::StopAllDamage)
     }
 
     /// Returns whether the fault needs proxies between the nodes. Without them, packets can be
@@ -97,19 +111,31 @@ impl Kind {
     /// another node.
     #[must_use]
     pub fn can_overlap(self, second: Self) -> bool {
-        let destroys = |kind| matches!(kind, Self::Damage | Self::Wipe | Self::Fsync);
+        let destroys = |kind: Self| kind.is_damage() || matches!(kind, Self::Wipe | Self::Fsync);
         // The previous release does not repair damage, two voters have no replica to spare, and a
         // reassigned replica cannot be checked.
         let weakens = |kind| matches!(kind, Self::Rollback | Self::Voter | Self::Drain);
         let conflicts = |one, other| destroys(one) && (destroys(other) || weakens(other));
         // A removal is completed before other faults are healed.
         let blocks_removal = |one, other| one == Self::NodeRemove && other != Self::CaRotate;
-        let excludes = |one, other| blocks_removal(one, other) || conflicts(one, other);
+        // Files cannot be changed on a full disk.
+        let needs_space = |one, other| {
+            matches!(one, Self::KillAllDamage | Self::StopAllDamage) && other == Self::DiskFull
+        };
+        let excludes = |one, other| {
+            blocks_removal(one, other) || conflicts(one, other) || needs_space(one, other)
+        };
         let share_network = self.is_of_network() && second.is_of_network();
         let share_store = self.is_of_store() && second.is_of_store();
-        self != second
-            // A change of voters needs a healthy quorum.
-            && second != Self::Voter
+        if self == second {
+            // The second damage spares the log that the first has hit.
+            return matches!(
+                self,
+                Self::Kill | Self::KillStart | Self::Stop | Self::Pause | Self::Damage
+            );
+        }
+        // A change of voters needs a healthy quorum.
+        second != Self::Voter
             && !share_network
             && !share_store
             && !excludes(self, second)
@@ -122,6 +148,7 @@ impl Kind {
         match self {
             Self::Kill => "kill",
             Self::KillStart => "kill-start",
+            Self::Stop => "stop",
             Self::Pause => "pause",
             Self::Partition => "partition",
             Self::Oneway => "oneway",
@@ -131,7 +158,10 @@ impl Kind {
             Self::DiskFull => "disk-full",
             Self::Fsync => "fsync",
             Self::KillAll => "kill-all",
+            Self::StopAll => "stop-all",
             Self::Damage => "damage",
+            Self::KillAllDamage => "kill-all-damage",
+            Self::StopAllDamage => "stop-all-damage",
             Self::Wipe => "wipe",
             Self::Rollback => "rollback",
             Self::Address => "address",

@@ -126,12 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn faults_overlap_but_never_destroy_two_replicas() {
-        let mut schedule = schedule(1, &[Kind::Damage, Kind::Wipe, Kind::Kill]);
+    fn faults_overlap_but_never_destroy_two_replicas_of_a_log() {
+        let mut schedule = schedule(1, &[Kind::KillAllDamage, Kind::Wipe, Kind::Kill]);
         for _ in 0..100 {
             let round = schedule.next_round(100).unwrap();
             assert_eq!(round.len(), 2);
-            assert_eq!(round.iter().filter(|fault| fault.kind == Kind::Kill).count(), 1);
+            assert!(round.iter().any(|fault| fault.kind == Kind::Kill));
         }
     }
 

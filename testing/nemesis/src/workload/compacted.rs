@@ -81,7 +81,7 @@ impl CompactedTable {
                 } else if !commits {
                     self.model.lock().abort(&before);
                 }
-                std::thread::sleep(WRITE_PAUSE);
+                std::thread::sleep(WRITE_PAUSE * settings.slowdown);
             }
         }
         Ok(())
@@ -94,7 +94,7 @@ impl CompactedTable {
     pub fn audit_until(&self, settings: &ClientSettings, is_over: &AtomicBool) -> KafkaResult<()> {
         while !is_over.load(Ordering::Relaxed) {
             self.audit(settings)?;
-            std::thread::sleep(AUDIT_PAUSE);
+            std::thread::sleep(AUDIT_PAUSE * settings.slowdown.isqrt());
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use milena_protocol::error_code::ErrorCode;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::settings::PROBE_TOPIC;
+use super::settings::{ClientSettings, PROBE_TOPIC};
 use crate::history::operation::HistoryInstant;
 use crate::history::recorder::HistoryRecorder;
 
@@ -32,10 +32,15 @@ pub struct ControllerProbe {
 impl ControllerProbe {
     /// Starts changing the config through any of the brokers, for as long as the runtime lives.
     #[must_use]
-    pub fn begin(runtime: &Handle, bootstrap: &str, recorder: &HistoryRecorder) -> Self {
+    pub fn begin(runtime: &Handle, settings: &ClientSettings, recorder: &HistoryRecorder) -> Self {
         let probe = Self::default();
-        let addresses = bootstrap.split(',').map(str::to_owned).collect();
-        runtime.spawn(change(probe.clone(), addresses, recorder.clone()));
+        let addresses = settings.bootstrap.split(',').map(str::to_owned).collect();
+        runtime.spawn(change(
+            probe.clone(),
+            addresses,
+            recorder.clone(),
+            PERIOD * settings.slowdown,
+        ));
         probe
     }
 
@@ -46,7 +51,12 @@ impl ControllerProbe {
     }
 }
 
-async fn change(probe: ControllerProbe, addresses: Vec<String>, recorder: HistoryRecorder) {
+async fn change(
+    probe: ControllerProbe,
+    addresses: Vec<String>,
+    recorder: HistoryRecorder,
+    period: Duration,
+) {
     let options = ConnectionOptions {
         client_id: "nemesis-probe".to_owned(),
         connect_timeout: TIMEOUT,
@@ -59,10 +69,10 @@ async fn change(probe: ControllerProbe, addresses: Vec<String>, recorder: Histor
             while let Ok(true) = change_once(&connection, number).await {
                 number += 1;
                 probe.acknowledged.lock().push(recorder.now());
-                tokio::time::sleep(PERIOD).await;
+                tokio::time::sleep(period).await;
             }
         }
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(period).await;
     }
 }
 

@@ -20,17 +20,20 @@ pub struct ClientSettings {
     pub partitions: u32,
     /// The record size in bytes.
     pub size: usize,
+    /// The factor by which pauses, polls and backoffs are longer than usual.
+    pub slowdown: u32,
 }
 
 impl ClientSettings {
     fn client(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
+        let longest_backoff = (100 * self.slowdown.isqrt()).to_string();
         config
             .set("bootstrap.servers", &self.bootstrap)
-            .set("reconnect.backoff.ms", "10")
-            .set("reconnect.backoff.max.ms", "100")
-            .set("retry.backoff.ms", "10")
-            .set("retry.backoff.max.ms", "100")
+            .set("reconnect.backoff.ms", (10 * self.slowdown).to_string())
+            .set("reconnect.backoff.max.ms", &longest_backoff)
+            .set("retry.backoff.ms", (10 * self.slowdown).to_string())
+            .set("retry.backoff.max.ms", &longest_backoff)
             .set("topic.metadata.refresh.fast.interval.ms", "50")
             .set("socket.timeout.ms", "5500")
             .set("socket.connection.setup.timeout.ms", "2000")
@@ -63,8 +66,8 @@ impl ClientSettings {
             .set("enable.auto.commit", "false")
             .set("auto.offset.reset", "error")
             .set("check.crcs", "true")
-            .set("fetch.wait.max.ms", "50")
-            .set("fetch.error.backoff.ms", "50");
+            .set("fetch.wait.max.ms", (50 * self.slowdown).to_string())
+            .set("fetch.error.backoff.ms", (50 * self.slowdown).to_string());
         config
     }
 

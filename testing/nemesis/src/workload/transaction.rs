@@ -52,7 +52,7 @@ pub fn run(
         while !is_over.load(Ordering::Relaxed)
             && client.transact(&mut random) == ClientHealth::Usable
         {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(PAUSE * settings.slowdown);
         }
     }
     Ok(())
