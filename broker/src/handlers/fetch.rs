@@ -15,12 +15,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_cluster::quorum::QuorumRequest;
 use milena_cluster::quota::QuotaKind;
-use milena_cluster::replica::incomplete::{FollowerLog, LogExtent};
 use milena_protocol::api::fetch::{FetchAbortedTransaction, FetchRequest, FetchResponse};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
 use milena_storage::FileView;
 use tokio::time::Instant;
 
@@ -39,6 +37,7 @@ use crate::request::tracer::FetchTimes;
 use crate::security::{AclOperation, AclResource};
 use crate::telemetry::otlp::span::OpenSpan;
 
+mod follower_logs;
 mod read;
 mod remote;
 mod response;
@@ -115,6 +114,9 @@ pub async fn handle(
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
     let security_version = broker.metadata.security_version();
+    if broker.replicas.may_compare_logs() && !is_impostor(&broker, &context, fetcher) {
+        follower_logs::report(&broker, fetcher, &request, by_id);
+    }
     let mut session_request = session_request(&broker, request, by_id, security_version);
     if let FetcherKind::Follower(..) = fetcher {
         let max_lag = broker.replicas.max_lag();
@@ -186,6 +188,15 @@ fn fetcher(version: i16, request: &FetchRequest) -> Result<FetcherKind, ErrorCod
     }
 }
 
+/// Whether a client claims to be a follower without being a node. It could otherwise read
+/// unacknowledged records and advance the high watermark.
+fn is_impostor(broker: &Broker, context: &RequestContext, fetcher: FetcherKind) -> bool {
+    let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
+    let FetcherKind::Follower(follower, _) = fetcher else { return false };
+    !context.peer.may_act_as(follower)
+        || !broker.security.authorizer.allows(context.origin(), operation, resource)
+}
+
 /// The follower that sends a request, or a negative number.
 fn replica_id(request: &FetchRequest, version: i16) -> NodeId {
     if version >= 15 { request.replica_state.replica_id } else { request.replica_id }
@@ -230,6 +241,7 @@ fn session_request(
                     fetch_offset: partition.fetch_offset,
                     current_leader_epoch: partition.current_leader_epoch,
                     last_fetched_epoch: partition.last_fetched_epoch,
+                    followed_epoch: partition.replica_log.reported_epoch(),
                     max_bytes: partition.partition_max_bytes,
                     log_start_offset: partition.log_start_offset,
                     high_watermark: match uses_high_watermark {
@@ -309,6 +321,8 @@ struct PartitionReadResult {
     preferred_replica: Option<NodeId>,
     /// The follower needs the new high watermark at once.
     has_new_high_watermark: bool,
+    /// The follower needs a response at once, to learn that this leader accepts its log.
+    is_first_of_epoch: bool,
     /// The records count against the replication quota.
     is_throttled: bool,
     /// Nothing was read, because the replication quota is exhausted until this time.
@@ -332,7 +346,10 @@ impl PartitionReadResult {
 
     /// Whether the partition must be in the response even without records.
     fn must_include(&self) -> bool {
-        !self.error_code.is_none() || self.diverging.is_some() || self.preferred_replica.is_some()
+        !self.error_code.is_none()
+            || self.diverging.is_some()
+            || self.preferred_replica.is_some()
+            || self.is_first_of_epoch
     }
 }
 
@@ -369,10 +386,10 @@ impl FetchOperation {
     /// Resolves the partitions to read. A topic is looked up and authorized once per run of
     /// consecutive partitions.
     fn targets(&self, wanted: Vec<WantedPartition>) -> Vec<FetchTarget> {
-        let is_impostor = self.is_impostor();
+        let is_impostor = is_impostor(&self.broker, &self.context, self.fetcher);
         let mut last: Option<(FetchPartitionKey, Result<ResolvedTopic, ErrorCode>)> = None;
         let target = |wanted: WantedPartition| {
-            let WantedPartition { key, params, .. } = &wanted;
+            let key = &wanted.key;
             let is_same = |(last, _): &(FetchPartitionKey, _)| {
                 last.topic_id == key.topic_id && last.topic == key.topic
             };
@@ -383,9 +400,7 @@ impl FetchOperation {
             let known = last.take().filter(is_same).unwrap_or_else(|| (key.clone(), find()));
             let (_, topic) = last.insert(known);
             let partition = match topic {
-                Ok(topic) => self.partition(topic, key.partition).inspect_err(|_| {
-                    self.note_rejected(TopicIdPartition::new(topic.id, key.partition), *params)
-                }),
+                Ok(topic) => self.partition(topic, key.partition),
                 Err(code) => Err(*code),
             };
             FetchTarget { wanted, partition }
@@ -397,7 +412,7 @@ impl FetchOperation {
     #[cold]
     fn withhold_denied(&self, targets: &[FetchTarget], results: &mut [PartitionReadResult]) {
         const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        let is_impostor = self.is_impostor();
+        let is_impostor = is_impostor(&self.broker, &self.context, self.fetcher);
         for (target, result) in targets.iter().zip(results) {
             if target.partition.is_ok()
                 && (is_impostor || self.topic(&target.wanted.key).is_err_and(|code| code == DENIED))
@@ -405,15 +420,6 @@ impl FetchOperation {
                 *result = PartitionReadResult::fault(DENIED);
             }
         }
-    }
-
-    /// Whether a client claims to be a follower without being a node. It could otherwise read
-    /// unacknowledged records and advance the high watermark.
-    fn is_impostor(&self) -> bool {
-        let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
-        let FetcherKind::Follower(follower, _) = self.fetcher else { return false };
-        !self.context.peer.may_act_as(follower)
-            || !self.broker.security.authorizer.allows(self.context.origin(), operation, resource)
     }
 
     /// Whether it is a tool's fetch of no bytes, as the log cleaner of another replica sends it.
@@ -454,15 +460,6 @@ impl FetchOperation {
         } else {
             self.broker.replicas.hosting(&topic.id, index)
         }
-    }
-
-    /// Reports a follower's log end to a replica that does not serve as the leader yet.
-    fn note_rejected(&self, partition: TopicIdPartition, wanted: PartitionFetchParams) {
-        let FetcherKind::Follower(follower, broker_epoch) = self.fetcher else { return };
-        let extent =
-            LogExtent { last_epoch: wanted.last_fetched_epoch, end_offset: wanted.fetch_offset };
-        let log = FollowerLog { broker_epoch, leader_epoch: wanted.current_leader_epoch, extent };
-        self.broker.replicas.note_rejected_fetch(partition, follower, log);
     }
 
     /// Whether only the leader may respond. Consumers before version 11 expect that (KIP-392).

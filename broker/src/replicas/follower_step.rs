@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use milena_cluster::replica::follower::{
-    EpochEnd, FollowerInput, FollowerOutput, ReplicaFetchResult,
+    EpochEnd, FollowerInput, FollowerOutput, LeaderDamage, ReplicaFetchResult,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::api::fetch::FetchPartitionResponse;
@@ -24,6 +24,8 @@ pub struct FetchFollowUp {
     /// Sync up to here before the next fetch, because its offset tells the leader what this replica
     /// keeps.
     pub sync_to: Option<Offset>,
+    /// Sync the followed epoch too, because the next fetch reports it.
+    pub syncs_marks: bool,
     /// Records below this offset must be deleted.
     pub start_at: Option<Offset>,
     /// Why the follower cannot continue in this leader epoch.
@@ -41,28 +43,6 @@ pub(super) fn records_of(responded: &FetchPartitionResponse) -> &[u8] {
     responded.records.as_ref().map(|records| &records.0[..]).unwrap_or_default()
 }
 
-/// A run of consecutive batches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct BatchSpan {
-    base_offset: Offset,
-    end_offset: Offset,
-    last_epoch: LeaderEpoch,
-}
-
-/// Returns the offset range of the batches, ignoring a partial batch at the end.
-fn span(mut records: &[u8]) -> Option<BatchSpan> {
-    let mut span: Option<BatchSpan> = None;
-    while let Ok((batch, rest)) = Batch::parse(records) {
-        span = Some(BatchSpan {
-            base_offset: span.map_or(batch.base_offset(), |span| span.base_offset),
-            end_offset: batch.next_offset(),
-            last_epoch: batch.leader_epoch(),
-        });
-        records = rest;
-    }
-    span
-}
-
 /// Converts a response to the input of the follower's state machine.
 fn fetch_result(
     responded: &FetchPartitionResponse,
@@ -77,15 +57,19 @@ fn fetch_result(
         let (epoch, end_offset) = (diverging.epoch, diverging.end_offset);
         return ReplicaFetchResult::Diverging(EpochEnd { epoch, end_offset });
     }
-    let nothing = BatchSpan {
-        base_offset: requested.fetch_offset,
-        end_offset: requested.fetch_offset,
-        last_epoch: LeaderEpoch::NONE,
-    };
-    let BatchSpan { base_offset, end_offset, last_epoch } =
-        span(records_of(responded)).unwrap_or(nothing);
+    // The checksum covers neither offsets nor epochs. A partial batch at the end is ignored.
+    let (mut base_offset, mut end_offset) = (None, requested.fetch_offset);
+    let (mut last_epoch, mut records) = (requested.last_epoch, records_of(responded));
+    while let Ok((batch, rest)) = Batch::parse(records) {
+        let overlaps = base_offset.is_some() && batch.base_offset() < end_offset;
+        if overlaps || batch.leader_epoch() < last_epoch {
+            return ReplicaFetchResult::Disordered;
+        }
+        base_offset.get_or_insert(batch.base_offset());
+        (end_offset, last_epoch, records) = (batch.next_offset(), batch.leader_epoch(), rest);
+    }
     ReplicaFetchResult::Records {
-        base_offset,
+        base_offset: base_offset.unwrap_or(end_offset),
         end_offset,
         last_epoch,
         high_watermark: responded.high_watermark,
@@ -174,6 +158,10 @@ impl<'a> FollowerStep<'a> {
     /// Executes an output, and returns the input that reports its result.
     fn execute(&mut self, output: &FollowerOutput) -> Result<Option<FollowerInput>, StepEnd> {
         match output {
+            FollowerOutput::RecordFollowedEpoch(epoch) => {
+                self.log.set_followed_epoch(*epoch);
+                self.follow_up.syncs_marks = true;
+            }
             FollowerOutput::Append => self.append()?,
             FollowerOutput::FindEpoch(leader) => {
                 let own = self.end_of(leader.epoch);
@@ -197,6 +185,7 @@ impl<'a> FollowerStep<'a> {
             }
             FollowerOutput::AdvanceLogStart(offset) => self.follow_up.start_at = Some(*offset),
             FollowerOutput::BackOff => self.rest(),
+            FollowerOutput::Reject(damage) => self.reject(*damage),
             FollowerOutput::Fail(code) => {
                 self.log_failure(code);
                 return Err(StepEnd::Failed(*code));
@@ -204,6 +193,24 @@ impl<'a> FollowerStep<'a> {
             FollowerOutput::Fetch { .. } => self.following.record_next_fetch(output, self.log),
         }
         Ok(None)
+    }
+
+    /// Leaves the log as it is, and fetches again: the leader may repair itself, or be replaced.
+    fn reject(&mut self, damage: LeaderDamage) {
+        if self.following.rejected.replace(damage) != Some(damage) {
+            let why = match damage {
+                LeaderDamage::InvalidBatches => "its batches have invalid offsets or epochs".into(),
+                LeaderDamage::LacksCommitted(offset) => {
+                    format!("it lacks the committed records from offset {offset} on")
+                }
+            };
+            tracing::error!(
+                partition = %self.partition(), why,
+                "the leader's log is damaged, and this follower keeps its own. If that lasts, stop \
+                 the leader's broker so that another replica leads"
+            );
+        }
+        self.rest();
     }
 
     /// The highest epoch of this log that is not above `epoch`, and where it ends.
@@ -271,6 +278,14 @@ impl<'a> FollowerStep<'a> {
         let Some(kept) = kept.map_err(|error| self.storage_failed(&error))? else { return Ok(()) };
         let (partition, directory) = (self.partition(), self.log.path().display());
         let (from, last) = (kept.from, kept.end.plus(-1));
+        if self.following.machine.as_ref().is_some_and(|it| it.has_invalid_epoch()) {
+            tracing::warn!(
+                %partition, %directory,
+                "the leader epoch at offset {from} is damaged: offsets {from} to {last} are \
+                 quarantined, and fetched again"
+            );
+            return Ok(());
+        }
         if !kept.is_committed {
             tracing::warn!(
                 %partition, %directory,
@@ -298,11 +313,9 @@ impl<'a> FollowerStep<'a> {
 
     /// Fetches again from the log end offset, after a backoff.
     fn schedule_refetch(&mut self) {
-        if let Some(machine) = &self.following.machine {
-            let troubles = self.following.troubles;
-            *self.following = FollowerState::begin(self.log, machine.leadership());
-            self.following.troubles = troubles;
-        }
+        let troubles = self.following.troubles;
+        self.following.begin_again(self.log);
+        self.following.troubles = troubles;
         self.rest();
     }
 

@@ -51,6 +51,8 @@ pub(super) struct FollowerState {
     pub(super) troubles: u32,
     /// The error that stops it for this leader epoch, if any.
     pub(super) failed: Option<ErrorCode>,
+    /// The damage of the leader's log that was last logged.
+    pub(super) rejected: Option<follower::LeaderDamage>,
     /// The leader's high watermark, as last reported.
     pub(super) leader_high_watermark: Option<Offset>,
     pub(super) initial_copy: InitialCopyState,
@@ -71,6 +73,11 @@ pub struct ReplicaFetch {
     pub log_start_offset: Offset,
     /// The high watermark that the follower knows.
     pub high_watermark: Offset,
+    /// The newest epoch whose leader has accepted its log.
+    pub followed_epoch: LeaderEpoch,
+    /// The number of failed attempts. A retry thus differs from what the leader's session has, and
+    /// is sent in full.
+    pub retries: u32,
 }
 
 /// When a follower fetches next.
@@ -116,9 +123,22 @@ impl FollowerState {
         following
     }
 
+    /// Starts again with the same leader, after a step that could not be completed.
+    pub(super) fn begin_again(&mut self, log: &Log) {
+        let Some(mut machine) = self.machine.take() else { return };
+        let mut outputs = Vec::new();
+        machine.step(follower::FollowerInput::Interrupted(position(log)), &mut outputs);
+        *self = Self { machine: Some(machine), ..Self::default() };
+        for output in outputs {
+            self.record_next_fetch(&output, log);
+        }
+    }
+
     /// Records the next fetch, if the state machine's output is one.
     pub(super) fn record_next_fetch(&mut self, output: &follower::FollowerOutput, log: &Log) {
-        if let follower::FollowerOutput::Fetch { from, fetch_offset, last_epoch } = output {
+        if let follower::FollowerOutput::Fetch { from, fetch_offset, last_epoch } = output
+            && let Some(followed_epoch) = self.machine.as_ref().map(|it| it.followed_epoch())
+        {
             self.resume();
             self.ask = Some(ReplicaFetch {
                 leadership: *from,
@@ -126,6 +146,8 @@ impl FollowerState {
                 last_epoch: *last_epoch,
                 log_start_offset: log.log_start_offset(),
                 high_watermark: log.high_watermark(),
+                followed_epoch,
+                retries: 0,
             });
         }
     }
@@ -156,7 +178,7 @@ impl FollowerState {
             (_, _, Some(at)) if now < at => {
                 NextFetch::Later { at, is_urgent: self.troubles <= URGENT_RETRIES }
             }
-            (_, Some(ask), _) => NextFetch::Now(ask),
+            (_, Some(ask), _) => NextFetch::Now(ReplicaFetch { retries: self.troubles, ..ask }),
         }
     }
 }
@@ -177,5 +199,6 @@ pub(super) fn position(log: &Log) -> LogPosition {
         true => log.reader().epoch_at(end_offset.plus(-1)),
         false => log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     };
-    LogPosition { start_offset, end_offset, last_epoch, high_watermark: log.high_watermark() }
+    let (high_watermark, followed_epoch) = (log.high_watermark(), log.followed_epoch());
+    LogPosition { start_offset, end_offset, last_epoch, high_watermark, followed_epoch }
 }

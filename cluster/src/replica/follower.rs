@@ -4,7 +4,9 @@
 //! | Invariant | Detail |
 //! | --- | --- |
 //! | it truncates by epoch and end offset | truncating to its high watermark, which lags, would lose acknowledged records (KIP-101, KIP-279) |
-//! | it appends batches only at its log end | and only of epochs up to its leader's |
+//! | it appends batches only at its log end | and only of epochs up to its leader's; it fetches others again, since the leader may repair them |
+//! | once in sync in a leader epoch, it keeps its committed records | that leader was elected with all of them, so it is damaged if it lacks one |
+//! | it records the epoch of a leader that has accepted its log | before its next fetch, which the leader then counts |
 //! | it ignores responses from other leader epochs | they describe another leader's log |
 //! | its high watermark follows the leader's up to its own log end | and never decreases |
 
@@ -36,6 +38,8 @@ pub struct LogPosition {
     pub last_epoch: LeaderEpoch,
     /// The high watermark that was persisted or last received.
     pub high_watermark: Offset,
+    /// The newest epoch whose leader's log this one was a prefix of; −1 if unknown.
+    pub followed_epoch: LeaderEpoch,
 }
 
 /// Inputs of a follower.
@@ -43,6 +47,8 @@ pub struct LogPosition {
 pub enum FollowerInput {
     /// The controller assigned a leader or a new leader epoch.
     Follow(LeaderAndEpoch),
+    /// The metadata of this leader epoch has the replica in the ISR, and its log is complete.
+    InSync(LeaderEpoch),
     /// The leader responded to a fetch.
     Fetched {
         /// The leader epoch of the fetch.
@@ -51,6 +57,8 @@ pub enum FollowerInput {
     },
     /// The log was truncated or emptied; its new offsets.
     Truncated(LogPosition),
+    /// An output could not be executed, and the log has these offsets.
+    Interrupted(LogPosition),
     /// The result of [`FollowerOutput::FindEpoch`].
     FoundEpoch {
         /// The epoch end that the leader named.
@@ -76,6 +84,8 @@ pub enum ReplicaFetchResult {
         /// The leader's log start offset.
         log_start_offset: Offset,
     },
+    /// Batches whose offsets or epochs do not ascend.
+    Disordered,
     /// The logs diverge. Of the epochs that the leader has, this is the highest one not above the
     /// follower's last epoch, with its end in the leader's log.
     Diverging(EpochEnd),
@@ -98,6 +108,8 @@ pub enum FollowerOutput {
         /// The epoch of the last record before it.
         last_epoch: LeaderEpoch,
     },
+    /// Record that the log is a prefix of the log of this epoch's leader, as durably as records.
+    RecordFollowedEpoch(LeaderEpoch),
     /// Append the fetched records, byte for byte. An empty log starts at the first of them, even if
     /// that is below its end offset.
     Append,
@@ -113,8 +125,19 @@ pub enum FollowerOutput {
     AdvanceLogStart(Offset),
     /// Fetch again after a backoff, because the leader cannot serve the fetch now.
     BackOff,
+    /// Report that the leader's log is damaged, and fetch again after a backoff.
+    Reject(LeaderDamage),
     /// This replica cannot continue and needs an operator.
     Fail(ErrorCode),
+}
+
+/// A response that no intact leader sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaderDamage {
+    /// The offsets or epochs of its batches do not continue this log, or an epoch is above its own.
+    InvalidBatches,
+    /// It lacks the committed records from this offset on.
+    LacksCommitted(Offset),
 }
 
 /// A follower of a partition.
@@ -124,6 +147,8 @@ pub struct PartitionFollower {
     position: LogPosition,
     /// A truncation or an epoch lookup is in progress; other inputs wait for its report.
     is_truncating: bool,
+    /// Whether it has been in the ISR in this leader epoch.
+    was_in_sync: bool,
 }
 
 impl PartitionFollower {
@@ -134,7 +159,7 @@ impl PartitionFollower {
         position: LogPosition,
         outputs: &mut Vec<FollowerOutput>,
     ) -> Self {
-        let follower = Self { leadership, position, is_truncating: false };
+        let follower = Self { leadership, position, is_truncating: false, was_in_sync: false };
         follower.fetch(outputs);
         follower
     }
@@ -150,10 +175,23 @@ impl PartitionFollower {
         self.position.high_watermark
     }
 
+    /// The followed epoch, which each fetch reports.
+    #[must_use]
+    pub fn followed_epoch(&self) -> LeaderEpoch {
+        self.position.followed_epoch
+    }
+
+    /// Whether the log ends in an epoch above the leader's. No leader wrote that: it is damage.
+    #[must_use]
+    pub fn has_invalid_epoch(&self) -> bool {
+        self.position.last_epoch > self.leadership.epoch
+    }
+
     /// Applies an input and appends the outputs for the driver.
     pub fn step(&mut self, input: FollowerInput, outputs: &mut Vec<FollowerOutput>) {
         match input {
             FollowerInput::Follow(leadership) => self.follow(leadership, outputs),
+            FollowerInput::InSync(epoch) => self.was_in_sync |= epoch == self.leadership.epoch,
             FollowerInput::Fetched { epoch, response } => {
                 // A response from another epoch describes another leader's log.
                 if epoch == self.leadership.epoch && !self.is_truncating {
@@ -172,6 +210,10 @@ impl PartitionFollower {
                     self.fetch(outputs);
                 }
             }
+            FollowerInput::Interrupted(position) => {
+                (self.position, self.is_truncating) = (position, false);
+                self.fetch(outputs);
+            }
         }
         self.check_invariants();
     }
@@ -181,7 +223,7 @@ impl PartitionFollower {
         if leadership.epoch <= self.leadership.epoch {
             return;
         }
-        self.leadership = leadership;
+        (self.leadership, self.was_in_sync) = (leadership, false);
         if !self.is_truncating {
             self.fetch(outputs);
         }
@@ -198,6 +240,18 @@ impl PartitionFollower {
     fn fetched(&mut self, response: ReplicaFetchResult, outputs: &mut Vec<FollowerOutput>) {
         match response {
             ReplicaFetchResult::Records { .. } => self.append_fetched_records(response, outputs),
+            ReplicaFetchResult::Disordered => {
+                outputs.push(FollowerOutput::Reject(LeaderDamage::InvalidBatches));
+            }
+            // Only a broker that serves as the leader sends these, so the records can be fetched.
+            ReplicaFetchResult::Diverging(_)
+            | ReplicaFetchResult::Error { code: ErrorCode::OFFSET_OUT_OF_RANGE, .. }
+                if self.has_invalid_epoch() =>
+            {
+                self.is_truncating = true;
+                let (epoch, end_offset) = (self.leadership.epoch, self.position.end_offset);
+                outputs.push(FollowerOutput::FindEpoch(EpochEnd { epoch, end_offset }));
+            }
             ReplicaFetchResult::Diverging(leader) => {
                 self.is_truncating = true;
                 outputs.push(FollowerOutput::FindEpoch(leader));
@@ -240,16 +294,22 @@ impl PartitionFollower {
             self.start_at(log_start_offset, outputs);
             return;
         }
-        if end_offset > base_offset {
-            let epochs = self.position.last_epoch..=self.leadership.epoch;
-            let LogPosition { start_offset: start, end_offset: end, .. } = self.position;
-            // If the leader's log starts within a batch, an empty log starts with the whole batch.
-            let is_first = start == end && base_offset < end && end_offset > end;
-            // Compaction leaves gaps between offsets, but they always ascend.
-            if (base_offset < end && !is_first) || !epochs.contains(&last_epoch) {
-                outputs.push(FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE));
-                return;
-            }
+        let epochs = self.position.last_epoch..=self.leadership.epoch;
+        let LogPosition { start_offset: start, end_offset: end, .. } = self.position;
+        // If the leader's log starts within a batch, an empty log starts with the whole batch.
+        let is_first = start == end && base_offset < end && end_offset > end;
+        // Compaction leaves gaps between offsets, but they always ascend.
+        let is_valid = (base_offset >= end || is_first) && epochs.contains(&last_epoch);
+        let has_records = end_offset > base_offset;
+        if has_records && !is_valid {
+            outputs.push(FollowerOutput::Reject(LeaderDamage::InvalidBatches));
+            return;
+        }
+        if self.position.followed_epoch != self.leadership.epoch {
+            self.position.followed_epoch = self.leadership.epoch;
+            outputs.push(FollowerOutput::RecordFollowedEpoch(self.leadership.epoch));
+        }
+        if has_records {
             outputs.push(FollowerOutput::Append);
             self.position.start_offset = start.min(base_offset);
             self.position.end_offset = end_offset;
@@ -282,6 +342,11 @@ impl PartitionFollower {
         } else {
             own.end_offset
         };
+        if self.was_in_sync && common < self.position.high_watermark && !self.has_invalid_epoch() {
+            // An unclean election leaves the leader alone in the ISR, so there was none.
+            outputs.push(FollowerOutput::Reject(LeaderDamage::LacksCommitted(common)));
+            return;
+        }
         if common < self.position.start_offset {
             // The leader's epoch ends below this log's start, whose earlier records were deleted.
             // Everything from there on is fetched again.

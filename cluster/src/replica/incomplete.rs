@@ -9,7 +9,7 @@
 //!
 //! If another log is more complete, the leader proposes that replica for the ISR. It is then no
 //! longer the only member, so it withdraws and the controller elects the other. This uses only
-//! standard Kafka requests, so controllers and followers need no special support.
+//! standard Kafka requests, so controllers need no special support.
 //!
 //! After a power cut no replica is known to be complete, and the controller elects the last known
 //! leader. That one compares the logs in the same way, but waits only for a limited time, and hands
@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 
+use super::comparison::{LogSummary, best_log};
 use super::proposal::{IsrProposal, ProposalId};
 use super::rules::{KafkaReplicaRules, ReplicaRules};
 use crate::metadata::batch::DIRECTORIES;
@@ -33,37 +34,20 @@ pub const POWER_LOSS_WAIT: Duration = Duration::from_secs(30);
 /// would otherwise move the leadership back and forth forever.
 const MAX_WITHDRAWALS_FOR_GAP: u32 = 3;
 
-/// The end of a log. Logs compare by the epoch of their last record, then by their end offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogExtent {
-    /// The epoch of the last record; −1 if there is none.
-    pub last_epoch: LeaderEpoch,
-    pub end_offset: Offset,
-}
-
-impl LogExtent {
-    /// Whether this log certainly has all records of one that ends earlier.
-    fn extends(self, shorter: Self) -> bool {
-        self.last_epoch == shorter.last_epoch || shorter.end_offset == Offset::ZERO
-    }
-}
-
 /// A follower's log, as reported by its fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerLog {
     /// The follower's broker epoch; brokers before KIP-903 send none.
     pub broker_epoch: Option<BrokerEpoch>,
     /// The leader epoch that it follows.
     pub leader_epoch: LeaderEpoch,
-    /// The end of its log.
-    pub extent: LogExtent,
+    pub summary: LogSummary,
 }
 
 /// The state of the incomplete replica's own log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct OwnLog {
-    /// Its end.
-    pub extent: LogExtent,
+    pub summary: LogSummary,
     /// Whether it has reached the high watermark of the leader that it follows.
     pub has_caught_up: bool,
     /// Whether records are missing before its end.
@@ -167,7 +151,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         &mut self,
         image: &MetadataImage,
         partition: &PartitionImage,
-        own: OwnLog,
+        own: &OwnLog,
         allows_unclean: bool,
         now: MonotonicTime,
     ) -> IncompleteAction {
@@ -187,7 +171,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         &mut self,
         image: &MetadataImage,
         partition: &PartitionImage,
-        own: OwnLog,
+        own: &OwnLog,
         waits_for: AwaitedLogs,
     ) -> IncompleteAction {
         let is_electable = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
@@ -203,7 +187,8 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             self.was_excluded = true;
             return IncompleteAction::Withdraw;
         }
-        let has_gap = own.has_gap && self.withdrawals < MAX_WITHDRAWALS_FOR_GAP;
+        let is_damaged = own.has_gap || own.summary.extent.last_epoch > partition.leader_epoch;
+        let has_gap = is_damaged && self.withdrawals < MAX_WITHDRAWALS_FOR_GAP;
         if self.was_excluded && own.has_caught_up && !has_gap {
             return IncompleteAction::Complete;
         }
@@ -215,25 +200,20 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         if has_others && (is_leader || !self.was_excluded) {
             IncompleteAction::Withdraw
         } else if is_leader {
-            self.compare_logs(image, partition, OwnLog { has_gap, ..own }, waits_for)
+            self.compare_logs(image, partition, &own.summary, has_gap, waits_for)
         } else {
             IncompleteAction::Follow
         }
     }
 
-    fn compare_logs(
+    /// Returns the logs that were reported in this leader epoch, and the replicas to wait for.
+    fn reported_logs(
         &self,
         image: &MetadataImage,
         partition: &PartitionImage,
-        own: OwnLog,
         waits_for: AwaitedLogs,
-    ) -> IncompleteAction {
-        let may_succeed = |log: &FollowerLog| {
-            !self.is_after_power_loss()
-                || R::yields_after_power_loss(log.extent.extends(own.extent))
-        };
-        let mut unknown = Vec::new();
-        let mut best: Option<(LogExtent, NodeId, BrokerEpoch)> = None;
+    ) -> (Vec<(NodeId, BrokerEpoch, LogSummary)>, Vec<NodeId>) {
+        let (mut reported, mut unknown) = (Vec::new(), Vec::new());
         for id in partition.replicas.iter().copied().filter(|id| *id != self.node) {
             // A broker that was unregistered does not come back.
             let Some(broker) = image.broker(id) else { continue };
@@ -246,22 +226,40 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
                 && directory.is_none_or(|directory| broker.has_online_directory(directory));
             match self.followers.get(&id).filter(is_current) {
                 _ if waits_for != AwaitedLogs::All && !is_online => {}
-                Some(log) if !may_succeed(log) => {}
-                Some(log) if best.is_none_or(|(extent, _, _)| log.extent > extent) => {
-                    best = Some((log.extent, id, broker.epoch));
+                Some(log) => {
+                    reported.push((id, broker.epoch, log.summary.up_to_epoch(log.leader_epoch)));
                 }
-                Some(_) => {}
                 None if waits_for == AwaitedLogs::None => {}
                 None => unknown.push(id),
             }
         }
-        if !R::has_compared_enough(unknown.len(), best.is_some()) {
+        (reported, unknown)
+    }
+
+    fn compare_logs(
+        &self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+        own: &LogSummary,
+        has_gap: bool,
+        waits_for: AwaitedLogs,
+    ) -> IncompleteAction {
+        let own = own.up_to_epoch(partition.leader_epoch);
+        let (mut reported, unknown) = self.reported_logs(image, partition, waits_for);
+        if !R::has_compared_enough(unknown.len(), !reported.is_empty()) {
             return IncompleteAction::WaitFor(unknown);
         }
-        let is_better = |(extent, ..): &(LogExtent, NodeId, BrokerEpoch)| {
-            *extent > own.extent || *extent == own.extent && own.has_gap
-        };
-        let Some((extent, successor, broker_epoch)) = best.filter(is_better) else {
+        if self.is_after_power_loss() {
+            reported.retain(|(.., log)| {
+                log.extent > own.extent
+                    && R::yields_after_power_loss(log.extends(&own) == Some(true))
+            });
+        }
+        let own_candidate = (!self.is_after_power_loss()).then_some(&own);
+        let logs: Vec<_> = reported.iter().map(|(.., log)| log).chain(own_candidate).collect();
+        let best = best_log::<R>(&logs).filter(|best| *best != own.extent || has_gap);
+        let found = reported.iter().find(|(.., log)| Some(log.extent) == best);
+        let Some(&(successor, broker_epoch, LogSummary { extent, .. })) = found else {
             return IncompleteAction::Lead;
         };
         if !image.broker(successor).is_some_and(|broker| broker.is_active()) {
@@ -288,6 +286,7 @@ mod tests {
     use crate::configs::StaticValues;
     use crate::controller::Controller;
     use crate::metadata::image::METADATA_VERSION;
+    use crate::replica::comparison::LogExtent;
 
     #[test]
     fn a_lost_replica_that_kafka_keeps_in_the_elr_is_complete_once_it_has_joined_the_isr() {
@@ -312,10 +311,12 @@ mod tests {
         };
         let joined = PartitionImage { isr: vec![leader, own], elr: Vec::new(), ..eligible.clone() };
         let extent = LogExtent { last_epoch: LeaderEpoch(1), end_offset: Offset(10) };
-        let log = OwnLog { extent, has_caught_up: true, has_gap: false };
+        let (followed_epoch, high_watermark) = (LeaderEpoch(1), Offset(10));
+        let summary = LogSummary { extent, followed_epoch, high_watermark, epochs: Vec::new() };
+        let log = OwnLog { summary, has_caught_up: true, has_gap: false };
         let mut replica: IncompleteReplica = IncompleteReplica::new(own);
         let actions = [&eligible, &eligible, &joined].map(|partition| {
-            replica.decide(controller.image(), partition, log, false, MonotonicTime(0))
+            replica.decide(controller.image(), partition, &log, false, MonotonicTime(0))
         });
         let expected =
             [IncompleteAction::Withdraw, IncompleteAction::Withdraw, IncompleteAction::Complete];

@@ -8,6 +8,7 @@
 //! | one ISR proposal is in flight at a time | it carries the partition epoch and broker epochs that it is based on (KIP-903) |
 //! | a replica joins the ISR with all acknowledged records | up to the high watermark and to the start of this leader epoch, and only if it has fetched since it last left the ISR |
 //! | fetches count in one leader epoch and one broker epoch | an offset can be another record in another leader epoch, and a restarted broker may have lost records |
+//! | fetches count once the follower has recorded this epoch | so that its log wins a [comparison](super::comparison) if this one is lost |
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -230,7 +231,8 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     }
 
     fn fetched(&mut self, now: MonotonicTime, fetch: &FollowerFetch) {
-        if self.check_fetch(fetch).is_err() {
+        let has_followed = R::has_followed(fetch.followed_epoch, self.standing.leader_epoch);
+        if !has_followed || self.check_fetch(fetch).is_err() {
             return;
         }
         if let Some(progress) = self.followers.get_mut(&fetch.follower) {

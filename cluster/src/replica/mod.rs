@@ -1,5 +1,6 @@
 //! Replication of one partition: leader, follower, ISR proposals and throttling.
 
+pub mod comparison;
 pub mod follower;
 pub mod incomplete;
 mod leader;

@@ -16,6 +16,9 @@ pub struct FollowerFetch {
     pub broker_epoch: Option<BrokerEpoch>,
     /// The leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
+    /// The newest epoch in which it has recorded that its log is a prefix of the leader's. Earlier
+    /// releases and Apache Kafka send none.
+    pub followed_epoch: Option<LeaderEpoch>,
     /// The first offset wanted: the follower's log end offset.
     pub fetch_offset: Offset,
     pub log_start_offset: Offset,

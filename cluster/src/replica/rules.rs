@@ -48,6 +48,14 @@ pub trait ReplicaRules {
         fetch.is_none() || fetch >= known
     }
 
+    /// Whether a follower has recorded that its log is a prefix of this leader's. Only then does
+    /// its fetch count: the fetch may be its last act, and its log must still win a comparison.
+    /// Earlier releases and Apache Kafka report no followed epoch.
+    #[must_use]
+    fn has_followed(followed: Option<LeaderEpoch>, own: LeaderEpoch) -> bool {
+        followed.is_none_or(|epoch| epoch == own)
+    }
+
     /// Returns whether a replica in a rejected proposal keeps counting until the partition epoch
     /// increases, because a duplicate of the proposal may still be accepted.
     #[must_use]
@@ -62,9 +70,28 @@ pub trait ReplicaRules {
         unknown == 0
     }
 
+    /// The newest epoch whose leader's log a log is known to be a prefix of.
+    #[must_use]
+    fn newest_epoch(last: LeaderEpoch, followed: LeaderEpoch) -> LeaderEpoch {
+        last.max(followed)
+    }
+
+    /// Whether a comparison moves on from the best log so far to another one. A log of the newest
+    /// epoch may still be catching up.
+    #[must_use]
+    fn is_extension(extends: bool) -> bool {
+        extends
+    }
+
+    /// Whether a log is left out of a comparison.
+    #[must_use]
+    fn is_passed_over(lacks_committed_records: bool) -> bool {
+        lacks_committed_records
+    }
+
     /// Whether an unclean leader that may have lost unsynced records hands over to a log that ends
-    /// later. Only a log that is known to extend its own qualifies: one with a later last epoch may
-    /// end in records that were never committed.
+    /// later. Only a log that is known to extend its own qualifies: one that diverges from the last
+    /// leader's has no other committed records.
     #[must_use]
     fn yields_after_power_loss(is_extension: bool) -> bool {
         is_extension

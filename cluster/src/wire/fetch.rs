@@ -40,6 +40,7 @@ impl WireMessage for FetchRequest {
             partition_max_bytes: max_bytes,
             replica_directory_id: self.replica.directory_id,
             high_watermark: self.high_watermark.unwrap_or(UNKNOWN_HIGH_WATERMARK),
+            ..Default::default()
         };
         Carrier {
             cluster_id: Some(link.cluster_id.clone()),

@@ -77,6 +77,23 @@ message! {
         replica_directory_id: Uuid [17.., tag 0],
         /// The high watermark that the replica knows; the largest integer if it sends none.
         high_watermark: Offset [18.., tag 1, default Offset(i64::MAX)],
+        /// Milena's own field. Apache Kafka and earlier releases skip it.
+        replica_log: FetchReplicaLog [12.., tag 10000],
+    }
+
+    /// What a leader that has lost records needs to know about a follower's log.
+    pub struct FetchReplicaLog {
+        /// The newest epoch whose leader's log the follower's was a prefix of; −1 if unknown, and
+        /// the largest integer if the fetcher sends none.
+        followed_epoch: LeaderEpoch [12.., default LeaderEpoch(i32::MAX)],
+        /// The last epochs of its log; empty once it has followed the current leader.
+        epochs: Vec<FetchEpochStart> [12..],
+    }
+
+    /// An epoch and the offset of its first record.
+    pub struct FetchEpochStart {
+        epoch: LeaderEpoch [12..],
+        start_offset: Offset [12..],
     }
 
     /// Record batches, or why there are none.
@@ -155,6 +172,14 @@ message! {
     pub struct FetchAbortedTransaction {
         producer_id: ProducerId [4..],
         first_offset: Offset [4..],
+    }
+}
+
+impl FetchReplicaLog {
+    /// The followed epoch, if the fetcher has sent one.
+    #[must_use]
+    pub fn reported_epoch(&self) -> Option<LeaderEpoch> {
+        Some(self.followed_epoch).filter(|epoch| epoch.0 != i32::MAX)
     }
 }
 

@@ -59,6 +59,17 @@ impl FlushHandle {
         self.place.with(|state| state.commit(upto))
     }
 
+    /// Blocks until the followed epoch of a log whose records are durable survives a power loss.
+    ///
+    /// # Errors
+    /// Fails if the sync fails.
+    pub fn flush_marks(&self) -> Result<(), StorageError> {
+        self.place.with(|state| {
+            state.refresh_durable_mark();
+            state.environment.sync_marks()
+        })
+    }
+
     /// Returns the journal that [`Self::flush_together`] would use, if there is one now.
     #[must_use]
     pub fn journal(&self) -> Option<JournalId> {

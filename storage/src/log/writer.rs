@@ -382,6 +382,9 @@ impl Log {
         if tail.mark.followed_epoch != epoch {
             self.state.update_written_mark(&mut tail, |mark| mark.followed_epoch = epoch);
             self.state.environment.maintenance.mark_active(self.state.number);
+            drop(tail);
+            // Before any log calls `flush_marks`, so that one sync serves many.
+            self.state.refresh_durable_mark();
         }
     }
 

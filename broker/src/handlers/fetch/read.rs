@@ -149,6 +149,9 @@ impl FetchOperation {
             log_start_offset: offsets.log_start_offset,
             aborted: self.limits.committed_only.then(Vec::new),
             has_new_high_watermark: self.has_new_high_watermark(offsets, wanted),
+            is_first_of_epoch: wanted
+                .followed_epoch
+                .is_some_and(|epoch| epoch != wanted.current_leader_epoch),
             ..PartitionReadResult::default()
         };
         if self.is_position_query() {
@@ -285,6 +288,7 @@ impl FetchOperation {
             follower,
             broker_epoch,
             leader_epoch,
+            followed_epoch: wanted.followed_epoch,
             fetch_offset: wanted.fetch_offset,
             log_start_offset: wanted.log_start_offset,
             leader_end_offset: offsets.log_end_offset,

@@ -44,6 +44,8 @@ pub struct PartitionFetchParams {
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the record before the fetch offset; −1 if unknown.
     pub last_fetched_epoch: LeaderEpoch,
+    /// The newest epoch whose leader has accepted a follower's log, if the follower reports it.
+    pub followed_epoch: Option<LeaderEpoch>,
     /// At most this many bytes.
     pub max_bytes: i32,
     /// The start of a follower's log.

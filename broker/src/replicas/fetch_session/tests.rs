@@ -18,6 +18,7 @@ fn wanted(partition: i32, offset: i64) -> WantedPartition {
         fetch_offset: Offset(offset),
         current_leader_epoch: LeaderEpoch::NONE,
         last_fetched_epoch: LeaderEpoch::NONE,
+        followed_epoch: None,
         max_bytes: 100,
         log_start_offset: Offset::NONE,
         high_watermark: Offset(i64::MAX),

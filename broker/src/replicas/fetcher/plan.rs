@@ -14,7 +14,6 @@ use super::super::sweep::{Sweep, sweep_interval};
 use super::lanes::FetcherLane;
 
 struct PlannedPartition {
-    key: TopicIdPartition,
     partition: Arc<Partition>,
     /// `None` while the partition is omitted.
     next: Option<ReplicaFetch>,
@@ -74,12 +73,8 @@ impl FetchPlan {
             return false;
         }
         let indexes = members.iter().map(|partition| partition.key()).zip(0..).collect();
-        let planned = |partition: Arc<Partition>| PlannedPartition {
-            key: partition.key(),
-            partition,
-            next: None,
-            sent: None,
-        };
+        let planned =
+            |partition: Arc<Partition>| PlannedPartition { partition, next: None, sent: None };
         let partitions = members.into_iter().map(planned).collect();
         *self = Self { partitions, indexes, ..Self::default() };
         true
@@ -134,7 +129,7 @@ impl FetchPlan {
     pub(super) fn send(
         &mut self,
         is_new_session: bool,
-        mut name: impl FnMut(TopicIdPartition, Option<&ReplicaFetch>),
+        mut name: impl FnMut(&Partition, Option<&ReplicaFetch>),
     ) {
         if is_new_session {
             self.partitions.iter_mut().for_each(|planned| planned.sent = None);
@@ -145,7 +140,7 @@ impl FetchPlan {
             if let Some(planned) = self.partitions.get_mut(index)
                 && std::mem::replace(&mut planned.sent, planned.next) != planned.next
             {
-                name(planned.key, planned.next.as_ref());
+                name(&planned.partition, planned.next.as_ref());
             }
         }
     }

@@ -1,12 +1,14 @@
 //! The follower's side of an incremental fetch session (KIP-227): a request names only the
 //! partitions that changed.
 
+use milena_cluster::replica::comparison::EpochStart;
 use milena_protocol::api::fetch::{
-    FetchForgottenTopic, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
+    FetchEpochStart, FetchForgottenTopic, FetchPartition, FetchReplicaLog, FetchRequest,
+    FetchResponse, FetchTopic,
 };
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::partition::TopicIdPartition;
 
+use super::super::partition::Partition;
 use super::super::role::ReplicaFetch;
 use super::plan::FetchPlan;
 
@@ -23,9 +25,9 @@ impl FetchSessionHandler {
     pub(super) fn fill(&self, plan: &mut FetchPlan, max_bytes: i32, request: &mut FetchRequest) {
         request.session_id = self.id;
         request.session_epoch = self.epoch;
-        plan.send(self.is_new(), |key, fetch| match fetch {
-            Some(fetch) => add(&mut request.topics, key, fetch, max_bytes),
-            None => forget(&mut request.forgotten_topics_data, key.topic_id, key.partition),
+        plan.send(self.is_new(), |hosted, fetch| match fetch {
+            Some(fetch) => add(&mut request.topics, hosted, fetch, max_bytes),
+            None => forget(&mut request.forgotten_topics_data, hosted.topic_id(), hosted.index()),
         });
     }
 
@@ -60,20 +62,25 @@ impl FetchSessionHandler {
     }
 }
 
-fn add(
-    topics: &mut Vec<FetchTopic>,
-    TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
-    ask: &ReplicaFetch,
-    max_bytes: i32,
-) {
+fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max_bytes: i32) {
+    let topic_id = hosted.topic_id();
+    let mut replica_log =
+        FetchReplicaLog { followed_epoch: ask.followed_epoch, epochs: Vec::new() };
+    // A leader compares the logs before it accepts any.
+    if ask.followed_epoch != ask.leadership.epoch {
+        let start =
+            |it: EpochStart| FetchEpochStart { epoch: it.epoch, start_offset: it.start_offset };
+        replica_log.epochs = hosted.last_epochs().into_iter().map(start).collect();
+    }
     let partition = FetchPartition {
-        partition: index,
+        partition: hosted.index(),
         current_leader_epoch: ask.leadership.epoch,
         fetch_offset: ask.fetch_offset,
         last_fetched_epoch: ask.last_epoch,
         log_start_offset: ask.log_start_offset,
         partition_max_bytes: max_bytes,
         high_watermark: ask.high_watermark,
+        replica_log,
         ..Default::default()
     };
     match topics.last_mut() {

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use milena_cluster::replica::incomplete::{LogExtent, OwnLog};
+use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
+use milena_cluster::replica::follower::LogPosition;
+use milena_cluster::replica::incomplete::OwnLog;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::IncompleteLog;
 
@@ -83,13 +85,21 @@ impl Partition {
     /// The state of an incomplete log. May read the disk.
     pub(crate) fn own_log(&self) -> OwnLog {
         let state = self.state.lock(Work::Describe);
-        let position = position(&state.log);
-        let (last_epoch, end_offset) = (position.last_epoch, position.end_offset);
+        let LogPosition { last_epoch, end_offset, high_watermark, followed_epoch, .. } =
+            position(&state.log);
+        let (extent, epochs) = (LogExtent { last_epoch, end_offset }, self.last_epochs());
         OwnLog {
-            extent: LogExtent { last_epoch, end_offset },
+            summary: LogSummary { extent, followed_epoch, high_watermark, epochs },
             has_caught_up: state.following().and_then(|it| it.lag(end_offset)) == Some(0),
             has_gap: state.log.has_gap(),
         }
+    }
+
+    /// The last leader epochs of the log, for a comparison with other logs.
+    pub(crate) fn last_epochs(&self) -> Vec<EpochStart> {
+        let epochs = self.reader.epochs();
+        let last = epochs.iter().skip(epochs.len().saturating_sub(MAX_REPORTED_EPOCHS));
+        last.map(|it| EpochStart { epoch: it.epoch, start_offset: it.start_offset }).collect()
     }
 
     /// Fetches the whole log again if its first segments are missing and the leader has them: a

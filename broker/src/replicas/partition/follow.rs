@@ -108,6 +108,7 @@ impl Partition {
         } else if responded.error_code.is_none() {
             self.tier.note_followed();
         }
+        follow_up.syncs_marks &= self.is_durable();
         if self.is_durable() && self.commit.flushed_offset() < end {
             follow_up.sync_to = Some(end);
         }
@@ -132,6 +133,12 @@ impl Partition {
     pub async fn settled(self: &Arc<Self>, follow_up: FetchFollowUp) {
         if let Some(end) = follow_up.sync_to {
             self.sync_to(end).await;
+        }
+        if follow_up.syncs_marks {
+            let handle = self.state.lock(Work::Follow).log.flush_handle();
+            if let Ok(Err(error)) = blocking::spawn(move || handle.flush_marks()).await {
+                tracing::warn!(partition = %self, %error, "a follower cannot sync its marks");
+            }
         }
         let Some(start) = follow_up.start_at else { return };
         let handle = self.state.lock(Work::Follow).log.start_handle();

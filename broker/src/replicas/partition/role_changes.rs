@@ -3,9 +3,9 @@
 
 use std::sync::atomic::Ordering;
 
-use milena_cluster::replica::follower::{LeaderAndEpoch, PartitionFollower};
+use milena_cluster::replica::follower::{FollowerInput, LeaderAndEpoch, PartitionFollower};
 use milena_cluster::replica::{LeaderInput, LeaderSettings, LeadershipStart, PartitionEpochState};
-use milena_protocol::ids::NodeId;
+use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_storage::{LogConfig, StorageError};
 
 use super::super::partition_waiters::PartitionWaiters;
@@ -59,10 +59,17 @@ impl Partition {
         if epoch < self.leader_epoch() {
             return Ok(());
         }
+        state.log.set_followed_epoch(epoch);
         if self.is_durable() {
             // A leader counts its whole log as durable, but after a crash some of it may not be
             // synced.
             state.log.flush()?;
+            // It may commit these records without writing one that would sync the followed epoch.
+            if standing.replicas.len() > 1
+                && state.log.high_watermark() < state.log.log_end_offset()
+            {
+                state.log.flush_handle().flush_marks()?;
+            }
         }
         state.log.begin_epoch(epoch);
         let log_end_offset = state.log.log_end_offset();
@@ -103,6 +110,14 @@ impl Partition {
         drop(state);
         self.wake_all();
         flushed.map(|()| true)
+    }
+
+    /// Notes that this follower is in the ISR of a leader epoch, with a complete log.
+    pub(crate) fn note_in_sync(&self, epoch: LeaderEpoch) {
+        let mut state = self.state.lock(Work::ChangeRole);
+        if let Some(machine) = state.following_mut().and_then(|it| it.machine.as_mut()) {
+            machine.step(FollowerInput::InSync(epoch), &mut Vec::new());
+        }
     }
 
     /// Takes the partition out of service: pending requests fail, and the log is left untouched.

@@ -49,7 +49,7 @@ impl ReplicaManager {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
             let tracked = replicas.entry(key).or_insert_with(new);
             is_after_power_loss = tracked.machine.is_after_power_loss();
-            let action = tracked.machine.decide(image, partition, own, unclean, now);
+            let action = tracked.machine.decide(image, partition, &own, unclean, now);
             let is_new = tracked.last_action.replace(action.clone()).as_ref() != Some(&action);
             let is_due =
                 is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
@@ -81,7 +81,7 @@ impl ReplicaManager {
             IncompleteAction::Lead if awaits_bucket => {}
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
-                    hosted.report_loss(own.extent.end_offset, true);
+                    hosted.report_loss(own.summary.extent.end_offset, true);
                     hosted.skip_lost_offsets(partition.leader_epoch, WallClock.now());
                 }
                 hosted.mark_complete();
@@ -102,12 +102,15 @@ impl ReplicaManager {
         }
     }
 
+    /// Whether a replica of this broker may need the logs of its followers.
+    #[must_use]
+    pub fn may_compare_logs(&self) -> bool {
+        self.incomplete.has_any()
+    }
+
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
     /// leader in the metadata compares the logs of all replicas.
     pub fn note_rejected_fetch(&self, key: TopicIdPartition, follower: NodeId, log: FollowerLog) {
-        if !self.incomplete.has_any() {
-            return;
-        }
         let image = self.image.load();
         let Some(partition) = image.partition(key.topic_id, key.partition) else { return };
         self.incomplete.with(|replicas| {

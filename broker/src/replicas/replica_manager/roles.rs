@@ -172,8 +172,13 @@ impl ReplicaManager {
         };
         hosted.tier().set_awaited_epoch(awaits_bucket.then_some(epoch));
         if leader != self.node {
-            hosted.throttle().set_in_sync(partition.isr.contains(&self.node));
-            if hosted.follow(LeaderAndEpoch { leader, epoch })? {
+            let is_in_sync = partition.isr.contains(&self.node);
+            hosted.throttle().set_in_sync(is_in_sync);
+            let is_new = hosted.follow(LeaderAndEpoch { leader, epoch })?;
+            if is_in_sync && incomplete.is_none() {
+                hosted.note_in_sync(epoch);
+            }
+            if is_new {
                 self.lanes.assign(hosted, leader);
             } else if was_paced || is_paced {
                 self.lanes.reassign_lane(hosted);
@@ -326,7 +331,9 @@ impl ReplicaManager {
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
         hosted.tier().set_managed(config.uses_remote_tier);
         Self::warn_if_not_tiered(&hosted, config);
-        if is_orphan {
+        // No leader wrote such an epoch. The other replicas have the records undamaged.
+        let has_invalid_epoch = hosted.reader().latest_epoch() > Some(partition.leader_epoch);
+        if is_orphan || has_invalid_epoch && partition.replicas.len() > 1 {
             hosted.mark_incomplete();
         }
         if is_after_power_loss {

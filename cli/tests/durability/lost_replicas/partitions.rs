@@ -5,6 +5,7 @@ use std::fs;
 use milena_harness::process::broker::{alter, batch, produce, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::batch::{HEADER_BYTES, LOG_OVERHEAD_BYTES};
 use milena_protocol::record::run::Batches;
 
 use super::support::*;
@@ -102,6 +103,79 @@ fn after_a_power_cut_the_last_known_leader_hands_over_to_a_longer_log() {
     until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
     cluster.node(2).start();
     until_all_have(&cluster, "orders", RECORDS);
+    until_healthy(&cluster);
+}
+
+#[test]
+fn an_uncommitted_record_of_a_former_leader_does_not_replace_committed_ones() {
+    let (former, intact, last) = (2, 3, 4);
+    let mut cluster = split(3, &["min.insync.replicas=2"]);
+    fill(&cluster, "orders", &[]);
+    let write_alone = |cluster: &mut Cluster, node: i32, records: i64| {
+        let mut connection = cluster.node(node).connect();
+        for _ in 0..records {
+            until("the only broker leads", || {
+                produce(&mut connection, "orders", batch(&[2]), 1).error_code.is_none()
+            });
+        }
+        assert!(cluster.node(node).stop().success());
+    };
+    // Both stay eligible, and nothing is committed while one of them is alone.
+    cluster.node(intact).stop();
+    cluster.node(former).stop();
+    write_alone(&mut cluster, last, 10);
+    cluster.node(former).start();
+    write_alone(&mut cluster, former, 1);
+    cluster.node(last).start();
+    cluster.node(intact).start();
+    until_all_have(&cluster, "orders", RECORDS + 10);
+
+    let only_one = [("min.insync.replicas", "1")];
+    assert_eq!(alter(&mut cluster.connect(), TOPIC_RESOURCE, "orders", &only_one), ErrorCode::NONE);
+    stop_brokers(&mut cluster, last);
+    fs::remove_dir_all(log_of(&mut cluster, last, "orders")).unwrap();
+    cluster.start_all();
+    until_all_have(&cluster, "orders", RECORDS + 10);
+    until_healthy(&cluster);
+}
+
+/// Kills all brokers, and flips a bit at this position of one batch on each of these.
+fn flip_bits(cluster: &mut Cluster, batches: &[(i32, usize)], position: usize) {
+    kill_all(cluster);
+    for (node, index) in batches {
+        let segment = first_segment(&log_of(cluster, *node, "orders"));
+        let mut bytes = fs::read(&segment).unwrap();
+        let start: usize = Batches::new(&bytes).take(*index).map(|it| it.total_bytes()).sum();
+        bytes[start + position] ^= 0x40;
+        fs::write(segment, bytes).unwrap();
+    }
+}
+
+#[test]
+fn replicas_that_are_each_damaged_in_another_batch_repair_each_other() {
+    let mut cluster = Cluster::start(3, &[]);
+    fill(&cluster, "orders", &[("flush.messages", "1")]);
+    flip_bits(&mut cluster, &[(1, 3), (2, 9), (3, 15)], HEADER_BYTES);
+    cluster.start_all();
+    until_all_have(&cluster, "orders", RECORDS);
+    until_healthy(&cluster);
+}
+
+#[test]
+fn a_last_batch_with_an_epoch_above_the_partitions_is_fetched_again() {
+    const LAST_BYTE_OF_EPOCH: usize = LOG_OVERHEAD_BYTES + 3;
+    let mut cluster = Cluster::start(3, &[]);
+    fill(&cluster, "orders", &[]);
+    let leader = partition(&cluster, "orders").leader_id.0;
+    flip_bits(&mut cluster, &[(leader, RECORDS as usize - 1)], LAST_BYTE_OF_EPOCH);
+    // Nothing is left to restore the header from.
+    let log = log_of(&mut cluster, leader, "orders");
+    let data = cluster.node(leader).directory().to_owned();
+    let evidence = [files_ending(&data, "-marks"), files_ending(&log, "-checkpoint")].concat();
+    evidence.iter().for_each(|file| fs::remove_file(file).unwrap());
+    cluster.start_all();
+    write(&cluster, "orders", 1);
+    until_all_have(&cluster, "orders", RECORDS + 1);
     until_healthy(&cluster);
 }
 

@@ -11,6 +11,7 @@ fn position() -> LogPosition {
         end_offset: Offset(10),
         last_epoch: LeaderEpoch(4),
         high_watermark: Offset(6),
+        followed_epoch: LEADER.epoch,
     }
 }
 
@@ -112,9 +113,10 @@ fn a_response_of_another_epoch_is_ignored() {
 /// A corrupt or misdirected response must not produce overlapping offsets.
 #[test]
 fn records_have_to_follow_the_log() {
-    for response in [records(8, 12, 5, 12), records(10, 12, 3, 12), records(10, 12, 6, 12)] {
+    let responses = [records(8, 12, 5, 12), records(10, 12, 3, 12), records(10, 12, 6, 12)];
+    for response in responses.into_iter().chain([ReplicaFetchResult::Disordered]) {
         let outputs = fetched(&mut follower(), response);
-        assert_eq!(outputs, [FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE)], "{response:?}");
+        assert_eq!(outputs, [FollowerOutput::Reject(LeaderDamage::InvalidBatches)], "{response:?}");
     }
 }
 
@@ -130,6 +132,7 @@ fn it_is_reset_to_the_leaders_log_start() {
         end_offset: Offset(50),
         last_epoch: LeaderEpoch::NONE,
         high_watermark: Offset(50),
+        ..position()
     };
     assert_eq!(step(&mut follower, FollowerInput::Truncated(fresh)), [fetch(50, -1)]);
     let passing = ReplicaFetchResult::Error {
@@ -149,6 +152,7 @@ fn an_empty_log_begins_with_a_whole_batch() {
         end_offset: at,
         last_epoch: LeaderEpoch::NONE,
         high_watermark: at,
+        ..position()
     };
     let mut follower = PartitionFollower::begin(LEADER, empty, &mut Vec::new());
     let ReplicaFetchResult::Records { end_offset, last_epoch, .. } = records(45, 55, 4, 55) else {
@@ -166,7 +170,7 @@ fn an_empty_log_begins_with_a_whole_batch() {
         [FollowerOutput::AdvanceHighWatermark(Offset(55)), FollowerOutput::AdvanceLogStart(at)];
     assert_eq!(outputs, [&[FollowerOutput::Append], &raised[..], &[fetch(55, 4)]].concat());
     let below = fetched(&mut follower, records(50, 60, 5, 55));
-    assert_eq!(below, [FollowerOutput::Fail(ErrorCode::CORRUPT_MESSAGE)]);
+    assert_eq!(below, [FollowerOutput::Reject(LeaderDamage::InvalidBatches)]);
 }
 
 /// A follower whose records were all deleted may follow a leader that was elected without them. It
@@ -193,6 +197,7 @@ fn a_blank_log_begins_where_its_leader_does() {
         end_offset: Offset(start),
         last_epoch: LeaderEpoch::NONE,
         high_watermark: Offset(start),
+        ..position()
     };
     let out_of_range = ReplicaFetchResult::Error {
         code: ErrorCode::OFFSET_OUT_OF_RANGE,
@@ -203,4 +208,45 @@ fn a_blank_log_begins_where_its_leader_does() {
         assert_eq!(fetched(&mut follower, response), [FollowerOutput::StartAt(Offset(0))]);
         assert_eq!(step(&mut follower, FollowerInput::Truncated(blank(0))), [fetch(0, -1)]);
     }
+}
+
+#[test]
+fn it_records_the_epoch_of_a_leader_that_accepts_its_log() {
+    let earlier = LogPosition { followed_epoch: LeaderEpoch(4), ..position() };
+    let mut follower = PartitionFollower::begin(LEADER, earlier, &mut Vec::new());
+    let rejected = ReplicaFetchResult::Error {
+        code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        log_start_offset: Offset::NONE,
+    };
+    assert_eq!(fetched(&mut follower, rejected), [FollowerOutput::BackOff]);
+    let outputs = fetched(&mut follower, records(10, 10, -1, 6));
+    assert_eq!(outputs, [FollowerOutput::RecordFollowedEpoch(LEADER.epoch), fetch(10, 4)]);
+    assert_eq!(fetched(&mut follower, records(10, 10, -1, 6)), [fetch(10, 4)]);
+}
+
+#[test]
+fn a_replica_in_sync_keeps_its_committed_records_until_the_next_epoch() {
+    let diverge_at = |follower: &mut PartitionFollower, offset| {
+        fetched(follower, ReplicaFetchResult::Diverging(end(4, offset)));
+        step(follower, FollowerInput::FoundEpoch { leader: end(4, offset), own: end(4, 10) })
+    };
+    let mut follower = follower();
+    step(&mut follower, FollowerInput::InSync(LEADER.epoch));
+    let rejected = FollowerOutput::Reject(LeaderDamage::LacksCommitted(Offset(5)));
+    assert_eq!(diverge_at(&mut follower, 5), [rejected]);
+    assert_eq!(diverge_at(&mut follower.clone(), 6), [FollowerOutput::Truncate(Offset(6))]);
+    step(&mut follower, FollowerInput::Follow(LeaderAndEpoch { epoch: LeaderEpoch(6), ..LEADER }));
+    step(&mut follower, FollowerInput::InSync(LEADER.epoch));
+    assert_eq!(diverge_at(&mut follower, 5), [FollowerOutput::Truncate(Offset(5))]);
+}
+
+#[test]
+fn records_of_an_epoch_that_no_leader_had_are_fetched_again() {
+    let damaged = LogPosition { last_epoch: LeaderEpoch(68), ..position() };
+    let mut follower = PartitionFollower::begin(LEADER, damaged, &mut Vec::new());
+    let code = ErrorCode::OFFSET_OUT_OF_RANGE;
+    let unknown_epoch = ReplicaFetchResult::Error { code, log_start_offset: Offset::NONE };
+    assert_eq!(fetched(&mut follower, unknown_epoch), [FollowerOutput::FindEpoch(end(5, 10))]);
+    let found = FollowerInput::FoundEpoch { leader: end(5, 10), own: end(4, 9) };
+    assert_eq!(step(&mut follower, found), [FollowerOutput::Truncate(Offset(9))]);
 }

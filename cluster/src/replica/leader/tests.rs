@@ -71,6 +71,7 @@ impl LeaderFixture {
 
     fn fetch(&self, follower: i32, offset: i64) -> FollowerFetch {
         FollowerFetch {
+            followed_epoch: None,
             follower: NodeId(follower),
             broker_epoch: Some(BrokerEpoch(100 + i64::from(follower))),
             leader_epoch: EPOCH,

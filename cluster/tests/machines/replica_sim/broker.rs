@@ -29,6 +29,8 @@ pub struct BrokerDisk {
     pub pending: Option<(Uuid, u64)>,
     /// Whether the log is marked as incomplete.
     pub is_marked: bool,
+    /// Whether a batch before the end of the log is damaged and not repaired yet.
+    pub has_gap: bool,
 }
 
 pub struct SimulatedBroker<R> {
@@ -131,6 +133,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
             end_offset: log.end(),
             last_epoch: log.last_epoch(),
             high_watermark: high_watermark.min(log.end()),
+            followed_epoch: log.followed_epoch.unwrap_or(LeaderEpoch::NONE),
         }
     }
 
@@ -149,6 +152,7 @@ impl<R: ReplicaRules> SimulatedBroker<R> {
         let (synced, end) = (self.disk.log.synced as u64, self.disk.log.records.len() as u64);
         let kept = rng.within(synced, end) as usize;
         self.disk.log.truncate(kept);
+        self.disk.log.followed_epoch = self.disk.log.synced_epoch;
         self.disk.log.sync();
         self.disk.high_watermark = self.disk.high_watermark.min(kept);
         self.disk.boot += 1;

@@ -40,6 +40,9 @@ pub enum Bug {
     LossIgnored,
     /// Only the first process after a loss knows that the log is incomplete.
     MarkForgotten,
+    /// A follower keeps its committed records even if it was not in sync, so that it cannot follow
+    /// a leader from an unclean election.
+    NeverTruncatesCommitted,
 }
 
 /// A replica joins the ISR as soon as it has reached the high watermark.
@@ -159,5 +162,45 @@ pub enum YieldsToLaterEpoch {}
 impl ReplicaRules for YieldsToLaterEpoch {
     fn yields_after_power_loss(_: bool) -> bool {
         true
+    }
+}
+
+/// Logs are compared by the epoch of their last record.
+#[derive(Clone, Debug)]
+pub enum LastEpochWins {}
+
+impl ReplicaRules for LastEpochWins {
+    fn newest_epoch(last: LeaderEpoch, _: LeaderEpoch) -> LeaderEpoch {
+        last
+    }
+}
+
+/// A fetch counts before the follower has recorded the leader's epoch.
+#[derive(Clone, Debug)]
+pub enum FirstFetchCounts {}
+
+impl ReplicaRules for FirstFetchCounts {
+    fn has_followed(_: Option<LeaderEpoch>, _: LeaderEpoch) -> bool {
+        true
+    }
+}
+
+/// The log that followed the newest epoch wins, however short it is.
+#[derive(Clone, Debug)]
+pub enum ShortPrefixWins {}
+
+impl ReplicaRules for ShortPrefixWins {
+    fn is_extension(_: bool) -> bool {
+        false
+    }
+}
+
+/// High watermarks are no evidence.
+#[derive(Clone, Debug)]
+pub enum HighWatermarksIgnored {}
+
+impl ReplicaRules for HighWatermarksIgnored {
+    fn is_passed_over(_: bool) -> bool {
+        false
     }
 }

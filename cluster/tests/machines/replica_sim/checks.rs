@@ -21,6 +21,8 @@ pub struct ReplicaInvariants {
     /// All records that were ever below a leader's high watermark, and so were visible to
     /// consumers. They include all that acks=all has acknowledged.
     pub shown: Vec<SimulatedRecord>,
+    /// The replicas that have acknowledged the last of them, and have not lost their disks since.
+    pub acknowledged_by: Vec<NodeId>,
     /// The last leader epoch that added to them.
     displayed_in: LeaderEpoch,
     /// The epoch of the last unclean leader. Checks for earlier leaders no longer apply.
@@ -35,6 +37,7 @@ impl ReplicaInvariants {
         Self {
             leaders: BTreeMap::new(),
             shown: Vec::new(),
+            acknowledged_by: Vec::new(),
             displayed_in: LeaderEpoch::NONE,
             unclean: LeaderEpoch::NONE,
             promises,

@@ -39,6 +39,7 @@ fn fetch(broker_epoch: i64, fetch_offset: i64) -> FollowerFetch {
         follower: FOLLOWER,
         broker_epoch: Some(BrokerEpoch(broker_epoch)),
         leader_epoch: EPOCH,
+        followed_epoch: None,
         fetch_offset: Offset(fetch_offset),
         log_start_offset: Offset::ZERO,
         leader_end_offset: Offset(9),

@@ -1,5 +1,6 @@
 //! A replica's log in memory, of which a part is on stable storage.
 
+use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::follower::EpochEnd;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
@@ -16,6 +17,9 @@ pub struct SimulatedLog {
     pub records: Vec<SimulatedRecord>,
     /// The number of records that survive a power cut.
     pub synced: usize,
+    pub followed_epoch: Option<LeaderEpoch>,
+    /// The followed epoch that survives a power cut.
+    pub synced_epoch: Option<LeaderEpoch>,
 }
 
 /// Converts an offset to a number of records.
@@ -33,7 +37,22 @@ impl SimulatedLog {
     }
 
     pub fn sync(&mut self) {
-        self.synced = self.records.len();
+        (self.synced, self.synced_epoch) = (self.records.len(), self.followed_epoch);
+    }
+
+    /// What a replica with this high watermark reports about the log.
+    pub fn summary(&self, high_watermark: Offset) -> LogSummary {
+        let starts = (0..).zip(&self.records);
+        let mut epochs: Vec<EpochStart> = starts
+            .map(|(at, it)| EpochStart { epoch: it.epoch, start_offset: Offset(at) })
+            .collect();
+        epochs.dedup_by_key(|it| it.epoch);
+        LogSummary {
+            extent: LogExtent { last_epoch: self.last_epoch(), end_offset: self.end() },
+            followed_epoch: self.followed_epoch.unwrap_or(LeaderEpoch::NONE),
+            high_watermark,
+            epochs: epochs.split_off(epochs.len().saturating_sub(MAX_REPORTED_EPOCHS)),
+        }
     }
 
     pub fn truncate(&mut self, end: usize) {

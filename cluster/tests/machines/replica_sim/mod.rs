@@ -6,6 +6,7 @@
 mod broker;
 mod bugs;
 mod checks;
+mod comparison;
 mod demotion;
 mod figures;
 mod log;
@@ -20,6 +21,7 @@ use crate::simulation;
 use crate::simulation::script;
 use crate::simulation::{Outcome, quietly};
 use bugs::Bug;
+use comparison::Evidence;
 use world::ReplicaSimulation;
 
 /// The number of seeds in every `cargo test`.
@@ -141,6 +143,21 @@ fn planted_bugs_are_found() {
         found_damaged::<KafkaReplicaRules>("a restart forgets a loss", Bug::MarkForgotten),
         found_damaged::<bugs::NoComparison>("the last one in sync compares no logs", Bug::None),
         found_damaged::<bugs::FirstLogSuffices>("one other log is enough", Bug::None),
+        found_damaged::<bugs::ShortPrefixWins>("a short prefix wins", Bug::None),
+        found::<KafkaReplicaRules>("committed records always stay", Bug::NeverTruncatesCommitted),
+        scripted("the epoch of the last record wins", |seed| {
+            comparison::former_leader_returns::<bugs::LastEpochWins>(seed, Evidence::FollowedEpoch)
+        }),
+        scripted("the first fetch of an epoch counts", |seed| {
+            comparison::former_leader_returns::<bugs::FirstFetchCounts>(
+                seed,
+                Evidence::FollowedEpoch,
+            )
+        }),
+        scripted("high watermarks are no evidence", |seed| {
+            let evidence = Evidence::HighWatermark;
+            comparison::former_leader_returns::<bugs::HighWatermarksIgnored>(seed, evidence)
+        }),
         scripted("no logs are compared after a power cut", |seed| {
             power_loss::one_log_survives::<bugs::NeverYields>(seed)
         }),

@@ -1,11 +1,11 @@
 //! Power cuts of all brokers, after which the controller elects the last known leader.
 
 use milena_cluster::replica::incomplete::{
-    IncompleteAction, IncompleteReplica, LogExtent, OwnLog, POWER_LOSS_WAIT,
+    IncompleteAction, IncompleteReplica, OwnLog, POWER_LOSS_WAIT,
 };
 use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{NodeId, Offset};
 
 use crate::replica_sim::checks::{Violation, ensure};
 use crate::replica_sim::world::ReplicaSimulation;
@@ -56,6 +56,30 @@ pub fn uncommitted_tail_of_a_later_epoch<R: ReplicaRules>(seed: u64) -> Result<(
 }
 
 #[test]
+fn the_last_known_leader_hands_over_to_a_log_of_a_later_epoch_that_extends_its_own() {
+    for seed in 0..20 {
+        let mut world = ReplicaSimulation::<KafkaReplicaRules>::scripted_reckless(seed);
+        world.until(|world| world.acknowledged().len() >= 5).unwrap();
+        let first = world.partition().leader;
+        world.end(first, false);
+        world.start(first);
+        let epoch = world.partition().leader_epoch;
+        let is_later = |world: &ReplicaSimulation<_>| {
+            world.acknowledged().last().is_some_and(|record| record.epoch > epoch)
+        };
+        world.until(|world| is_later(world) && world.partition().isr.len() == 3).unwrap();
+        let last = kill_all(&mut world).unwrap();
+        let acknowledged = world.acknowledged().to_vec();
+        for id in BROKERS {
+            world.cut_power_keeping(id, if id == last { 3 } else { usize::MAX });
+            world.start(id);
+        }
+        world.until(|world| world.partition().isr.len() == 3).unwrap();
+        assert!(world.log(world.partition().leader).starts_with(&acknowledged), "seed {seed}");
+    }
+}
+
+#[test]
 fn the_last_known_leader_hands_over_to_a_longer_log() {
     for seed in 0..20 {
         assert_eq!(one_log_survives::<KafkaReplicaRules>(seed), Ok(()), "seed {seed}");
@@ -82,10 +106,10 @@ fn the_last_known_leader_waits_for_a_missing_broker_only_for_a_limited_time() {
     let (image, partition) = (world.image(), world.partition());
     let mut replica: IncompleteReplica =
         IncompleteReplica::after_power_loss(last, partition, MonotonicTime(0)).unwrap();
-    let extent = LogExtent { last_epoch: LeaderEpoch(0), end_offset: Offset(10) };
-    let own = OwnLog { extent, has_caught_up: false, has_gap: false };
+    let summary = world.log(last).summary(Offset::ZERO);
+    let own = OwnLog { summary, has_caught_up: false, has_gap: false };
     let limit = POWER_LOSS_WAIT.as_millis() as u64;
-    let mut decide = |now| replica.decide(&image, partition, own, false, MonotonicTime(now));
+    let mut decide = |now| replica.decide(&image, partition, &own, false, MonotonicTime(now));
     assert!(matches!(decide(limit - 1), IncompleteAction::WaitFor(_)));
     assert_eq!(decide(limit), IncompleteAction::Lead);
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use milena_cluster::controller::isr::LeaderAndIsr;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::replica::comparison::LogSummary;
 use milena_cluster::replica::follower::ReplicaFetchResult;
 use milena_cluster::replica::{FollowerFetch, IsrProposal, ProposalId, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
@@ -114,7 +115,7 @@ enum ReplicaMessage {
     Fetch {
         serial: u64,
         fetch: FollowerFetch,
-        last_epoch: LeaderEpoch,
+        log: LogSummary,
     },
     Fetched {
         serial: u64,
@@ -143,6 +144,7 @@ pub struct ReplicaSimulation<R: ReplicaRules> {
     eligible: Vec<NodeId>,
     values: u64,
     is_calm: bool,
+    is_producing: bool,
     /// Whether anything has changed that the checkers look at.
     is_changed: bool,
     checks: ReplicaInvariants,
@@ -172,6 +174,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             eligible: Vec::new(),
             values: 0,
             is_calm: false,
+            is_producing: true,
             is_changed: true,
             checks: ReplicaInvariants::new(plan.promises()),
             report: Report::default(),
@@ -287,7 +290,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                 let pause = self.rng.within(1, 2 * self.plan.produce_interval);
                 self.at(if self.is_calm { 200 } else { pause }, ReplicaEvent::Produce);
                 // Stop producing near the end, so that the replicas can converge.
-                if self.now < self.plan.length + CALM - REST {
+                if self.is_producing && self.now < self.plan.length + CALM - REST {
                     self.produce()?;
                 }
             }
@@ -352,8 +355,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                     milena_cluster::replica::LeaderInput::Answered { proposal, response },
                 )?;
             }
-            ReplicaMessage::Fetch { serial, fetch, last_epoch } => {
-                self.serve(from, to, serial, fetch, last_epoch)?;
+            ReplicaMessage::Fetch { serial, fetch, log } => {
+                self.serve(from, to, serial, fetch, log)?;
             }
             ReplicaMessage::Fetched { serial, epoch, response, records } => {
                 self.fetched(to, serial, epoch, response, records)?;

@@ -1,12 +1,13 @@
 //! Logs that lose records while their brokers are down, and the driver of an incomplete replica.
 
 use milena_cluster::controller::directories::DirectoryAssignment;
+use milena_cluster::replica::comparison::LogSummary;
 use milena_cluster::replica::incomplete::{
-    FollowerLog, IncompleteAction, IncompleteReplica, LogExtent, OwnLog,
+    FollowerLog, IncompleteAction, IncompleteReplica, OwnLog,
 };
 use milena_cluster::replica::{FollowerFetch, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Uuid};
+use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_seeds::Rng;
 
 use super::{CONTROLLER, ReplicaMessage, ReplicaSimulation};
@@ -14,10 +15,6 @@ use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::log::SimulatedLog;
 use crate::replica_sim::plan::ReplicaFaultPlan;
 use crate::replica_sim::register::{INDEX, TOPIC, directory_of};
-
-fn extent(log: &SimulatedLog) -> LogExtent {
-    LogExtent { last_epoch: log.last_epoch(), end_offset: log.end() }
-}
 
 impl<R: ReplicaRules> ReplicaSimulation<R> {
     /// Creates a simulation in which kills also damage the log, and power never fails.
@@ -27,25 +24,40 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Self::of(rng, plan, bug, is_traced)
     }
 
-    /// Truncates the log of a stopped broker, unless that would leave no intact replica to be
-    /// found.
+    /// Truncates the log of a stopped broker, unless that would leave no replica that has
+    /// acknowledged all visible records and still has them.
     pub(super) fn damage(&mut self, id: NodeId) {
-        let mut log = self.brokers[&id].disk.log.clone();
-        let kept = if self.rng.chance(400) { 0 } else { self.rng.below(log.end().0 as u64 + 1) };
-        log.truncate(kept as usize);
-        let others = self.brokers.values().filter(|it| it.id != id).map(|it| &it.disk.log);
-        // Uncommitted records of a later epoch can outrank the only intact replica: see
-        // docs/replication.md.
-        let best = others.chain([&log]).max_by_key(|log| extent(log));
-        if !best.is_some_and(|best| best.starts_with(&self.checks.shown)) {
-            return;
+        let end = self.brokers[&id].disk.log.end().0 as u64;
+        let is_wiped = self.rng.chance(400);
+        let kept = if is_wiped { 0 } else { self.rng.below(end + 1) };
+        let is_intact = |it: &NodeId| *it != id && self.log(*it).starts_with(&self.checks.shown);
+        if self.checks.shown.is_empty() || self.checks.acknowledged_by.iter().any(is_intact) {
+            self.cut_log(id, kept as usize);
         }
+        if is_wiped && self.log(id).records.is_empty() {
+            self.broker(id).disk.log = SimulatedLog::default();
+            self.checks.acknowledged_by.retain(|it| *it != id);
+        }
+    }
+
+    /// Truncates the log of a stopped broker.
+    pub fn cut_log(&mut self, id: NodeId, kept: usize) {
         self.met("damaged");
         self.note(|_| format!("{id} keeps {kept} records"));
         let is_noticed = self.bug != Bug::LossIgnored;
         let disk = &mut self.broker(id).disk;
-        disk.high_watermark = disk.high_watermark.min(kept as usize);
-        (disk.log, disk.is_marked) = (log, is_noticed);
+        disk.log.truncate(kept);
+        (disk.high_watermark, disk.is_marked) = (disk.high_watermark.min(kept), is_noticed);
+    }
+
+    /// Damages a batch in the middle of a stopped broker's log.
+    pub fn open_gap(&mut self, id: NodeId) {
+        let disk = &mut self.broker(id).disk;
+        (disk.has_gap, disk.is_marked) = (true, true);
+    }
+
+    pub fn repair_gap(&mut self, id: NodeId) {
+        self.broker(id).disk.has_gap = false;
     }
 
     /// Lets an incomplete replica decide, and reports the replica's directory if the metadata has
@@ -71,9 +83,10 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             self.checks.elected_unclean(partition.leader_epoch, log);
         }
         let has_caught_up = process.leader_high_watermark.is_some_and(|end| end <= log.end());
-        let own = OwnLog { extent: extent(log), has_caught_up, has_gap: false };
+        let summary = log.summary(process.high_watermark);
+        let own = OwnLog { summary, has_caught_up, has_gap: broker.disk.has_gap };
         let action =
-            process.incomplete.as_mut().map(|it| it.decide(&image, partition, own, false, now));
+            process.incomplete.as_mut().map(|it| it.decide(&image, partition, &own, false, now));
         let is_complete =
             matches!(action, None | Some(IncompleteAction::Lead | IncompleteAction::Complete));
         if is_complete && process.incomplete.take().is_some() {
@@ -110,7 +123,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     }
 
     /// An incomplete replica notes the log of a follower whose fetch it rejects.
-    pub(super) fn note_rejected(&mut self, id: NodeId, fetch: &FollowerFetch, last: LeaderEpoch) {
+    pub(super) fn note_rejected(&mut self, id: NodeId, fetch: &FollowerFetch, summary: LogSummary) {
         let Some(process) = &mut self.broker(id).process else { return };
         let partition = process.image.as_ref().and_then(|image| image.partition(TOPIC, INDEX));
         let (Some(incomplete), Some(partition)) = (&mut process.incomplete, partition) else {
@@ -119,7 +132,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let log = FollowerLog {
             broker_epoch: fetch.broker_epoch,
             leader_epoch: fetch.leader_epoch,
-            extent: LogExtent { last_epoch: last, end_offset: fetch.fetch_offset },
+            summary,
         };
         incomplete.note_fetch(partition, fetch.follower, log);
     }

@@ -38,11 +38,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             Some(4) if self.now.is_multiple_of(3) => self.demote(victim),
             Some(4) => self.suspect(victim),
-            Some(5) => {
-                let (_, is_changed) =
-                    self.register.decide(|machine| machine.balance_leaders(0, 10));
-                self.decided(is_changed);
-            }
+            Some(5) => self.elect_preferred(),
             Some(6) => {
                 if let Some(process) = &mut self.broker(victim).process {
                     process.wants_shut_down = true;
@@ -76,7 +72,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
     }
 
     /// The controller considers a broker silent and fences it.
-    pub(super) fn suspect(&mut self, id: NodeId) {
+    pub fn suspect(&mut self, id: NodeId) {
         self.note(|_| format!("{id} is suspected"));
         let ((), is_changed) = self.register.decide(|machine| machine.fence_broker(id));
         self.decided(is_changed);

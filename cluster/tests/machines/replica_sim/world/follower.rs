@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::replica::comparison::{LogExtent, LogSummary};
 use milena_cluster::replica::follower::{
     FollowerInput, FollowerOutput, LeaderAndEpoch, ReplicaFetchResult,
 };
@@ -52,8 +53,9 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         if epoch == process.leader_epoch && matches!(process.role, PartitionRole::Leader { .. }) {
             return self.lead(id, LeaderInput::Learned(standing));
         }
+        let is_in_sync = may_lead && standing.isr.contains(&id);
         if epoch <= process.leader_epoch {
-            return Ok(());
+            return self.note_in_sync(id, epoch, is_in_sync);
         }
         process.leader_high_watermark = None;
         if leader == id && !may_lead {
@@ -67,8 +69,21 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             process.role = PartitionRole::Idle;
             Ok(())
         } else {
-            self.follow(id, LeaderAndEpoch { leader, epoch })
+            self.follow(id, LeaderAndEpoch { leader, epoch })?;
+            self.note_in_sync(id, epoch, is_in_sync)
         }
+    }
+
+    fn note_in_sync(
+        &mut self,
+        id: NodeId,
+        epoch: LeaderEpoch,
+        is_in_sync: bool,
+    ) -> Result<(), Violation> {
+        if !is_in_sync && self.bug != Bug::NeverTruncatesCommitted {
+            return Ok(());
+        }
+        self.follower(id, FollowerInput::InSync(epoch), &[])
     }
 
     fn follow(&mut self, id: NodeId, leadership: LeaderAndEpoch) -> Result<(), Violation> {
@@ -124,6 +139,12 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                     self.want(id, Some((from, fetch_offset, last_epoch)), !records.is_empty());
                 }
                 FollowerOutput::BackOff => self.want(id, None, false),
+                FollowerOutput::RecordFollowedEpoch(epoch) => {
+                    self.broker(id).disk.log.followed_epoch = Some(epoch);
+                }
+                FollowerOutput::Reject(damage) => {
+                    return Err(format!("{id} rejects an intact leader: {damage:?}"));
+                }
                 FollowerOutput::Append => {
                     self.is_changed = true;
                     self.broker(id).disk.log.records.extend(records);
@@ -191,15 +212,20 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         let broker = self.broker(id);
         let run = broker.run;
         let Some(process) = &broker.process else { return };
-        let PartitionRole::Follower { wanted: Some(wanted), .. } = &process.role else { return };
+        let PartitionRole::Follower { wanted: Some(wanted), machine } = &process.role else {
+            return;
+        };
         if wanted.serial != serial {
             return;
         }
         let WantedFetch { from, fetch_offset, last_epoch, .. } = *wanted;
+        let extent = LogExtent { last_epoch, end_offset: fetch_offset };
+        let log = LogSummary { extent, ..broker.disk.log.summary(machine.high_watermark()) };
         let fetch = FollowerFetch {
             follower: id,
             broker_epoch: process.epoch,
             leader_epoch: from.epoch,
+            followed_epoch: Some(machine.followed_epoch()),
             fetch_offset,
             log_start_offset: Offset::ZERO,
             leader_end_offset: Offset::ZERO,
@@ -208,7 +234,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         if syncs {
             broker.disk.log.sync();
         }
-        self.send(id, from.leader, run, ReplicaMessage::Fetch { serial, fetch, last_epoch });
+        self.send(id, from.leader, run, ReplicaMessage::Fetch { serial, fetch, log });
         self.at(TIMEOUT, ReplicaEvent::FetchNow { id, run, serial });
     }
 

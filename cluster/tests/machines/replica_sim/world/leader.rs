@@ -1,6 +1,7 @@
 //! The driver of a leader: appends, fetches, proposals and acknowledgements.
 
 use milena_cluster::controller::isr::LeaderAndIsr;
+use milena_cluster::replica::comparison::LogSummary;
 use milena_cluster::replica::follower::ReplicaFetchResult;
 use milena_cluster::replica::{
     CommittedIsr, FollowerFetch, IsrProposal, LeaderInput, LeaderOutput, LeaderSettings,
@@ -43,6 +44,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         };
         let now = MonotonicTime(self.now);
         let broker = self.broker(id);
+        broker.disk.log.followed_epoch = Some(epoch);
         if is_durable {
             broker.disk.log.sync();
         }
@@ -97,7 +99,13 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
                     let Some(process) = &mut broker.process else { continue };
                     process.high_watermark = end;
                     let (log, epoch) = (&broker.disk.log, process.leader_epoch);
+                    let shown = self.checks.shown.len();
                     self.checks.acknowledges(id, epoch, log, count(end))?;
+                    if let PartitionRole::Leader { machine, .. } = &process.role
+                        && self.checks.shown.len() > shown
+                    {
+                        self.checks.acknowledged_by = machine.maximal_isr();
+                    }
                 }
             }
         }
@@ -154,7 +162,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         Ok(())
     }
 
-    fn append(&mut self, id: NodeId, acks: i16) -> Result<(), Violation> {
+    pub fn append(&mut self, id: NodeId, acks: i16) -> Result<(), Violation> {
         self.values += 1;
         let value = self.values;
         let broker = self.brokers.get_mut(&id).expect("the broker exists");
@@ -198,12 +206,12 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         id: NodeId,
         serial: u64,
         fetch: FollowerFetch,
-        last_epoch: LeaderEpoch,
+        log: LogSummary,
     ) -> Result<(), Violation> {
         let run = self.brokers[&from].run;
         let epoch = fetch.leader_epoch;
         let most = self.rng.within(1, MOST) as usize;
-        let (response, records) = match self.read(id, &fetch, last_epoch, most) {
+        let (response, records) = match self.read(id, &fetch, log.extent.last_epoch, most) {
             Ok((response, records)) => {
                 let leader_end_offset = self.brokers[&id].disk.log.end();
                 if !matches!(response, ReplicaFetchResult::Diverging(_)) {
@@ -216,7 +224,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             }
             Err(code) => {
                 self.met("fetch refused");
-                self.note_rejected(id, &fetch, last_epoch);
+                self.note_rejected(id, &fetch, log);
                 (ReplicaFetchResult::Error { code, log_start_offset: Offset::ZERO }, Vec::new())
             }
         };

@@ -8,6 +8,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId};
 use milena_seeds::Rng;
 
 use super::ReplicaSimulation;
+use crate::replica_sim::broker::{BrokerDisk, PartitionRole};
 use crate::replica_sim::bugs::Bug;
 use crate::replica_sim::checks::{Violation, ensure};
 use crate::replica_sim::log::{SimulatedLog, SimulatedRecord};
@@ -62,6 +63,37 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         log.truncate(from);
         log.records.push(SimulatedRecord { epoch, value: u64::MAX });
         log.sync();
+    }
+
+    /// Cuts the links between one broker and the others, or restores all links.
+    pub fn isolate(&mut self, broker: Option<NodeId>) {
+        let links = |id| self.ids().into_iter().flat_map(move |other| [(id, other), (other, id)]);
+        self.cut = broker.into_iter().flat_map(links).collect();
+    }
+
+    pub fn elect_preferred(&mut self) {
+        let (_, is_changed) = self.register.decide(|machine| machine.balance_leaders(0, 10));
+        self.decided(is_changed);
+    }
+
+    /// Stops or resumes the producers.
+    pub fn set_producing(&mut self, is_producing: bool) {
+        self.is_producing = is_producing;
+    }
+
+    /// Returns what a broker keeps across restarts.
+    pub fn disk(&mut self, id: NodeId) -> &mut BrokerDisk {
+        &mut self.broker(id).disk
+    }
+
+    /// Returns whether a broker serves as the leader.
+    pub fn is_leading(&self, id: NodeId) -> bool {
+        let process = self.brokers[&id].process.as_ref();
+        process.is_some_and(|it| matches!(it.role, PartitionRole::Leader { .. }))
+    }
+
+    pub fn is_incomplete(&self, id: NodeId) -> bool {
+        self.brokers[&id].is_incomplete()
     }
 
     /// The metadata as the controller knows it.
