@@ -74,6 +74,7 @@ pub use log::remote_batches;
 pub use log::retention::{RemovedSegment, RetentionReason};
 pub use log::start_offset::StartHandle;
 pub use log::writer::{AppendContext, AppendInfo, Log};
+pub use recovery::{RecoveryRules, SafeRecoveryRules};
 pub use relocation::{LogLocation, LogRelocation, MoveError, locate_log};
 pub use repair::offline_check::{LogVerifier, VerifiedLog, verify_snapshot};
 pub use repair::scrub::{SegmentScrub, inspect_damage};

@@ -19,7 +19,7 @@ use crate::environment::marks::StoredMarks;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::state::LogState;
 use crate::log::writer::Log;
-use crate::recovery::{self, RecoveryTarget};
+use crate::recovery::{self, RecoveryTarget, SafeRecoveryRules};
 
 /// The length of a future log's name after the topic and partition, in bytes.
 const SUFFIX_BYTES: usize = 1 + 32 + FUTURE_SUFFIX.len();
@@ -202,7 +202,7 @@ impl LogDirectory {
             is_link: false,
             repairs: Vec::new(),
         };
-        let log = Log::new(recovery::recover(environment, target)?);
+        let log = Log::new(recovery::recover::<SafeRecoveryRules>(environment, target)?);
         log.state.replace_stored_marks(StoredMarks::default())?;
         self.registry.add(&log.state);
         Ok(log)

@@ -21,7 +21,7 @@ use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::ReachedOffset;
 use crate::log::state::PARTITION_METADATA;
 use crate::log::writer::Log;
-use crate::recovery::{self, RecoveryTarget};
+use crate::recovery::{self, RecoveryRules, RecoveryTarget, SafeRecoveryRules};
 
 impl LogDirectory {
     /// The number of logs in it, open or not.
@@ -82,6 +82,20 @@ impl LogDirectory {
         partition: PartitionIndex,
         config: LogConfig,
     ) -> Result<Log, OpenLogError> {
+        self.open_log_with_rules::<SafeRecoveryRules>(topic, topic_id, partition, config)
+    }
+
+    /// As [`Self::open_log`] under other rules, for tests.
+    ///
+    /// # Errors
+    /// See [`OpenLogError`].
+    pub fn open_log_with_rules<R: RecoveryRules>(
+        &self,
+        topic: &str,
+        topic_id: Uuid,
+        partition: PartitionIndex,
+        config: LogConfig,
+    ) -> Result<Log, OpenLogError> {
         let environment = &self.registry.environment;
         environment.health.ensure_online()?;
         if !is_valid_name(topic) || partition.0 < 0 {
@@ -135,7 +149,7 @@ impl LogDirectory {
             is_link,
             repairs,
         };
-        let mut log = Log::new(recovery::recover(environment, target)?);
+        let mut log = Log::new(recovery::recover::<R>(environment, target)?);
         log.assess(marks, stored)?;
         self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);

@@ -17,10 +17,12 @@ mod files;
 mod indexes;
 mod misnamed;
 mod open;
+mod rules;
 mod scan;
 mod scan_start;
 mod target;
 
 pub(crate) use files::holds_records;
 pub(crate) use open::recover;
+pub use rules::{RecoveryRules, SafeRecoveryRules};
 pub(crate) use target::RecoveryTarget;

@@ -12,12 +12,13 @@ use milena_protocol::partition::TopicPartition;
 use super::damage::{KeptDamage, ProvenEnd};
 use super::files::LogFiles;
 use super::indexes::load_sealed;
+use super::rules::RecoveryRules;
 use super::scan::LogRecovery;
 use super::scan_start::ScanStart;
 use super::target::RecoveryTarget;
 use crate::disk::paths::{broken_link, create_segment_file};
 use crate::environment::DirectoryEnvironment;
-use crate::environment::marks::{LogMark, PageCache};
+use crate::environment::marks::{LogMark, PageCache, StoredMarks};
 use crate::error::{OpenLogError, StorageError};
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
@@ -33,7 +34,7 @@ use crate::log::state::{InitialLogState, LogState, LogTail, SavedSnapshots};
 use crate::segment::{Segment, SegmentFileKind, TimestampOffset, holes};
 
 /// Opens a log whose directory exists.
-pub(crate) fn recover(
+pub(crate) fn recover<R: RecoveryRules>(
     environment: &Arc<DirectoryEnvironment>,
     mut target: RecoveryTarget,
 ) -> Result<LogState, OpenLogError> {
@@ -74,7 +75,7 @@ pub(crate) fn recover(
         let segment = Segment::new(environment, number, Arc::clone(&directory), base_offset, 0);
         segments.push(Arc::new(segment));
     }
-    let start = ScanStart::choose(environment, &segments, &target);
+    let start = ScanStart::choose::<R>(environment, &segments, &target);
     let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let stored_epochs = read_stored_epochs(&directory);
     let (is_compacted, manifest) = (target.is_compacted(), std::mem::take(&mut files.manifest));
@@ -88,13 +89,14 @@ pub(crate) fn recover(
     let (marks, page_cache) = (target.stored, environment.marks.page_cache);
     let proven = ProvenEnd {
         offset: target.proven_end().max(start.offset),
-        marks,
+        marks: if R::CHECKS_BATCHES_AGAINST_MARKS { marks } else { StoredMarks::default() },
         stored_epochs: stored_epochs.as_ref(),
         synced_end: target.marks.recovery_point,
-        is_rest_unsynced: page_cache == PageCache::Lost
+        is_rest_unsynced: R::EXPECTS_TORN_WRITES
+            && page_cache == PageCache::Lost
             && marks.written.is_none()
             && marks.durable.is_some(),
-        keeps_damage: !target.is_copy,
+        keeps_damage: R::KEEPS_DAMAGE && !target.is_copy,
     };
     let mut recovery = LogRecovery {
         environment,
@@ -129,6 +131,9 @@ pub(crate) fn recover(
         recovery.producers = saved.replay(environment, &segments, start.offset)?;
     }
     let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;
+    if !R::DOUBTS_PRODUCERS {
+        recovery.producers.accept_doubt();
+    }
     files.drop_snapshots_after(environment, &directory, log_end)?;
 
     let first = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset);

@@ -8,6 +8,7 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_POSITION};
 use milena_protocol::record::run::Batches;
 
+use super::rules::RecoveryRules;
 use super::target::RecoveryTarget;
 use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
@@ -28,13 +29,15 @@ pub(super) struct ScanStart {
 }
 
 impl ScanStart {
-    pub(super) fn choose(
+    pub(super) fn choose<R: RecoveryRules>(
         environment: &DirectoryEnvironment,
         segments: &[Arc<Segment>],
         target: &RecoveryTarget,
     ) -> Self {
         let foreign = || {
-            let is_proven = |mark: &TailMark| is_proven(environment, segments, target.stored, mark);
+            let is_proven = |mark: &TailMark| {
+                !R::PROVES_FOREIGN_TAILS || is_proven(environment, segments, target.stored, mark)
+            };
             target.marks.foreign_tail.filter(is_proven)
         };
         let mark = target.marks.tail.or_else(foreign);

@@ -17,12 +17,12 @@ use crate::support::keyed::*;
 use crate::support::*;
 
 /// A file's damaged content, or `None` if it is deleted.
-struct Damage {
-    name: String,
+pub struct Damage {
+    pub name: String,
     content: Option<Vec<u8>>,
 }
 
-fn damages(path: &Path, bytes: &[u8], older: Option<&Vec<u8>>) -> Vec<Damage> {
+pub fn damages(path: &Path, bytes: &[u8], older: Option<&Vec<u8>>) -> Vec<Damage> {
     let mut all = vec![Damage { name: "deleted".to_owned(), content: None }];
     let mut add = |name: String, change: &dyn Fn(&mut Vec<u8>)| {
         let mut content = bytes.to_vec();
@@ -133,7 +133,7 @@ fn assert_equals_copy(stopped: &StoppedLog, replica: &mut Replica) {
     assert!(retried.duplicate && retried.last_offset.plus(1) == copy.log.log_end_offset());
 }
 
-fn check(stopped: &mut StoppedLog, path: &Path, damage: Damage) {
+pub fn check(stopped: &mut StoppedLog, path: &Path, damage: Damage) {
     let touched = match is_segment(path) {
         true => touched(&stopped.files[path], damage.content.as_deref().unwrap_or_default()),
         false => Vec::new(),

@@ -9,7 +9,7 @@ use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{AppendError, LogConfig, RealDisk, inspect_damage};
 
-use super::stopped_log::{LAST_EPOCH, Stop, StoppedLog};
+use super::stopped_log::{LAST_EPOCH, LogOpener, Stop, StoppedLog};
 use crate::segment_repair::fixture::{Replica, damage_batch, flip, positions};
 use crate::support::keyed::*;
 use crate::support::*;
@@ -134,8 +134,33 @@ fn a_start_after_a_reboot_does_not_read_what_was_saved_and_durable() {
     assert_eq!(replica.log.log_end_offset(), stopped.copy.log.log_end_offset());
 }
 
+/// The tail checkpoint may reach the disk before the records that it describes.
+pub fn check_unsynced_tail_mark(open_log: LogOpener) {
+    let mut stopped = StoppedLog::new(Stop::Terminate, false, false);
+    stopped.open_log = open_log;
+    stopped.disk.reboot(stopped.root()).unwrap();
+    for name in [MARKS[1], "recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
+        stopped.files.insert(name.into(), stopped.older_files[Path::new(name)].clone());
+    }
+    let active = stopped.active();
+    let mut torn = stopped.files[&active].clone();
+    torn[..512].fill(0);
+    let replica = stopped.start(&[(&active, Some(torn))]);
+    assert_eq!(replica.scrub(), []);
+    assert!(batches(&stopped.copy.log).starts_with(&batches(&replica.log)));
+}
+
+#[test]
+fn a_tail_mark_above_the_durable_mark_proves_nothing_after_a_reboot() {
+    check_unsynced_tail_mark(open_log);
+}
+
 #[test]
 fn a_torn_power_cut_leaves_no_damage_and_erases_nothing_intact() {
+    check_torn_power_cuts(open_log);
+}
+
+pub fn check_torn_power_cuts(open_log: LogOpener) {
     for seed in 0..milena_seeds::quick_or_long(40, 2000) {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
         let mut random = milena_seeds::Rng::from_state(seed);

@@ -2,4 +2,5 @@
 
 mod enumeration;
 mod marks;
+mod planted_bugs;
 mod stopped_log;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::disk::FaultDisk;
-use milena_storage::{AppendContext, AppendOrigin, CompactionBudget, Log, LogConfig};
+use milena_storage::{AppendContext, AppendOrigin, CompactionBudget, Log, LogConfig, LogDirectory};
 
 use crate::segment_repair::fixture::Replica;
 use crate::support::keyed::*;
@@ -38,8 +38,11 @@ pub struct StoppedLog {
     pub copy: Replica,
     /// The last batch, as its producer would send it again.
     pub retry: Vec<u8>,
+    pub open_log: LogOpener,
     root: Option<tempfile::TempDir>,
 }
+
+pub type LogOpener = fn(&LogDirectory, LogConfig) -> Log;
 
 /// Appends, syncs if the log demands it, and commits.
 fn append_committed(log: &mut Log, batch: &[u8], context: AppendContext) {
@@ -116,7 +119,7 @@ impl StoppedLog {
             disk.cut_power(root.path()).unwrap();
         }
         let files = read_files(root.path());
-        Self { disk, config, files, older_files, copy, retry, root: Some(root) }
+        Self { disk, config, files, older_files, copy, retry, open_log, root: Some(root) }
     }
 
     pub fn root(&self) -> &Path {
@@ -147,7 +150,7 @@ impl StoppedLog {
 
     fn open(&self, root: tempfile::TempDir) -> Replica {
         let directory = open_directory(root.path(), Arc::new(self.disk.clone()));
-        Replica { log: open_log(&directory, self.config.clone()), directory, root }
+        Replica { log: (self.open_log)(&directory, self.config.clone()), directory, root }
     }
 
     /// Kills a process, and starts another on what it leaves.
