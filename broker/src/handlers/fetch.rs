@@ -114,8 +114,11 @@ pub async fn handle(
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
     let security_version = broker.metadata.security_version();
-    if broker.replicas.may_compare_logs() && !is_impostor(&broker, &context, fetcher) {
-        follower_logs::report(&broker, fetcher, &request, by_id);
+    if let FetcherKind::Follower(follower, broker_epoch) = fetcher
+        && broker.replicas.may_compare_logs()
+        && !is_impostor(&broker, &context, fetcher)
+    {
+        follower_logs::report(&broker, (follower, broker_epoch), &request, by_id);
     }
     let mut session_request = session_request(&broker, request, by_id, security_version);
     if let FetcherKind::Follower(..) = fetcher {

@@ -343,8 +343,7 @@ async fn nothing_is_lost_over_kills() {
     assert_eq!(cluster.ends(1).0, Offset(3));
 }
 
-/// After a cluster-wide power cut, a log with a flipped bit must not lead and truncate the intact
-/// ones.
+/// After a cluster-wide power cut, a damaged log must not lead and truncate the intact ones.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_log_leaves_the_lead_to_whole_ones() {
     let mut cluster = ReplicationCluster::new(&[]);

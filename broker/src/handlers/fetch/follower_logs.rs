@@ -4,17 +4,20 @@
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::incomplete::FollowerLog;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest};
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 
-use super::FetcherKind;
 use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
 
 /// Reports the logs that a request names. A follower names a rejected partition in each retry.
 #[cold]
-pub(super) fn report(broker: &Broker, fetcher: FetcherKind, request: &FetchRequest, by_id: bool) {
-    let FetcherKind::Follower(follower, broker_epoch) = fetcher else { return };
+pub(super) fn report(
+    broker: &Broker,
+    (follower, broker_epoch): (NodeId, Option<BrokerEpoch>),
+    request: &FetchRequest,
+    by_id: bool,
+) {
     for topic in &request.topics {
         let key = TopicKey::new(by_id, &topic.topic, topic.topic_id);
         let Ok(found) = resolve::existing_topic(broker, key) else { continue };

@@ -418,13 +418,11 @@ impl ReplicationCluster {
         self.path(NodeId(node)).join(format!("{TOPIC}-{PARTITION}"))
     }
 
-    /// Flips a bit in a killed node's first record and removes the evidence that its files are
+    /// Cuts a killed node's log within its first record and removes the evidence that its files are
     /// intact, as a power cut does.
     pub fn damage(&self, node: i32) {
         let log = self.log_path(node).join("00000000000000000000.log");
-        let mut bytes = std::fs::read(&log).unwrap();
-        bytes[70] ^= 1;
-        std::fs::write(&log, bytes).unwrap();
+        std::fs::write(&log, &std::fs::read(&log).unwrap()[..70]).unwrap();
         for entry in std::fs::read_dir(self.path(NodeId(node))).unwrap() {
             let entry = entry.unwrap();
             let is_kept = entry.file_name() == "meta.properties";
