@@ -323,7 +323,6 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
         ReplicationAction::Learn(0),
         ReplicationAction::Replicate(0, true),
         ReplicationAction::Replicate(0, true),
-        ReplicationAction::Replicate(0, true),
         ReplicationAction::Propose(2, 0),
         ReplicationAction::Alter(join),
         ReplicationAction::Fence(2),
