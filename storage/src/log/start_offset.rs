@@ -170,7 +170,8 @@ impl LogState {
         self.environment.checkpoints.mark_log_start_changed();
     }
 
-    /// Persists a log start offset across restarts.
+    /// Persists a log start offset durably. If the new checkpoint were not synced, a power cut could
+    /// leave it empty, and the deleted records of every log would return.
     pub(crate) fn persist_log_start(&self, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
         let ledger = &environment.checkpoints;
@@ -179,12 +180,10 @@ impl LogState {
             let written = ledger.write_file(
                 &*environment.disk,
                 CheckpointFile::LogStart,
-                DurabilityLevel::ProcessCrash,
+                DurabilityLevel::PowerLoss,
             );
             environment.check_io("write log start offsets", written)
         })?;
-        // It is not durable yet, so the sync thread writes it again.
-        ledger.mark_log_start_changed();
         start.map_or(Ok(()), |at| log_start::write(environment, &self.directory, self.topic_id, at))
     }
 }

@@ -43,6 +43,23 @@ fn a_log_start_offset_is_persisted_before_it_is_visible() {
     }
 }
 
+#[test]
+fn deleted_records_stay_deleted_after_a_power_cut() {
+    for seed in 0..8 {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let directory = open_directory(root.path(), Arc::new(disk.clone()));
+        let mut log = open_log(&directory, LogConfig::default());
+        append(&mut log, &vec![vec![1]; 10]).unwrap();
+        directory.maintain().unwrap();
+        log.advance_log_start_offset(Offset(5)).unwrap();
+        drop((log, directory));
+        let mut random = milena_seeds::Rng::new(seed);
+        disk.cut_power_torn(root.path(), || random.draw()).unwrap();
+        let directory = open_directory(root.path(), Arc::new(disk));
+        assert_eq!(open_log(&directory, LogConfig::default()).log_start_offset(), Offset(5));
+    }
+}
+
 /// DeleteRecords must work on a full disk, because it frees space.
 #[test]
 fn records_are_deleted_with_the_space_that_is_kept_for_it() {
