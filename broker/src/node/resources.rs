@@ -123,7 +123,10 @@ pub(super) fn known_property(config: &Config, key: &str) -> Option<String> {
 }
 
 fn read_property(directory: &Path, key: &str) -> Option<String> {
-    let text = milena_auth::text::read(directory.join("meta.properties")).ok()?;
+    let mut bytes = milena_auth::text::read_bytes(directory.join("meta.properties")).ok()?;
+    // A power cut can leave zeros in place of the lines that fast writes append.
+    bytes.retain(|byte| *byte != 0);
+    let text = milena_auth::text::decode(&bytes).ok()?;
     text.lines()
         .filter_map(|line| line.split_once('='))
         .find(|(name, _)| name.trim() == key)

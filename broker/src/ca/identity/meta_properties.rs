@@ -14,7 +14,10 @@ pub(super) const CLUSTER_ID: &str = "cluster.id";
 /// When the file cannot be read or lacks the key.
 pub(super) fn value(files: &SecureFiles, key: &str) -> Result<String, AuthorityFileError> {
     let path = files.directory().join("meta.properties");
-    let text = milena_auth::text::read(&path).map_err(AuthorityFileError::at(&path))?;
+    let mut bytes = milena_auth::text::read_bytes(&path).map_err(AuthorityFileError::at(&path))?;
+    // A power cut can leave zeros in place of the lines that fast writes append.
+    bytes.retain(|byte| *byte != 0);
+    let text = milena_auth::text::read_from(&*bytes).map_err(AuthorityFileError::at(&path))?;
     let found = value_in(&text, key).map(str::to_owned);
     found.ok_or_else(|| format!("it has no {key}")).map_err(AuthorityFileError::at(&path))
 }
