@@ -162,6 +162,7 @@ fn open_directories(
         let mut options = directory_options(node_id, cluster_id, environment);
         // The number of logs is not known yet, so logs get the most that they may ever have.
         options.descriptor_budget = DescriptorAllocation::with_logs(usize::MAX).logs / count;
+        options.writes = environment.writes;
         options.writes.buffer_bytes = write_buffer_bytes(config) / count;
         open_directory(path, options, environment)
     };

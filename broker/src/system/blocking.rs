@@ -34,6 +34,15 @@ fn spawn_boxed<T: Send + 'static>(run: Box<dyn FnOnce() -> T + Send>) -> JoinHan
     tokio::task::spawn_blocking(run)
 }
 
+/// Returns whether this runs in a simulation, where no thread may be started.
+pub fn is_simulated() -> bool {
+    #[cfg(feature = "simulation")]
+    if turmoil::in_simulation() {
+        return true;
+    }
+    false
+}
+
 /// Runs work with [`run_blocking_in_place`] if it is costly, and directly otherwise.
 pub fn run_in_place_if<T>(is_costly: bool, run: impl FnOnce() -> T) -> T {
     if is_costly { run_blocking_in_place(run) } else { run() }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use milena_storage::{Disk, RealDisk};
+use milena_storage::{Disk, RealDisk, WriteOptions};
 
 use super::watched_disk::WatchedDisk;
 
@@ -22,6 +22,8 @@ pub enum ThreadingMode {
 pub struct NodeEnvironment {
     /// The disk that holds its directories.
     pub disk: Arc<dyn Disk>,
+    /// The sizes and thresholds of fast writes. The buffer's size comes from the settings instead.
+    pub writes: WriteOptions,
     /// Whether it starts threads.
     pub threads: ThreadingMode,
     /// Exits the process when the disk no longer matches the node's state.
@@ -41,6 +43,7 @@ impl NodeEnvironment {
     pub fn real() -> Self {
         Self {
             disk: Arc::new(WatchedDisk(RealDisk)),
+            writes: WriteOptions::default(),
             threads: ThreadingMode::Own,
             // A failed disk is not a bug, so no core dump.
             end: Arc::new(|| std::process::exit(1)),

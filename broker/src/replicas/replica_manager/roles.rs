@@ -21,6 +21,7 @@ use super::super::opening_queue::UnopenedLogs;
 use super::super::partition::{Partition, PartitionIdentity};
 use super::super::partition_throttle::ThrottledRoles;
 use super::ReplicaManager;
+use crate::system::blocking;
 
 /// The number of threads that open logs in parallel.
 const OPENERS: usize = 2;
@@ -254,7 +255,7 @@ impl ReplicaManager {
     /// Opens logs, in parallel if there are many. Returns those that must be retried.
     fn open(&self, assignments: &[ReplicaAssignment<'_>]) -> Vec<TopicIdPartition> {
         let mut opened = OpenedReplicas::default();
-        if assignments.len() < PARALLEL_FROM {
+        if assignments.len() < PARALLEL_FROM || blocking::is_simulated() {
             opened = self.open_each(assignments);
         } else {
             std::thread::scope(|scope| {

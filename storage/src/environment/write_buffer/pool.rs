@@ -26,8 +26,8 @@ use crate::error::StorageError;
 
 /// The smallest useful buffer.
 const MIN_CHUNKS: usize = 16;
-/// Free slots that are kept ready, besides one for each open chunk.
-const SPARE_SLOTS: usize = 4;
+/// The size of the free slots that are kept ready, besides one for each open chunk.
+const SPARE_BYTES: usize = 8 << 20;
 /// A chunk is released at this multiple of [`WriteOptions::chunk_time`]. The kernel writes the
 /// buffer's own file back too, so a slow load should use little of it.
 const LIFETIME_FACTOR: u32 = 3;
@@ -291,7 +291,8 @@ impl WriteBuffer {
         let _resizing = self.resizing.lock();
         let mut pool = self.pool.lock();
         let is_complete = pool.files.is_some() && pool.unallocated.is_empty();
-        pool.should_grow &= !is_complete && pool.free.len() < pool.count(OPEN) + SPARE_SLOTS;
+        let spare_slots = SPARE_BYTES.div_ceil(self.options.chunk_bytes);
+        pool.should_grow &= !is_complete && pool.free.len() < pool.count(OPEN) + spare_slots;
         if !std::mem::take(&mut pool.should_grow) || !self.is_available() {
             return false;
         }
