@@ -12,6 +12,7 @@ use crate::history::{ClientObservations, PartitionNumber, RecordId};
 use crate::layout::{COPIES, PARTITIONS, READERS, TOPIC};
 use logs::PartitionLogs;
 pub use logs::{NodeLogs, logs};
+pub(crate) use logs::{RecordKind, kind};
 pub use violation::InvariantViolation;
 
 /// Checks all invariants.

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use milena_storage::Disk;
-use milena_storage::disk::{DirectoryEntry, DiskSpace, FaultDisk, OpenMode};
+use milena_storage::disk::{DirectoryEntry, DiskSpace, FaultDisk, MountIdentity, OpenMode};
 use parking_lot::Mutex;
 
 use crate::planted::PlantedBug;
@@ -22,6 +22,8 @@ pub struct SimulatedDisk {
     skips_metadata_syncs: bool,
     /// Whether it only pretends to replace the log start offset checkpoint.
     forgets_log_start: bool,
+    /// Whether it reports the same kernel and mount after a power cut.
+    hides_reboots: bool,
     /// The inodes of the files that are never synced.
     metadata: Mutex<HashSet<u64>>,
 }
@@ -32,6 +34,7 @@ impl SimulatedDisk {
             disk,
             skips_metadata_syncs: bug == Some(PlantedBug::UnsyncedMetadataCounts),
             forgets_log_start: bug == Some(PlantedBug::DeletedRecordsComeBack),
+            hides_reboots: bug == Some(PlantedBug::LossyRestartStaysInIsr),
             metadata: Mutex::default(),
         }
     }
@@ -46,14 +49,21 @@ fn is_metadata(path: &Path) -> bool {
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         let file = self.disk.open(path, mode)?;
+        if !self.skips_metadata_syncs {
+            return Ok(file);
+        }
         let inode = file.metadata()?.ino();
         let mut metadata = self.metadata.lock();
-        if self.skips_metadata_syncs && is_metadata(path) {
+        if is_metadata(path) {
             metadata.insert(inode);
         } else {
             metadata.remove(&inode);
         }
         Ok(file)
+    }
+
+    fn open_direct(&self, path: &Path) -> io::Result<File> {
+        self.disk.open_direct(path)
     }
 
     fn write_at(&self, file: &File, bytes: &[u8], position: u64) -> io::Result<()> {
@@ -69,7 +79,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_data(&self, file: &File) -> io::Result<()> {
-        if self.metadata.lock().contains(&file.metadata()?.ino()) {
+        if self.skips_metadata_syncs && self.metadata.lock().contains(&file.metadata()?.ino()) {
             return Ok(());
         }
         self.disk.sync_data(file)
@@ -115,6 +125,14 @@ impl Disk for SimulatedDisk {
         let is_full = self.disk.space(path)?.is_some_and(|space| space.usable_bytes == 0);
         let usable_bytes = if is_full { 0 } else { DISK_BYTES };
         Ok(Some(DiskSpace { total_bytes: DISK_BYTES, usable_bytes }))
+    }
+
+    fn mount_identity(&self, path: &Path) -> Option<MountIdentity> {
+        if self.hides_reboots {
+            let boot_id = "the-only-boot".to_owned();
+            return Some(MountIdentity { boot_id, mount_id: Some(1), file_system_id: None });
+        }
+        self.disk.mount_identity(path)
     }
 
     fn admit_mapped_write(&self, bytes: usize) -> usize {

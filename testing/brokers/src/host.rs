@@ -4,31 +4,59 @@
 //! connections. A *power cut* takes down the machine: unsynced writes are lost, the boot id
 //! changes, and the host does not respond at all.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 use milena_broker::server::{Node, NodeEnvironment, ThreadingMode};
-use milena_broker::settings::{Config, ConfigSources};
+use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_protocol::ids::Uuid;
-use milena_storage::Disk;
+use milena_seeds::Rng;
 use milena_storage::disk::{FaultDisk, OpenMode};
+use milena_storage::{Disk, LogDirectory, WriteOptions};
 use tokio::sync::watch;
 use turmoil::Sim;
 
 use crate::disk::SimulatedDisk;
 use crate::history::RunHistory;
 use crate::layout::PARTITIONS;
-use crate::plan::NODES;
+use crate::plan::{Mount, PowerCut};
 use crate::planted::PlantedBug;
 
 /// The port for client and inter-broker traffic.
 pub const PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 const CLUSTER_ID: &str = "c2ltdWxhdGlvbi0wMDAwMA";
-const WITNESS: &str = "loss-witness";
+/// The smallest possible chunk of the write buffer.
+pub(crate) const CHUNK_BYTES: usize = 4096;
+/// The number of syncs that a drive loses with its cache: those of about a second.
+const CACHED_SYNCS: usize = 40;
+
+/// What the nodes of a cluster have in common.
+#[derive(Clone, Debug)]
+pub struct ClusterSetup {
+    pub nodes: usize,
+    pub seed: u64,
+    pub bug: Option<PlantedBug>,
+    pub writes: WriteOptions,
+    /// Settings in the form `name=value`, which override the usual ones.
+    pub settings: Vec<String>,
+}
+
+/// The state of a node's current or last process.
+#[derive(Debug, Default)]
+pub struct ProcessStatus {
+    /// When it opened its directories. It syncs them at whole seconds from then on.
+    pub started_at: Duration,
+    pub is_serving: bool,
+    /// The error with which it exited.
+    pub error: Option<String>,
+    directory: Weak<LogDirectory>,
+}
 
 /// Returns the host name of a node.
 #[must_use]
@@ -57,8 +85,10 @@ pub struct SimulatedHost {
     stops: watch::Sender<bool>,
     ended: Arc<AtomicBool>,
     life: HostState,
-    power_cuts: usize,
-    bug: Option<PlantedBug>,
+    status: Rc<RefCell<ProcessStatus>>,
+    /// Chooses what survives a power cut.
+    rng: Rng,
+    history: RunHistory,
 }
 
 impl SimulatedHost {
@@ -67,30 +97,49 @@ impl SimulatedHost {
         sim: &mut Sim<'_>,
         below: &Path,
         node: usize,
-        seed: u64,
-        bug: Option<PlantedBug>,
+        setup: &ClusterSetup,
         history: &RunHistory,
-    ) -> std::io::Result<Self> {
+    ) -> io::Result<Self> {
         let root = below.join(name(node));
         let disk = FaultDisk::new();
-        format(&disk, &root, node, seed)?;
+        format(&disk, &root, node, setup.seed)?;
         let (starts, may_start) = watch::channel(true);
         let (stops, must_stop) = watch::channel(false);
         let ended = Arc::new(AtomicBool::new(false));
         let machine = NodeEnvironment {
-            disk: Arc::new(SimulatedDisk::new(disk.clone(), bug)),
+            disk: Arc::new(SimulatedDisk::new(disk.clone(), setup.bug)),
+            writes: setup.writes,
             threads: ThreadingMode::None,
             end: {
                 let ended = Arc::clone(&ended);
                 Arc::new(move || ended.store(true, Ordering::SeqCst))
             },
         };
-        let config = config(node, &root, bug);
-        let history = history.clone();
-        let process = BrokerProcess { node, machine, config, may_start, must_stop, history };
+        let (config, status) = (config(node, &root, setup), Rc::default());
+        let process = BrokerProcess {
+            node,
+            machine,
+            config,
+            may_start,
+            must_stop,
+            status: Rc::clone(&status),
+            history: history.clone(),
+        };
         sim.host(name(node), move || process.clone().run());
-        let life = HostState::Up;
-        Ok(Self { node, root, disk, starts, stops, ended, life, power_cuts: 0, bug })
+        let (life, history) = (HostState::Up, history.clone());
+        let rng = Rng::new(setup.seed ^ ((node as u64 + 1) << 32));
+        Ok(Self { node, root, disk, starts, stops, ended, life, status, rng, history })
+    }
+
+    #[must_use]
+    pub fn status(&self) -> std::cell::Ref<'_, ProcessStatus> {
+        self.status.borrow()
+    }
+
+    /// Returns whether the node has a process.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.life == HostState::Up
     }
 
     /// Returns the data directory.
@@ -118,8 +167,7 @@ impl SimulatedHost {
     /// Kills the process.
     pub fn kill(&mut self, sim: &mut Sim<'_>) {
         if self.life == HostState::Up {
-            self.starts.send_replace(false);
-            sim.crash(name(self.node));
+            self.crash(sim);
             // The machine stays up, so connections are refused.
             sim.bounce(name(self.node));
             self.life = HostState::Killed;
@@ -127,28 +175,56 @@ impl SimulatedHost {
     }
 
     /// Powers off the machine.
-    pub fn cut_power(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
+    pub fn cut_power(&mut self, sim: &mut Sim<'_>, how: PowerCut) -> io::Result<()> {
         if self.life == HostState::Off {
             return Ok(());
         }
+        self.crash(sim);
+        self.life = HostState::Off;
+        if how == PowerCut::LosesDriveCache {
+            self.disk.lose_drive_cache();
+        }
+        match how {
+            PowerCut::LosesUnsynced => self.disk.cut_power(&self.root),
+            _ => self.disk.cut_power_torn(&self.root, || self.rng.draw()),
+        }
+    }
+
+    fn crash(&mut self, sim: &mut Sim<'_>) {
+        let directory = self.status.borrow().directory.upgrade();
+        let uses = directory.map(|it| (it.buffered_bytes() > 0, it.journaled_bytes() > 0));
+        let (uses_buffer, uses_journal) = uses.unwrap_or_default();
+        for (is_used, what) in [(uses_buffer, "write buffer"), (uses_journal, "sync journal")] {
+            if is_used {
+                let (at, who) = (Some(sim.elapsed()), name(self.node));
+                self.history.note(at, format_args!("{who} crashes with records in its {what}"));
+            }
+        }
+        self.status.borrow_mut().is_serving = false;
         self.starts.send_replace(false);
         sim.crash(name(self.node));
-        self.life = HostState::Off;
-        self.power_cuts += 1;
-        self.disk.cut_power(&self.root)?;
-        if self.bug != Some(PlantedBug::LossyRestartStaysInIsr) {
-            forge_boot_id(&self.root.join(WITNESS), self.power_cuts)?;
+    }
+
+    /// Changes the mount that the next process gets. The node must be down.
+    pub fn mount(&self, mount: Mount) -> io::Result<()> {
+        match mount {
+            Mount::Same => {}
+            Mount::New => self.disk.new_mount(&self.root),
+            Mount::Remounted => self.disk.remount(&self.root)?,
+            Mount::Rebooted => self.disk.reboot(&self.root)?,
         }
         Ok(())
     }
 
     /// Starts the process, powering on the machine if necessary.
-    pub fn start(&mut self, sim: &mut Sim<'_>) {
+    pub fn start(&mut self, sim: &mut Sim<'_>, mount: Mount) -> io::Result<()> {
         if self.life == HostState::Up && !*self.stops.borrow() {
-            return;
+            return Ok(());
         }
         // A process that is too slow to shut down is killed.
         self.kill(sim);
+        self.mount(mount)?;
+        self.status.take();
         self.ended.store(false, Ordering::SeqCst);
         self.stops.send_replace(false);
         self.starts.send_replace(true);
@@ -156,6 +232,7 @@ impl SimulatedHost {
             sim.bounce(name(self.node));
         }
         self.life = HostState::Up;
+        Ok(())
     }
 }
 
@@ -176,6 +253,7 @@ struct BrokerProcess {
     config: Config,
     may_start: watch::Receiver<bool>,
     must_stop: watch::Receiver<bool>,
+    status: Rc<RefCell<ProcessStatus>>,
     history: RunHistory,
 }
 
@@ -187,26 +265,35 @@ impl BrokerProcess {
         let end = Arc::clone(&self.machine.end);
         match Node::start_on(self.machine, self.config, Instant::now()).await {
             Ok(node) => {
-                let history = self.history.clone();
-                let ready = |_: &_| history.note(None, format_args!("{} serves", name(self.node)));
-                let requested = Cell::new(false);
+                let directory = node.broker().replicas.directories().first().map(Arc::downgrade);
+                self.status.replace(ProcessStatus {
+                    started_at: turmoil::sim_elapsed().unwrap_or_default(),
+                    directory: directory.unwrap_or_default(),
+                    ..ProcessStatus::default()
+                });
+                let ready = |_: &_| {
+                    self.status.borrow_mut().is_serving = true;
+                    self.history.note(None, format_args!("{who} serves"));
+                };
+                let is_delivered = Cell::new(false);
                 // The node waits for a signal again during controlled shutdown, and a second one
                 // would terminate it immediately.
-                let reported = || {
-                    let (must_stop, is_notified) =
-                        (self.must_stop.clone(), requested.replace(true));
-                    async move {
-                        if is_notified {
-                            std::future::pending::<()>().await;
-                        }
-                        wait_until_set(must_stop).await;
-                        Ok(())
+                let reported = || async {
+                    if is_delivered.get() {
+                        std::future::pending::<()>().await;
                     }
+                    wait_until_set(self.must_stop.clone()).await;
+                    is_delivered.set(true);
+                    Ok(())
                 };
                 let served = node.serve_until(reported, ready).await;
                 self.history.note(None, format_args!("{who} stops: {served:?}"));
+                self.status.borrow_mut().error = served.err().map(|error| error.to_string());
             }
-            Err(error) => self.history.note(None, format_args!("{who} does not start: {error}")),
+            Err(error) => {
+                self.history.note(None, format_args!("{who} does not start: {error}"));
+                self.status.borrow_mut().error = Some(error.to_string());
+            }
         }
         end();
         std::future::pending::<()>().await;
@@ -221,7 +308,7 @@ async fn wait_until_set(mut flag: watch::Receiver<bool>) {
 }
 
 /// Formats a data directory with fixed ids, so that the node generates no random one.
-fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> std::io::Result<()> {
+fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> io::Result<()> {
     std::fs::create_dir_all(root)?;
     let id = Uuid::from_u128((u128::from(seed) << 64) | 0x8000_0000_0000_0000 | (node as u128 + 1));
     let text =
@@ -229,14 +316,18 @@ fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> std::io::Res
     let file = disk.open(&root.join("meta.properties"), OpenMode::CreateNew)?;
     disk.write_at(&file, text.as_bytes(), 0)?;
     disk.sync_data(&file)?;
-    disk.sync_directory(root)
+    disk.sync_directory(root)?;
+    // From now on, the disk reports no id of the real machine.
+    disk.reboot(root)?;
+    disk.cache_syncs(CACHED_SYNCS);
+    Ok(())
 }
 
-fn config(node: usize, root: &Path, bug: Option<PlantedBug>) -> Config {
+fn config(node: usize, root: &Path, setup: &ClusterSetup) -> Config {
     let voter = |node| format!("{}@{}:{CONTROLLER_PORT}", node + 1, name(node));
-    let voters: Vec<String> = (0..NODES).map(voter).collect();
+    let voters: Vec<String> = (0..setup.nodes).map(voter).collect();
     let host = name(node);
-    let unclean = bug == Some(PlantedBug::UncleanElections);
+    let unclean = setup.bug == Some(PlantedBug::UncleanElections);
     let settings = [
         "process.roles=broker,controller".to_owned(),
         format!("node.id={}", node + 1),
@@ -249,8 +340,9 @@ fn config(node: usize, root: &Path, bug: Option<PlantedBug>) -> Config {
         "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned(),
         "http.listeners=".to_owned(),
         format!("log.dirs={}", root.display()),
-        "default.replication.factor=3".to_owned(),
-        "min.insync.replicas=2".to_owned(),
+        format!("default.replication.factor={}", setup.nodes),
+        format!("min.insync.replicas={}", setup.nodes.min(2)),
+        format!("milena.log.write.buffer.bytes={}", setup.writes.buffer_bytes),
         "auto.create.topics.enable=false".to_owned(),
         "broker.session.timeout.ms=3000".to_owned(),
         "broker.heartbeat.interval.ms=500".to_owned(),
@@ -270,21 +362,7 @@ fn config(node: usize, root: &Path, bug: Option<PlantedBug>) -> Config {
         "metadata.log.max.record.bytes.between.snapshots=4000".to_owned(),
         format!("unclean.leader.election.enable={unclean}"),
     ];
-    let set = settings.map(milena_broker::settings::Secret::new).into();
+    let set = settings.into_iter().chain(setup.settings.clone()).map(Secret::new).collect();
     Config::load(&ConfigSources { set, ..ConfigSources::default() })
         .expect("these settings are fine")
-}
-
-/// Changes the boot id in the loss witness, as a real reboot would.
-fn forge_boot_id(witness: &Path, time: usize) -> std::io::Result<()> {
-    let Ok(text) = std::fs::read_to_string(witness) else { return Ok(()) };
-    let body = text.split_inclusive('\n').filter(|line| !line.starts_with("crc="));
-    let body: String = body
-        .map(|line| match line.strip_prefix("boot.id=") {
-            Some(_) => format!("boot.id=earlier-{time}\n"),
-            None => line.to_owned(),
-        })
-        .collect();
-    let crc = crc32fast::hash(body.as_bytes());
-    std::fs::write(witness, format!("{body}crc={crc:08x}\n"))
 }

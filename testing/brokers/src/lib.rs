@@ -12,6 +12,7 @@
 //! | [`check`] | invariants between the history and the logs |
 //! | [`planted`] | bugs that must be found |
 //! | [`run`] | the simulation driver |
+//! | [`enumeration`] | instead of a seed: every kind of stop, with every kind of damage to every file |
 //!
 //! A run is reproducible only in the binary `simulate-brokers`, which replaces the clock and the
 //! entropy of its process.
@@ -20,9 +21,11 @@
 pub mod check;
 pub mod clients;
 mod disk;
+pub mod enumeration;
 pub mod history;
 pub mod host;
 pub mod layout;
+mod panics;
 pub mod plan;
 pub mod planted;
 pub mod progress;

@@ -1,5 +1,8 @@
 //! `simulate-brokers SEED [BUG]`: runs one seed and prints its transcript.
 //!
+//! `simulate-brokers enumerate [PATTERN [N]]`: runs the cases of the enumeration whose names match,
+//! or one in N of them, and prints those that fail.
+//!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
 //! its dependencies. A process runs only one seed, because tokio numbers tasks across runtimes, and
@@ -11,31 +14,51 @@ use std::fmt;
 use std::path::Path;
 use std::process::ExitCode;
 
+use milena_brokers::enumeration::{self, Selection};
 use milena_brokers::planted::PlantedBug;
-use milena_brokers::run::{self, SimulationOutcome};
+use milena_brokers::run;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-const USAGE: &str = "usage: simulate-brokers SEED [BUG]";
+const USAGE: &str = "usage: simulate-brokers SEED [BUG], or enumerate [PATTERN [N]]";
 const STACK_BYTES: usize = 16 << 20;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
-    let mut arguments = std::env::args().skip(1);
-    let seed = arguments.next().and_then(|seed| seed.parse().ok()).ok_or(USAGE)?;
-    let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
-    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
     if let Ok(filter) = std::env::var("BROKERS_LOG") {
         print_logs(&filter);
     }
     let memory = Path::new("/dev/shm");
-    let directory =
+    let mut directory =
         if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }?;
-    let outcome = simulate(seed, bug, directory.path())?;
     if std::env::var_os("BROKERS_KEEP").is_some() {
-        eprintln!("the nodes' directories: {}", directory.keep().display());
+        directory.disable_cleanup(true);
+        eprintln!("the nodes' directories: {}", directory.path().display());
     }
+    let mut arguments = std::env::args().skip(1);
+    match arguments.next().ok_or(USAGE)?.as_str() {
+        "enumerate" => enumerate(arguments, directory.path()),
+        seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
+    }
+}
+
+fn enumerate(
+    mut arguments: impl Iterator<Item = String>,
+    directory: &Path,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let pattern = arguments.next().unwrap_or_else(|| "*".to_owned());
+    let one_in = arguments.next().map_or(Ok(1), |number| number.parse()).map_err(|_| USAGE)?;
+    let selection = Selection { pattern, one_in };
+    let tally = with_seed(0, || enumeration::run(&selection, directory))?;
+    println!("{tally}");
+    Ok(if tally.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> Result<ExitCode, Box<dyn Error>> {
+    let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
+    let bug = bug.map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
+    let outcome = with_seed(seed, || run::simulate(seed, bug, directory))?;
     outcome.seen.transcript.iter().for_each(|line| println!("{line}"));
     let ended_at = outcome.seen.ended_at.as_millis();
     let Some(violation) = outcome.violation else {
@@ -46,18 +69,17 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     Ok(ExitCode::FAILURE)
 }
 
-/// Runs the seed on a new thread, because the main thread has already drawn the keys of its hash
+/// Simulates on a new thread, because the main thread has already drawn the keys of its hash
 /// maps from the operating system.
-fn simulate(
+fn with_seed<T: Send>(
     seed: u64,
-    bug: Option<PlantedBug>,
-    directory: &Path,
-) -> std::io::Result<SimulationOutcome> {
+    simulate: impl FnOnce() -> std::io::Result<T> + Send,
+) -> std::io::Result<T> {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
-        let thread = builder.spawn_scoped(scope, || run::simulate(seed, bug, directory))?;
+        let thread = builder.spawn_scoped(scope, simulate)?;
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
 }

@@ -3,7 +3,8 @@
 //!
 //! Faults stay within the durability guarantee: at most `min.insync.replicas` − 1 nodes lose data
 //! at a time. Whether an earlier loss has been repaired is known only at run time (`run`), so a
-//! fault that would exceed the limit is downgraded to a kill.
+//! fault that would exceed the limit is downgraded to a kill. All nodes lose power at once only if
+//! every record is synced before it is acknowledged.
 
 use std::time::Duration;
 
@@ -19,8 +20,34 @@ pub const FAST_MILLIS: u64 = 8;
 const DOWN: Duration = Duration::from_millis(10);
 /// The delay before the first fault, which lets the cluster form and clients produce.
 const FIRST_AT: Duration = Duration::from_secs(2);
+/// How long after a fault all nodes are assumed to have the same metadata again.
+const SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 pub type NodeIndex = usize;
+
+/// What a power cut does to the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PowerCut {
+    /// All unsynced writes are lost.
+    LosesUnsynced,
+    /// Any subset of the unsynced sectors is lost.
+    Tears,
+    /// So are sectors of the last syncs, which the drive had only cached.
+    LosesDriveCache,
+}
+
+/// The mount in which a process starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mount {
+    /// That of the previous process.
+    Same,
+    /// A new one with the same page cache, as after a container restart.
+    New,
+    /// The file system was unmounted, which wrote the dirty pages and dropped the others.
+    Remounted,
+    /// The same, and the kernel is a new one.
+    Rebooted,
+}
 
 /// A fault, or the repair of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,10 +56,12 @@ pub enum Fault {
     Kill(NodeIndex),
     /// The process shuts down gracefully and hands over its leaderships.
     Stop(NodeIndex),
-    /// The machine loses power and all unsynced writes, and does not respond until it restarts.
-    CutPower(NodeIndex),
+    /// The machine loses power, and does not respond until it restarts.
+    CutPower(NodeIndex, PowerCut),
+    /// All machines lose power.
+    Blackout,
     /// The process restarts.
-    Start(NodeIndex),
+    Start(NodeIndex, Mount),
     /// Traffic between two nodes is held back, as in a network partition that TCP survives.
     Hold(NodeIndex, NodeIndex),
     /// The held traffic is delivered.
@@ -55,6 +84,8 @@ pub enum Fault {
     Empty(NodeIndex),
     /// An operation on the node's disk fails after this many steps.
     FailStep(NodeIndex, u64),
+    /// The first sync after this many steps fails, and leaves its pages clean.
+    FailSync(NodeIndex, u64),
     /// A write is torn after this many steps, and the node loses power.
     TearStep(NodeIndex, u64),
 }
@@ -62,10 +93,20 @@ pub enum Fault {
 /// A fault and its time, measured from when the cluster starts serving.
 pub type ScheduledFault = (Duration, Fault);
 
+/// Returns whether all topics of a seed have `flush.messages=1`. Otherwise only one has.
+#[must_use]
+pub fn syncs_every_record(seed: u64) -> bool {
+    seed % 5 == 3
+}
+
 /// Returns the fault schedule of a seed.
 #[must_use]
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
-    let mut planner = FaultPlanner { rng: Rng::new(seed), plan: Vec::new() };
+    let mut planner = FaultPlanner {
+        rng: Rng::new(seed),
+        plan: Vec::new(),
+        syncs_every_record: syncs_every_record(seed),
+    };
     let mut at = FIRST_AT;
     while at < FAULT_PERIOD {
         planner.add(at);
@@ -78,6 +119,7 @@ pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
 struct FaultPlanner {
     rng: Rng,
     plan: Vec<ScheduledFault>,
+    syncs_every_record: bool,
 }
 
 impl FaultPlanner {
@@ -85,13 +127,17 @@ impl FaultPlanner {
         let node = self.rng.below(NODES as u64) as NodeIndex;
         let other = (node + 1 + self.rng.below(NODES as u64 - 1) as NodeIndex) % NODES;
         let until = at + Duration::from_millis(self.rng.within(50, 6_000));
-        match self.rng.below(16) {
-            0..3 => self.add_fault_and_repair(at, until, Fault::Kill(node), Fault::Start(node)),
-            14 => self.add_fault_and_repair(at, until, Fault::Stop(node), Fault::Start(node)),
-            3..5 => self.add_fault_and_repair(at, until, Fault::CutPower(node), Fault::Start(node)),
+        let start = self.start(node);
+        match self.rng.below(18) {
+            0..3 => self.add_fault_and_repair(at, until, Fault::Kill(node), start),
+            14 | 15 => self.add_fault_and_repair(at, until, Fault::Stop(node), start),
+            3..5 => {
+                let cut = Fault::CutPower(node, self.power_cut(at));
+                self.add_fault_and_repair(at, until, cut, start);
+            }
             5 => {
                 let torn = Fault::TearStep(node, self.rng.within(1, 60));
-                self.add_fault_and_repair(at, until, torn, Fault::Start(node));
+                self.add_fault_and_repair(at, until, torn, start);
             }
             6 => self.add_fault_and_repair(
                 at,
@@ -120,15 +166,46 @@ impl FaultPlanner {
             12 => {
                 let failing = Fault::FailStep(node, self.rng.within(1, 200));
                 self.plan.push((at, failing));
-                self.add_fault_and_repair(
-                    until,
-                    until + DOWN,
-                    Fault::Kill(node),
-                    Fault::Start(node),
-                );
+                self.add_fault_and_repair(until, until + DOWN, Fault::Kill(node), start);
             }
+            13 if self.syncs_every_record => self.add_blackout(at, until),
             13 => self.add_cluster_outage(at, until, node),
-            _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), Fault::Start(node)),
+            16 => self.add_failed_sync(at, until, node),
+            _ => self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), start),
+        }
+    }
+
+    fn start(&mut self, node: NodeIndex) -> Fault {
+        use Mount::{New, Rebooted, Remounted, Same};
+        let mounts = [Same, Same, New, New, Remounted, Rebooted];
+        Fault::Start(node, mounts[self.rng.index(mounts.len())])
+    }
+
+    /// A drive that loses synced writes breaks what the quorum and `flush.messages=1` rely on. A
+    /// cluster survives that only while its other nodes have everything.
+    fn power_cut(&mut self, at: Duration) -> PowerCut {
+        let is_settled = self.plan.iter().all(|(before, _)| *before + SETTLED_AFTER <= at);
+        match self.rng.below(3) {
+            0 => PowerCut::LosesUnsynced,
+            _ if is_settled && !self.syncs_every_record => PowerCut::LosesDriveCache,
+            _ => PowerCut::Tears,
+        }
+    }
+
+    /// The next process finds the pages of a failed sync in the cache, and the one after it does not.
+    fn add_failed_sync(&mut self, at: Duration, until: Duration, node: NodeIndex) {
+        self.plan.push((at, Fault::FailSync(node, self.rng.within(1, 200))));
+        let later = until + Duration::from_millis(self.rng.within(2_000, 6_000));
+        for (at, mount) in [(until, Mount::Same), (later, Mount::Remounted)] {
+            self.add_fault_and_repair(at, at + DOWN, Fault::Kill(node), Fault::Start(node, mount));
+        }
+    }
+
+    fn add_blackout(&mut self, at: Duration, until: Duration) {
+        self.plan.push((at, Fault::Blackout));
+        for node in 0..NODES {
+            let back_at = until + Duration::from_millis(self.rng.below(4_000));
+            self.plan.push((back_at.min(FAULT_PERIOD), Fault::Start(node, Mount::Same)));
         }
     }
 
@@ -139,19 +216,20 @@ impl FaultPlanner {
         for other in others {
             let moment = Duration::from_millis(self.rng.below(300));
             let later = Duration::from_millis(self.rng.within(1, 4_000));
+            let start = self.start(other);
             self.add_fault_and_repair(
                 at + moment,
                 until + moment + later,
                 Fault::Kill(other),
-                Fault::Start(other),
+                start,
             );
         }
         let last = Duration::from_millis(300);
         self.add_fault_and_repair(
             at + last,
             until + last,
-            Fault::CutPower(node),
-            Fault::Start(node),
+            Fault::CutPower(node, PowerCut::Tears),
+            Fault::Start(node, Mount::Same),
         );
     }
 

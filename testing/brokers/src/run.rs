@@ -1,23 +1,23 @@
 //! Runs the simulation of one seed.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 use std::time::{Duration, SystemTime};
 
 use milena_client::group::GroupProtocol;
 use milena_client::tcp;
-use milena_storage::disk::InjectedFault as DiskFault;
+use milena_storage::WriteOptions;
+use milena_storage::disk::{FaultDisk, InjectedFault as DiskFault};
 use turmoil::{Builder, Sim};
 
 use crate::check::{self, InvariantViolation};
 use crate::clients;
 use crate::history::{ClientObservations, RunHistory};
-use crate::host::{ProcessExit, SimulatedHost, name};
+use crate::host::{CHUNK_BYTES, ClusterSetup, ProcessExit, SimulatedHost, name};
 use crate::layout::{COPIERS, READERS, WRITERS};
-use crate::plan::{self, FAULT_PERIOD, Fault, NODES, ScheduledFault};
+use crate::panics;
+use crate::plan::{self, FAULT_PERIOD, Fault, Mount, NODES, PowerCut, ScheduledFault};
 use crate::planted::PlantedBug;
 use crate::progress::{RunPhase, RunProgress};
 
@@ -27,11 +27,6 @@ const TICK: Duration = Duration::from_millis(2);
 const LONGEST: Duration = Duration::from_secs(180);
 /// The start time of every simulation, in seconds since the Unix epoch.
 const EPOCH: u64 = 1_800_000_000;
-
-thread_local! {
-    /// The panics on this thread since the run started.
-    static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
-}
 
 /// The result of a run.
 #[derive(Debug)]
@@ -50,7 +45,7 @@ pub fn simulate(
     bug: Option<PlantedBug>,
     directory: &Path,
 ) -> std::io::Result<SimulationOutcome> {
-    catch_panics();
+    panics::watch();
     milena_client::simulation::seed(seed);
     let plan = plan::faults_for_seed(seed);
     let history = RunHistory::default();
@@ -67,11 +62,12 @@ pub fn simulate(
     let mut world = ClusterSimulation::new(&mut sim, directory, (seed, plan), bug, &history)?;
     let ended = world.run(&mut sim)?;
     let elapsed = sim.elapsed();
-    let roots: Vec<PathBuf> = world.hosts.iter().map(|host| host.root().to_owned()).collect();
+    let hosts = world.hosts.iter();
+    let roots: Vec<_> = hosts.map(|host| (host.root().to_owned(), host.disk.clone())).collect();
     drop((sim, world));
     let mut seen = history.into_observations();
     seen.ended_at = elapsed;
-    for root in &roots {
+    for (root, _) in &roots {
         note_segments(directory, root, &mut seen.transcript)?;
     }
     let violation = check_run(&seen, ended, &roots).err();
@@ -81,13 +77,13 @@ pub fn simulate(
 fn check_run(
     seen: &ClientObservations,
     ended: Result<(), String>,
-    roots: &[PathBuf],
+    roots: &[(PathBuf, FaultDisk)],
 ) -> Result<(), InvariantViolation> {
-    if let Some(panic) = PANICS.with_borrow(|panics| panics.first().cloned()) {
-        return Err(InvariantViolation(format!("a panic: {panic}")));
+    if let Some(panic) = panics::first() {
+        return Err(InvariantViolation(panic));
     }
-    let logs = roots.iter().enumerate().map(|(node, root)| {
-        check::logs(root, node)
+    let logs = roots.iter().enumerate().map(|(node, (root, disk))| {
+        check::logs(root, node, disk)
             .map_err(|error| InvariantViolation(format!("{}: {error}", name(node))))
     });
     let logs = logs.collect::<Result<Vec<_>, _>>()?;
@@ -112,21 +108,17 @@ fn note_segments(base: &Path, path: &Path, transcript: &mut Vec<String>) -> std:
     Ok(())
 }
 
-/// Records panics. A bug in a broker panics and would terminate a real process, but here it only
-/// ends one task.
-fn catch_panics() {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let before = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            if turmoil::in_simulation() {
-                PANICS.with_borrow_mut(|panics| panics.push(info.to_string()));
-            } else {
-                before(info);
-            }
-        }));
-    });
-    PANICS.with_borrow_mut(Vec::clear);
+fn setup(seed: u64, bug: Option<PlantedBug>) -> ClusterSetup {
+    // So small that both fill up, and reuse their space.
+    let writes = WriteOptions {
+        buffer_bytes: 16 * CHUNK_BYTES,
+        chunk_bytes: CHUNK_BYTES,
+        chunk_time: Duration::from_secs(5),
+        journal_bytes: 128 << 10,
+        journal_from_syncs: 1,
+    };
+    let flush = plan::syncs_every_record(seed).then(|| "log.flush.interval.messages=1".to_owned());
+    ClusterSetup { nodes: NODES, seed, bug, writes, settings: flush.into_iter().collect() }
 }
 
 /// Starts each client on its own host and returns the host names.
@@ -206,7 +198,8 @@ impl ClusterSimulation {
         history: &RunHistory,
     ) -> std::io::Result<Self> {
         let progress = RunProgress::default();
-        let hosts = (0..NODES).map(|node| SimulatedHost::new(sim, below, node, seed, bug, history));
+        let setup = setup(seed, bug);
+        let hosts = (0..NODES).map(|node| SimulatedHost::new(sim, below, node, &setup, history));
         let hosts = hosts.collect::<Result<_, _>>()?;
         let clients = start_clients(sim, seed, bug, &progress, history);
         let history = history.clone();
@@ -232,7 +225,7 @@ impl ClusterSimulation {
                 Ok(false) => {}
                 Err(error) => return Ok(Err(format!("no end: {error}"))),
             }
-            if PANICS.with_borrow(|panics| !panics.is_empty()) {
+            if panics::first().is_some() {
                 return Ok(Ok(()));
             }
             self.handle_exits(sim)?;
@@ -248,14 +241,14 @@ impl ClusterSimulation {
                     self.history.note(Some(sim.elapsed()), format_args!("{} ended", name(node)));
                     host.kill(sim);
                     if self.progress.phase() >= RunPhase::Healing {
-                        host.start(sim);
+                        host.start(sim, Mount::Same)?;
                     }
                 }
                 Some(ProcessExit::Disk) => {
                     self.history.note(Some(sim.elapsed()), format_args!("{} is torn", name(node)));
-                    host.cut_power(sim)?;
+                    host.cut_power(sim, PowerCut::Tears)?;
                     if self.progress.phase() >= RunPhase::Healing {
-                        host.start(sim);
+                        host.start(sim, Mount::Same)?;
                     }
                 }
                 None => {}
@@ -279,14 +272,17 @@ impl ClusterSimulation {
             self.inflict(sim, fault)?;
         }
         if now >= began_at + FAULT_PERIOD {
-            self.heal(sim);
+            self.heal(sim)?;
         }
         Ok(())
     }
 
     /// Replaces a fault that would lose more data than the cluster guarantees to survive.
     fn limit_data_loss(&mut self, fault: Fault) -> Fault {
-        let (Fault::CutPower(node) | Fault::TearStep(node, _) | Fault::FailStep(node, _)) = fault
+        let (Fault::CutPower(node, _)
+        | Fault::TearStep(node, _)
+        | Fault::FailStep(node, _)
+        | Fault::FailSync(node, _)) = fault
         else {
             return fault;
         };
@@ -300,23 +296,27 @@ impl ClusterSimulation {
         Fault::Kill(node)
     }
 
-    fn start(&mut self, sim: &mut Sim<'_>, node: usize) {
+    fn start(&mut self, sim: &mut Sim<'_>, node: usize, mount: Mount) -> std::io::Result<()> {
         // Disarm a disk fault that has not fired yet, so that nothing more is lost.
         self.hosts[node].disk.clear_fault();
-        self.hosts[node].start(sim);
+        self.hosts[node].start(sim, mount)?;
         if let Some((loser, back_at @ None)) = &mut self.lossy_node
             && *loser == node
         {
             *back_at = Some(sim.elapsed());
         }
+        Ok(())
     }
 
     fn inflict(&mut self, sim: &mut Sim<'_>, fault: Fault) -> std::io::Result<()> {
         match fault {
             Fault::Kill(node) => self.hosts[node].kill(sim),
             Fault::Stop(node) => self.hosts[node].stop(),
-            Fault::CutPower(node) => self.hosts[node].cut_power(sim)?,
-            Fault::Start(node) => self.start(sim, node),
+            Fault::CutPower(node, how) => self.hosts[node].cut_power(sim, how)?,
+            Fault::Blackout => {
+                self.hosts.iter_mut().try_for_each(|host| host.cut_power(sim, PowerCut::Tears))?;
+            }
+            Fault::Start(node, mount) => self.start(sim, node, mount)?,
             Fault::Hold(one, other) => sim.hold(name(one), name(other)),
             Fault::Release(one, other) => sim.release(name(one), name(other)),
             Fault::Isolate(node) => self.others(node).for_each(|other| sim.hold(name(node), other)),
@@ -345,6 +345,9 @@ impl ClusterSimulation {
             Fault::FailStep(node, step) => {
                 let fault = DiskFault::Error(rustix::io::Errno::IO);
                 self.hosts[node].disk.fail_in(step, fault);
+            }
+            Fault::FailSync(node, step) => {
+                self.hosts[node].disk.fail_in(step, DiskFault::FailedSync);
             }
             Fault::TearStep(node, step) => {
                 self.hosts[node].disk.fail_in(step, DiskFault::Torn);
@@ -378,7 +381,7 @@ impl ClusterSimulation {
     }
 
     /// Repairs all faults. No more are injected after this.
-    fn heal(&mut self, sim: &mut Sim<'_>) {
+    fn heal(&mut self, sim: &mut Sim<'_>) -> std::io::Result<()> {
         for one in 0..NODES {
             for other in self.others(one) {
                 sim.release(name(one), other);
@@ -390,10 +393,11 @@ impl ClusterSimulation {
         for host in &mut self.hosts {
             host.disk.limit_space(None);
             host.disk.clear_fault();
-            host.start(sim);
+            host.start(sim, Mount::Same)?;
         }
         self.history.note(Some(sim.elapsed()), "no more faults");
         self.progress.advance_to(RunPhase::Healing);
+        Ok(())
     }
 }
 

@@ -27,6 +27,10 @@ impl Run {
         Self(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
     }
 
+    fn mentions(&self, text: &str) -> bool {
+        self.0.iter().any(|line| line.contains(text))
+    }
+
     /// Returns the simulated duration in milliseconds, and the violation, if any.
     fn end(&self) -> (u64, Option<&str>) {
         let end = self.0.last().and_then(|line| line.split_once(" ms: "));
@@ -47,11 +51,13 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     let first = number("BROKERS_FIRST_SEED").unwrap_or(0);
     let seeds = number("BROKERS_SEEDS").unwrap_or(quick_or_long(1, 4));
     let (mut steps, mut millis, mut violations) = (0, 0, 0);
+    let mut unused = vec!["write buffer", "sync journal"];
     for seed in first..first + seeds {
         let run = Run::of(&mut simulation(seed, None));
         let (ended_at, violation) = run.end();
         steps += run.0.len();
         millis += ended_at;
+        unused.retain(|what| !run.mentions(&format!("crashes with records in its {what}")));
         if let Some(violation) = violation {
             println!("BROKERS_SEED={seed}: {violation}");
             violations += 1;
@@ -59,6 +65,8 @@ fn nothing_acknowledged_is_lost_whatever_happens() {
     }
     println!("BROKERS: {seeds} seeds, {steps} steps, {millis} ms, {violations} violations");
     assert_eq!(violations, 0);
+    // One seed of a run that starts elsewhere may have no such crash.
+    assert!(unused.is_empty() || first > 0 && seeds < 10, "no crash used the {unused:?}");
 }
 
 /// Compares every event that clients observed and the checksum of every segment. The replay runs

@@ -9,7 +9,8 @@ use milena_protocol::record::Batch;
 use milena_protocol::record::control::ControlType;
 use milena_protocol::record::record::Records;
 use milena_protocol::record::run::Batches;
-use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, ReadLimit, RealDisk};
+use milena_storage::disk::FaultDisk;
+use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, ReadLimit};
 
 use crate::history::PartitionNumber;
 use crate::layout::{COPIES, TOPIC};
@@ -61,10 +62,10 @@ type LogReadError = Box<dyn std::error::Error>;
 ///
 /// # Errors
 /// Fails if a log cannot be read.
-pub fn logs(root: &Path, node: usize) -> Result<NodeLogs, LogReadError> {
+pub fn logs(root: &Path, node: usize, disk: &FaultDisk) -> Result<NodeLogs, LogReadError> {
     let id = NodeId(i32::try_from(node)? + 1);
     let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(id) };
-    let directory = LogDirectory::open(root, options, Arc::new(RealDisk))?;
+    let directory = LogDirectory::open(root, options, Arc::new(disk.clone()))?;
     let mut logs = NodeLogs::default();
     for found in directory.partitions() {
         if found.topic != TOPIC && found.topic != COPIES {
@@ -116,7 +117,7 @@ fn records(log: &milena_storage::Log) -> Result<Vec<StoredRecord>, LogReadError>
     Ok(kept)
 }
 
-fn kind(batch: &Batch<'_>, key: Option<&[u8]>) -> RecordKind {
+pub(crate) fn kind(batch: &Batch<'_>, key: Option<&[u8]>) -> RecordKind {
     let (attributes, producer) = (batch.attributes(), batch.producer_id());
     if attributes.is_control() {
         let is_commit = key.and_then(ControlType::from_key) == Some(ControlType::Commit);

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use milena_client::ClientError;
+use milena_client::admin::{Admin, LevelChange};
 use milena_client::client::{Client, ClientOptions};
 use tokio::time::sleep;
 
@@ -10,7 +12,11 @@ use crate::plan::NODES;
 use crate::progress::REST;
 
 pub(crate) fn options() -> ClientOptions {
-    let brokers: Vec<String> = (0..NODES).map(|node| format!("{}:{PORT}", name(node))).collect();
+    options_for(NODES)
+}
+
+pub(crate) fn options_for(nodes: usize) -> ClientOptions {
+    let brokers: Vec<String> = (0..nodes).map(|node| format!("{}:{PORT}", name(node))).collect();
     let mut options = ClientOptions::new(&brokers.join(","));
     options.patience = Duration::from_secs(10);
     options.connection.connect_timeout = Duration::from_secs(2);
@@ -25,4 +31,10 @@ pub(crate) async fn connect() -> Client {
             Err(_) => sleep(REST).await,
         }
     }
+}
+
+/// Raises the level that a cluster with a given id does not start with.
+pub(crate) async fn allow_fast_writes(admin: &Admin) -> Result<(), ClientError> {
+    let level = ("milena.storage.version".to_owned(), 1);
+    admin.update_features(&[level], LevelChange::Upgrade, false).await
 }

@@ -11,6 +11,7 @@ mod watcher;
 
 pub use administrator::administer;
 pub use auditor::{audit_leaders, audit_replicas};
+pub(crate) use bootstrap::{allow_fast_writes, options_for};
 pub use copier::copy;
 pub use records::{read, write};
 pub use watcher::{monitor_isr, watch};

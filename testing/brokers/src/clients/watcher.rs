@@ -8,7 +8,7 @@ use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesUpdate};
 use tokio::time::sleep;
 
-use super::bootstrap::{connect, options};
+use super::bootstrap::{allow_fast_writes, connect, options};
 use super::copier;
 use crate::history::RunHistory;
 use crate::host::{PORT, name};
@@ -28,10 +28,12 @@ pub async fn watch(
         let topic =
             |name| NewTopic::new(name).partitions(PARTITIONS).replication_factor(NODES as i16);
         let brokers = admin.describe_cluster().await.map_or(0, |known| known.brokers.len());
-        if brokers == NODES && set_elr_version(&admin, bug).await.is_ok() {
+        if brokers == NODES && set_features(&admin, bug).await.is_ok() {
+            // One topic uses the write buffer, and the other the sync journal.
+            let copies = topic(COPIES).config("flush.messages", "1");
             // The health check shows whether the topics exist, no matter which attempt created
             // them.
-            let _ = admin.create_topics(&[topic(TOPIC), topic(COPIES)], false).await;
+            let _ = admin.create_topics(&[topic(TOPIC), copies], false).await;
             // A broker creates the internal topics when a client looks up a coordinator.
             let _ = admin.client().coordinator(copier::GROUP).await;
             let _ = admin.client().transaction_coordinator(&copier::transactional_id(0)).await;
@@ -84,8 +86,9 @@ pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result 
     Ok(())
 }
 
-/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends.
-async fn set_elr_version(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), ClientError> {
+/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends, and fast
+/// writes.
+async fn set_features(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), ClientError> {
     let level = i16::from(bug != Some(PlantedBug::NobodyIsEligible));
     let update = UpdateFeaturesUpdate {
         feature: "eligible.leader.replicas.version".into(),
@@ -95,7 +98,8 @@ async fn set_elr_version(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), C
     };
     let request =
         UpdateFeaturesRequest { feature_updates: vec![update], ..UpdateFeaturesRequest::default() };
-    admin.client().ask_controller(&request).await.map(|_| ())
+    admin.client().ask_controller(&request).await?;
+    allow_fast_writes(admin).await
 }
 
 async fn check_health(admin: &Admin) -> Result<(), String> {

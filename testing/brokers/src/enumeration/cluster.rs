@@ -1,0 +1,194 @@
+//! A simulated cluster that a client starts and stops.
+
+use std::cell::RefCell;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use milena_storage::WriteOptions;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use turmoil::{Builder, Sim};
+
+use super::case::Stop;
+use crate::history::RunHistory;
+use crate::host::{CHUNK_BYTES, ClusterSetup, SimulatedHost, name};
+use crate::panics;
+use crate::plan::{Mount, PowerCut};
+
+/// The node whose files are damaged.
+pub(super) const VICTIM: usize = 0;
+/// The interval between two network deliveries.
+const TICK: Duration = Duration::from_millis(5);
+/// The pause between two looks at the nodes.
+const POLL: Duration = Duration::from_millis(50);
+/// The time within which a node must start or stop.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// How often a node is started if it exits, as a service manager would.
+const STARTS: usize = 3;
+/// A day in milliseconds: longer than any run.
+pub(super) const DAY_MS: i32 = 86_400_000;
+
+/// Why a run cannot go on.
+pub(super) type RunError = Box<dyn std::error::Error>;
+
+type Command = Box<dyn FnOnce(&mut Sim<'static>)>;
+
+#[derive(Clone)]
+pub(super) struct Cluster {
+    hosts: Rc<RefCell<Vec<SimulatedHost>>>,
+    /// Only the loop around the simulation can crash a host.
+    commands: Rc<RefCell<Vec<Command>>>,
+    /// The data directories.
+    pub(super) roots: Vec<PathBuf>,
+}
+
+impl Cluster {
+    /// Runs a client against a new cluster with room for `partitions` in its write buffers.
+    pub(super) fn simulate<T: 'static, F: Future<Output = Result<T, RunError>> + 'static>(
+        below: &Path,
+        (nodes, partitions): (usize, usize),
+        client: impl FnOnce(Self) -> F,
+    ) -> io::Result<Result<T, RunError>> {
+        panics::watch();
+        let mut sim = Builder::new()
+            .rng_seed(0)
+            .tick_duration(TICK)
+            .simulation_duration(Duration::from_millis(DAY_MS as u64))
+            .min_message_latency(Duration::ZERO)
+            .max_message_latency(Duration::ZERO)
+            .tcp_capacity(1 << 14)
+            .build();
+        let (setup, history) = (setup(nodes, partitions), RunHistory::default());
+        let hosts = (0..nodes).map(|node| {
+            let root = below.join(name(node));
+            root.exists().then(|| std::fs::remove_dir_all(root)).transpose()?;
+            SimulatedHost::new(&mut sim, below, node, &setup, &history)
+        });
+        let hosts = hosts.collect::<io::Result<Vec<_>>>()?;
+        let roots = hosts.iter().map(|host| host.root().to_owned()).collect();
+        let cluster = Self { hosts: Rc::new(hosts.into()), commands: Rc::default(), roots };
+        let (finished, mut result) = oneshot::channel();
+        let client = client(cluster.clone());
+        sim.client("client", async move {
+            let _ = finished.send(client.await);
+            Ok(())
+        });
+        loop {
+            match sim.step() {
+                Ok(true) => return result.try_recv().map_err(io::Error::other),
+                Ok(false) => {}
+                Err(error) => return Ok(Err(panics::first().map_or(error, RunError::from))),
+            }
+            cluster.commands.take().into_iter().for_each(|command| command(&mut sim));
+            for host in cluster.hosts.borrow_mut().iter_mut() {
+                if host.take_exit().is_some() {
+                    host.kill(&mut sim);
+                }
+            }
+        }
+    }
+
+    /// Does something to all hosts in the same instant.
+    async fn with_each(
+        &self,
+        action: impl Fn(&mut Sim<'static>, usize, &mut SimulatedHost) -> io::Result<()> + 'static,
+    ) -> Result<(), RunError> {
+        let (hosts, (done, result)) = (Rc::clone(&self.hosts), oneshot::channel());
+        self.commands.borrow_mut().push(Box::new(move |sim| {
+            let mut hosts = hosts.borrow_mut();
+            let mut hosts = hosts.iter_mut().enumerate();
+            let _ = done.send(hosts.try_for_each(|(node, host)| action(sim, node, host)));
+        }));
+        Ok(result.await??)
+    }
+
+    async fn wait_until_all(&self, is_done: impl Fn(&SimulatedHost) -> bool) -> bool {
+        let deadline = Instant::now() + TIMEOUT;
+        while !self.hosts.borrow().iter().all(&is_done) {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(POLL).await;
+        }
+        true
+    }
+
+    /// Stops all nodes. `is_flushed` says whether all of them may lose power.
+    pub(super) async fn stop(&self, stop: Stop, is_flushed: bool) -> Result<(), RunError> {
+        self.with_each(move |sim, node, host| {
+            match stop {
+                Stop::Sigterm => host.stop(),
+                Stop::PowerCut if is_flushed || node == VICTIM => {
+                    host.cut_power(sim, PowerCut::LosesUnsynced)?;
+                }
+                Stop::Kill | Stop::PowerCut => host.kill(sim),
+            }
+            Ok(())
+        })
+        .await?;
+        let has_stopped = self.wait_until_all(|host| !host.is_up()).await;
+        if has_stopped { Ok(()) } else { Err("a node does not stop".into()) }
+    }
+
+    /// Changes the mounts of the stopped nodes.
+    pub(super) fn mount(&self, mount: Mount) -> io::Result<()> {
+        self.hosts.borrow().iter().try_for_each(|host| host.mount(mount))
+    }
+
+    /// Starts all nodes, and waits until each serves or has exited repeatedly.
+    pub(super) async fn start(&self) -> Result<(), RunError> {
+        for _ in 0..STARTS {
+            self.with_each(|sim, _, host| host.start(sim, Mount::Same)).await?;
+            if !self.wait_until_all(|host| host.status().is_serving || !host.is_up()).await {
+                return Err("a node neither serves nor exits".into());
+            }
+            if self.exit().is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first node that has exited, with its error.
+    pub(super) fn exit(&self) -> Option<(usize, String)> {
+        let hosts = self.hosts.borrow();
+        let (node, host) = hosts.iter().enumerate().find(|(_, host)| !host.is_up())?;
+        Some((node, host.status().error.clone().unwrap_or_default()))
+    }
+
+    /// Waits until the nodes have just synced their logs. They do that again a second later.
+    pub(super) async fn wait_for_sync(&self) {
+        let started_at = self.hosts.borrow()[VICTIM].status().started_at;
+        let uptime = turmoil::sim_elapsed().unwrap_or_default() - started_at;
+        sleep(Duration::from_secs(uptime.as_secs() + 1) + POLL - uptime).await;
+    }
+}
+
+fn setup(nodes: usize, partitions: usize) -> ClusterSetup {
+    let writes = WriteOptions {
+        // Three of eight chunks may be open at once.
+        buffer_bytes: (3 * partitions + 16) * CHUNK_BYTES,
+        chunk_bytes: CHUNK_BYTES,
+        chunk_time: Duration::from_secs(60),
+        journal_bytes: (8 + partitions) * (16 << 10),
+        journal_from_syncs: 0,
+    };
+    let settings = [
+        "log.cleaner.enable=true".to_owned(),
+        "log.cleaner.backoff.ms=1000".to_owned(),
+        "log.cleaner.dedupe.buffer.size=2097152".to_owned(),
+        "log.cleaner.io.buffer.size=65536".to_owned(),
+        "auto.leader.rebalance.enable=false".to_owned(),
+        "metadata.log.max.record.bytes.between.snapshots=100000000".to_owned(),
+        "transaction.state.log.num.partitions=1".to_owned(),
+        format!("transaction.state.log.replication.factor={nodes}"),
+        format!("transaction.state.log.min.isr={}", nodes.min(2)),
+        format!("transaction.max.timeout.ms={DAY_MS}"),
+    ];
+    // Only the first cluster has its metadata damaged, and needs a snapshot for that.
+    let is_wanted = |setting: &String| partitions > 4 || !setting.starts_with("metadata.");
+    let settings = settings.into_iter().filter(is_wanted).collect();
+    ClusterSetup { nodes, seed: 0, bug: None, writes, settings }
+}

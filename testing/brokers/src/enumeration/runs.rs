@@ -1,0 +1,388 @@
+//! Finds the cases of each scenario, and runs them on as few clusters as possible.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use milena_protocol::record::run::Batches;
+
+use super::case::{ALL_FILES, Case, LogKind, Owner, Scenario, Selection, Stop};
+use super::cluster::{Cluster, RunError, VICTIM};
+use super::damage::{Damage, DamagedFile};
+use super::expectation::Expectation;
+use super::files::FileCopies;
+use super::requests::Partition;
+use super::script::{ScriptedLog, Written, write_logs};
+use super::verify::verify;
+use crate::panics;
+
+/// The most cases that share a cluster. Some of a broker's work grows faster than its partitions.
+const CASES_PER_CLUSTER: usize = 120;
+const METADATA_LOG: &str = "__cluster_metadata-0";
+/// The number of the producer's last batches that are sent again.
+const RETRIES: usize = 2;
+
+/// The numbers of cases.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tally {
+    cases: usize,
+    /// Those in which the node rightly does not start.
+    rejected: usize,
+    failed: usize,
+}
+
+impl Tally {
+    #[must_use]
+    pub fn has_passed(&self) -> bool {
+        self.cases > 0 && self.failed == 0
+    }
+
+    fn add(&mut self, case: &dyn fmt::Display, outcome: &Outcome) {
+        self.cases += 1;
+        match outcome {
+            Outcome::Passed => {}
+            Outcome::Rejected(error) => {
+                self.rejected += 1;
+                println!("does not start: {case}: {error}");
+            }
+            Outcome::Failed(why) => {
+                self.failed += 1;
+                println!("FAILED {case}: {}", why.replace('\n', " "));
+            }
+        }
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cases, rejected, failed } = self;
+        write!(f, "{cases} cases, {rejected} rejected at the start, {failed} failed")
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Outcome {
+    Passed,
+    /// The node exits with this error, because it cannot know its identity or its topics.
+    Rejected(String),
+    Failed(String),
+}
+
+/// Runs the selected cases in an empty directory, and prints those that fail.
+///
+/// # Errors
+/// Fails if the host machine is out of space.
+pub fn run(selection: &Selection, directory: &Path) -> io::Result<Tally> {
+    let mut tally = Tally::default();
+    for scenario in Scenario::all().filter(|scenario| selection.matches(&scenario.to_string())) {
+        let size = (scenario.nodes, LogKind::ALL.len());
+        let first = |cluster| run_first_cluster(cluster, scenario, selection.clone(), tally);
+        let cases = match Cluster::simulate(directory, size, first)? {
+            Ok((counted, cases)) => {
+                tally = counted;
+                cases
+            }
+            Err(error) => {
+                tally.add(&scenario, &Outcome::Failed(error.to_string()));
+                continue;
+            }
+        };
+        // All nodes may lose power only if all their logs are flushed.
+        let (flushed, buffered): (Vec<_>, Vec<_>) =
+            cases.into_iter().partition(|(it, _)| it.is_flushed);
+        for cases in [flushed, buffered] {
+            let clusters = cases.len().div_ceil(CASES_PER_CLUSTER);
+            for cases in cases.chunks(cases.len().div_ceil(clusters.max(1)).max(1)) {
+                let shared = |cluster| run_shared_cluster(cluster, scenario, cases.to_vec());
+                let outcomes = Cluster::simulate(directory, (scenario.nodes, cases.len()), shared)?
+                    .unwrap_or_else(|error| {
+                        vec![Outcome::Failed(format!("its cluster fails: {error}")); cases.len()]
+                    });
+                cases
+                    .iter()
+                    .zip(outcomes)
+                    .for_each(|((_, case), outcome)| tally.add(case, &outcome));
+            }
+        }
+    }
+    Ok(tally)
+}
+
+/// Writes one log of each kind, and runs the cases of the files that all logs share. Returns the
+/// cases of the logs' own files.
+async fn run_first_cluster(
+    cluster: Cluster,
+    scenario: Scenario,
+    selection: Selection,
+    mut tally: Tally,
+) -> Result<(Tally, Vec<(LogKind, Case)>), RunError> {
+    let logs = LogKind::ALL.into_iter().enumerate().map(|(index, kind)| ScriptedLog {
+        partition: Partition { topic: kind.topic(), index: 0 },
+        kind,
+        leader: (index + index / 2) % 2 % scenario.nodes,
+    });
+    let logs: Vec<ScriptedLog> = logs.collect();
+    let watched = [cluster.roots[VICTIM].clone()];
+    let stopped = StoppedCluster::after_script(cluster, scenario, &logs, &watched).await?;
+    let files = FileCopies::of(&stopped.cluster.roots)?;
+    let cases_of = |owner, directory: &str| {
+        let mut cases = stopped.cases(&files, owner, directory);
+        cases.retain(|case| selection.includes(case));
+        cases
+    };
+    for (owner, directory) in [(Owner::DataDirectory, ""), (Owner::MetadataLog, METADATA_LOG)] {
+        for case in cases_of(owner, directory) {
+            files.restore()?;
+            panics::watch();
+            let outcome = stopped.run_alone(&case, directory, &logs).await;
+            tally.add(&case, &outcome.unwrap_or_else(|error| Outcome::Failed(error.to_string())));
+            stopped.cluster.stop(Stop::Kill, false).await?;
+        }
+    }
+    let of_log = |log: &ScriptedLog| {
+        let (kind, directory) = (log.kind, log.partition.to_string());
+        cases_of(Owner::Log(kind), &directory).into_iter().map(move |case| (kind, case))
+    };
+    Ok((tally, logs.iter().flat_map(of_log).collect()))
+}
+
+/// Gives each case a partition.
+async fn run_shared_cluster(
+    cluster: Cluster,
+    scenario: Scenario,
+    cases: Vec<(LogKind, Case)>,
+) -> Result<Vec<Outcome>, RunError> {
+    let (mut logs, mut watched) = (Vec::<ScriptedLog>::new(), Vec::new());
+    for (kind, case) in &cases {
+        let index = logs.iter().filter(|log| log.kind == *kind).count() as i32;
+        let partition = Partition { topic: kind.topic(), index };
+        // The damaged replica is the last leader, or the next one in line.
+        let leader = (case.seed() >> 8) as usize % scenario.nodes.min(2);
+        logs.push(ScriptedLog { partition, kind: *kind, leader });
+        if case.damage == Damage::OlderVersion {
+            watched.push(cluster.roots[VICTIM].join(partition.to_string()).join(&case.file));
+        }
+    }
+    let stopped = StoppedCluster::after_script(cluster, scenario, &logs, &watched).await?;
+    let mut expectations = Vec::new();
+    for (log, (_, case)) in logs.iter().zip(&cases) {
+        let before = stopped.stored_batches(log.partition)?;
+        stopped.damage(case, &log.partition.to_string())?;
+        expectations.push(stopped.expect(log, &before, false)?);
+    }
+    stopped.cluster.start().await?;
+    let mut failures = stopped.verify(expectations).await?;
+    let outcome = |log: &ScriptedLog| failures.remove(&log.partition);
+    Ok(logs.iter().map(outcome).map(|it| it.map_or(Outcome::Passed, Outcome::Failed)).collect())
+}
+
+/// By base offset.
+type StoredBatches = BTreeMap<i64, StoredBatch>;
+
+#[derive(PartialEq, Eq)]
+struct StoredBatch {
+    end_offset: i64,
+    path: PathBuf,
+    position: usize,
+    bytes: Vec<u8>,
+}
+
+struct StoppedCluster {
+    cluster: Cluster,
+    scenario: Scenario,
+    written: Written,
+}
+
+impl StoppedCluster {
+    async fn after_script(
+        cluster: Cluster,
+        scenario: Scenario,
+        logs: &[ScriptedLog],
+        watched: &[PathBuf],
+    ) -> Result<Self, RunError> {
+        let written = write_logs(&cluster, logs, watched).await?;
+        cluster.stop(scenario.stop, logs.iter().all(|log| log.kind.is_flushed)).await?;
+        if scenario.stop != Stop::PowerCut {
+            cluster.mount(scenario.mount)?;
+        }
+        let stopped = Self { cluster, scenario, written };
+        for log in logs {
+            // A kill leaves the page cache, which flushed logs write to.
+            let is_elsewhere = scenario.stop == Stop::PowerCut
+                || scenario.stop == Stop::Kill && !log.kind.is_flushed;
+            let last = stopped.stored_batches(log.partition)?.pop_last();
+            let end = last.map_or(0, |(_, batch)| batch.end_offset);
+            if is_elsewhere && end != stopped.written.synced_end {
+                return Err(format!(
+                    "{} does not use fast writes: it ends at {end}",
+                    log.partition
+                )
+                .into());
+            }
+        }
+        Ok(stopped)
+    }
+
+    fn root(&self) -> &Path {
+        &self.cluster.roots[VICTIM]
+    }
+
+    fn older_version(&self, path: &Path, bytes: &[u8]) -> Option<&[u8]> {
+        let mut copies = self.written.older.iter().rev().filter_map(|copies| copies.bytes(path));
+        copies.find(|older| *older != bytes)
+    }
+
+    /// Returns the cases of the files in a directory.
+    fn cases(&self, files: &FileCopies, owner: Owner, directory: &str) -> Vec<Case> {
+        let (scenario, directory) = (self.scenario, self.root().join(directory));
+        let case = |file: &str, damage| Case { scenario, owner, file: file.to_owned(), damage };
+        let whole = if owner == Owner::DataDirectory { Damage::None } else { Damage::Deleted };
+        let mut cases = vec![case(ALL_FILES, whole)];
+        for (name, bytes) in files.files_in(&directory) {
+            let older = self.older_version(&directory.join(name), bytes);
+            let kinds =
+                Damage::all_for(&DamagedFile { bytes, older, node: VICTIM }, scenario.nodes);
+            cases.extend(kinds.into_iter().map(|damage| case(name, damage)));
+        }
+        // The quorum needs a majority of intact logs.
+        let is_tolerated = |case: &Case| !matches!(case.damage, Damage::FlippedOnEveryReplica(_));
+        cases.retain(|case| owner != Owner::MetadataLog || is_tolerated(case));
+        cases
+    }
+
+    fn damage(&self, case: &Case, directory: &str) -> io::Result<()> {
+        if case.file == ALL_FILES {
+            let is_deleted = case.damage == Damage::Deleted;
+            return if is_deleted {
+                std::fs::remove_dir_all(self.root().join(directory))
+            } else {
+                Ok(())
+            };
+        }
+        let is_everywhere = matches!(case.damage, Damage::FlippedOnEveryReplica(_));
+        for node in (0..self.scenario.nodes).filter(|node| is_everywhere || *node == VICTIM) {
+            let path = self.cluster.roots[node].join(directory).join(&case.file);
+            let bytes =
+                std::fs::read(&path).map_err(|it| io::Error::other(format!("{case}: {it}")))?;
+            let file =
+                DamagedFile { bytes: &bytes, older: self.older_version(&path, &bytes), node };
+            match case.damage.apply(&file, case.seed()) {
+                Some(damaged) => std::fs::write(&path, damaged)?,
+                None => std::fs::remove_file(&path)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the batches in the segments of the node that is damaged.
+    fn stored_batches(&self, partition: Partition) -> io::Result<StoredBatches> {
+        let mut stored = StoredBatches::new();
+        for entry in std::fs::read_dir(self.root().join(partition.to_string()))? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "log") {
+                let mut position = 0;
+                for batch in Batches::new(&std::fs::read(&path)?) {
+                    let (end_offset, bytes) = (batch.next_offset().0, batch.bytes().to_vec());
+                    let found = StoredBatch { end_offset, path: path.clone(), position, bytes };
+                    stored.insert(batch.base_offset().0, found);
+                    position += batch.total_bytes();
+                }
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Derives what a partition must return from its batches before the damage, and its files now.
+    fn expect(
+        &self,
+        log: &ScriptedLog,
+        before: &StoredBatches,
+        has_damaged_fast_writes: bool,
+    ) -> io::Result<Expectation> {
+        let is_alone = self.scenario.nodes == 1;
+        // Such records are not promised to survive.
+        let is_tail_lost = is_alone && self.scenario.stop == Stop::PowerCut && !log.kind.is_flushed;
+        let end = if is_tail_lost { self.written.synced_end } else { i64::MAX };
+        let records = self.written.records[&log.partition].iter().filter(|it| it.offset < end);
+        let records: BTreeMap<_, _> = records.map(|it| (it.offset, it.clone())).collect();
+        let mut destroyed = BTreeSet::new();
+        let mut files = BTreeMap::new();
+        for (base_offset, batch) in before.iter().filter(|_| is_alone) {
+            let read = || std::fs::read(&batch.path).unwrap_or_default();
+            let file: &Vec<u8> = files.entry(&batch.path).or_insert_with(read);
+            if !file.get(batch.position..).is_some_and(|rest| rest.starts_with(&batch.bytes)) {
+                destroyed.extend(records.range(*base_offset..batch.end_offset).map(|it| *it.0));
+            }
+        }
+        let is_in_doubt = is_alone && has_damaged_fast_writes;
+        if is_in_doubt {
+            let stored_end = before.last_key_value().map_or(0, |(_, batch)| batch.end_offset);
+            destroyed.extend(records.range(stored_end..).map(|(offset, _)| *offset));
+        }
+        let sent = self.written.idempotent.iter().filter(|batch| batch.base_offset < end);
+        let mut retries: Vec<_> = sent.rev().take(RETRIES).copied().collect();
+        retries.reverse();
+        let (partition, appended, is_decided) = (log.partition, None, false);
+        Ok(Expectation {
+            partition,
+            records,
+            superseded: self.written.first_records[&partition].clone(),
+            destroyed,
+            is_in_doubt,
+            retries,
+            appended,
+            is_decided,
+        })
+    }
+
+    async fn verify(
+        &self,
+        expectations: Vec<Expectation>,
+    ) -> Result<BTreeMap<Partition, String>, RunError> {
+        let has_exited = || match (panics::first(), self.cluster.exit()) {
+            (Some(panic), _) => Err(panic),
+            (_, Some((node, error))) => Err(format!("node {} exits: {error}", node + 1)),
+            (None, None) => Ok(()),
+        };
+        has_exited()?;
+        let failures = verify(self.scenario.nodes, expectations, self.written.undecided).await;
+        has_exited()?;
+        failures
+    }
+
+    /// Runs a case of a file that all logs depend on.
+    async fn run_alone(
+        &self,
+        case: &Case,
+        directory: &str,
+        logs: &[ScriptedLog],
+    ) -> Result<Outcome, RunError> {
+        self.damage(case, directory)?;
+        let holds_records =
+            ["write-buffer", "sync-journal"].iter().any(|it| case.file.starts_with(it));
+        let (mut before, mut expectations) = (Vec::new(), Vec::new());
+        for log in logs {
+            let stored = self.stored_batches(log.partition)?;
+            expectations.push(self.expect(log, &stored, holds_records)?);
+            before.push(stored);
+        }
+        self.cluster.start().await?;
+        let may_reject = case.file == "meta.properties"
+            || case.owner == Owner::MetadataLog && self.scenario.nodes == 1;
+        if let Some((VICTIM, error)) = self.cluster.exit().filter(|_| may_reject) {
+            if !["meta.properties", "metadata log"].iter().any(|name| error.contains(name)) {
+                return Err(format!("exits without naming the damage: {error}").into());
+            }
+            for (log, before) in logs.iter().zip(before) {
+                let after = self.stored_batches(log.partition)?;
+                if before.iter().any(|(offset, batch)| after.get(offset) != Some(batch)) {
+                    return Err(format!("exits, and has changed {}", log.partition).into());
+                }
+            }
+            return Ok(Outcome::Rejected(error));
+        }
+        let failure = self.verify(expectations).await?.pop_first();
+        Ok(failure.map_or(Outcome::Passed, |(log, why)| Outcome::Failed(format!("{log}: {why}"))))
+    }
+}
