@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_storage::WriteOptions;
+use milena_storage::{Disk, WriteOptions};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use turmoil::{Builder, Sim};
 
-use super::case::Stop;
+use super::case::{LogKind, Stop};
 use crate::history::RunHistory;
 use crate::host::{CHUNK_BYTES, ClusterSetup, SimulatedHost, name};
 use crate::panics;
@@ -137,6 +137,12 @@ impl Cluster {
         self.hosts.borrow().iter().try_for_each(|host| host.mount(mount))
     }
 
+    /// Makes the entries of a log's directory durable, but not the contents of its files.
+    pub(super) fn sync_names(&self, directory: &str) -> io::Result<()> {
+        let hosts = self.hosts.borrow();
+        hosts.iter().try_for_each(|host| host.disk.sync_directory(&host.root().join(directory)))
+    }
+
     /// Starts all nodes, and waits until each serves or has exited repeatedly.
     pub(super) async fn start(&self) -> Result<(), RunError> {
         for _ in 0..STARTS {
@@ -175,20 +181,20 @@ fn setup(nodes: usize, partitions: usize) -> ClusterSetup {
         journal_bytes: (8 + partitions) * (16 << 10),
         journal_from_syncs: 0,
     };
+    // Only the first cluster has its metadata damaged, and needs a snapshot for that.
+    let snapshot_bytes =
+        if partitions <= LogKind::ALL.len() { 1_500 * nodes + 1_000 } else { 1 << 30 };
     let settings = [
         "log.cleaner.enable=true".to_owned(),
         "log.cleaner.backoff.ms=1000".to_owned(),
         "log.cleaner.dedupe.buffer.size=2097152".to_owned(),
         "log.cleaner.io.buffer.size=65536".to_owned(),
         "auto.leader.rebalance.enable=false".to_owned(),
-        "metadata.log.max.record.bytes.between.snapshots=100000000".to_owned(),
+        format!("metadata.log.max.record.bytes.between.snapshots={snapshot_bytes}"),
         "transaction.state.log.num.partitions=1".to_owned(),
         format!("transaction.state.log.replication.factor={nodes}"),
         format!("transaction.state.log.min.isr={}", nodes.min(2)),
         format!("transaction.max.timeout.ms={DAY_MS}"),
     ];
-    // Only the first cluster has its metadata damaged, and needs a snapshot for that.
-    let is_wanted = |setting: &String| partitions > 4 || !setting.starts_with("metadata.");
-    let settings = settings.into_iter().filter(is_wanted).collect();
-    ClusterSetup { nodes, seed: 0, bug: None, writes, settings }
+    ClusterSetup { nodes, seed: 0, bug: None, writes, settings: settings.into() }
 }

@@ -14,12 +14,11 @@ use super::expectation::Expectation;
 use super::files::FileCopies;
 use super::requests::Partition;
 use super::script::{ScriptedLog, Written, write_logs};
-use super::verify::verify;
+use super::verify::{METADATA_LOG, report_of_lost_topics, verify};
 use crate::panics;
 
 /// The most cases that share a cluster. Some of a broker's work grows faster than its partitions.
 const CASES_PER_CLUSTER: usize = 120;
-const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The number of the producer's last batches that are sent again.
 const RETRIES: usize = 2;
 
@@ -27,8 +26,8 @@ const RETRIES: usize = 2;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     cases: usize,
-    /// Those in which the node rightly does not start.
-    rejected: usize,
+    /// Those that need an operator, and say so.
+    reported: usize,
     failed: usize,
 }
 
@@ -42,9 +41,9 @@ impl Tally {
         self.cases += 1;
         match outcome {
             Outcome::Passed => {}
-            Outcome::Rejected(error) => {
-                self.rejected += 1;
-                println!("does not start: {case}: {error}");
+            Outcome::Reported(error) => {
+                self.reported += 1;
+                println!("needs an operator: {case}: {error}");
             }
             Outcome::Failed(why) => {
                 self.failed += 1;
@@ -56,16 +55,16 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cases, rejected, failed } = self;
-        write!(f, "{cases} cases, {rejected} rejected at the start, {failed} failed")
+        let Self { cases, reported, failed } = self;
+        write!(f, "{cases} cases, {reported} need an operator, {failed} failed")
     }
 }
 
 #[derive(Clone, Debug)]
 enum Outcome {
     Passed,
-    /// The node exits with this error, because it cannot know its identity or its topics.
-    Rejected(String),
+    /// The node has lost its identity or its topics. It reports this, and keeps its records.
+    Reported(String),
     Failed(String),
 }
 
@@ -180,7 +179,6 @@ async fn run_shared_cluster(
 /// By base offset.
 type StoredBatches = BTreeMap<i64, StoredBatch>;
 
-#[derive(PartialEq, Eq)]
 struct StoredBatch {
     end_offset: i64,
     path: PathBuf,
@@ -278,7 +276,11 @@ impl StoppedCluster {
     /// Returns the batches in the segments of the node that is damaged.
     fn stored_batches(&self, partition: Partition) -> io::Result<StoredBatches> {
         let mut stored = StoredBatches::new();
-        for entry in std::fs::read_dir(self.root().join(partition.to_string()))? {
+        // A log whose topic is unknown is renamed.
+        let is_own = |name: &str| name.split('.').next() == Some(&partition.to_string());
+        let mut directories = std::fs::read_dir(self.root())?.flatten();
+        let found = directories.find(|entry| is_own(&entry.file_name().to_string_lossy()));
+        for entry in std::fs::read_dir(found.ok_or(io::ErrorKind::NotFound)?.path())? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "log") {
                 let mut position = 0;
@@ -368,19 +370,33 @@ impl StoppedCluster {
             before.push(stored);
         }
         self.cluster.start().await?;
-        let may_reject = case.file == "meta.properties"
-            || case.owner == Owner::MetadataLog && self.scenario.nodes == 1;
-        if let Some((VICTIM, error)) = self.cluster.exit().filter(|_| may_reject) {
-            if !["meta.properties", "metadata log"].iter().any(|name| error.contains(name)) {
-                return Err(format!("exits without naming the damage: {error}").into());
+        let has_only_metadata = case.owner == Owner::MetadataLog && self.scenario.nodes == 1;
+        let may_exit = has_only_metadata || case.file == "meta.properties";
+        let is_named = |error: &String| {
+            ["meta.properties", "metadata log"].iter().any(|it| error.contains(it))
+        };
+        let report = match self.cluster.exit() {
+            Some((VICTIM, error)) if may_exit && is_named(&error) => Some(error),
+            None if has_only_metadata => {
+                report_of_lost_topics(logs.iter().map(|log| log.partition)).await?
             }
+            _ => None,
+        };
+        if let Some(report) = report {
             for (log, before) in logs.iter().zip(before) {
                 let after = self.stored_batches(log.partition)?;
-                if before.iter().any(|(offset, batch)| after.get(offset) != Some(batch)) {
-                    return Err(format!("exits, and has changed {}", log.partition).into());
+                let is_kept = |(offset, batch): (&i64, &StoredBatch)| {
+                    after.get(offset).is_some_and(|it| it.bytes == batch.bytes)
+                };
+                if !before.iter().all(is_kept) {
+                    return Err(format!("has changed {} after: {report}", log.partition).into());
                 }
             }
-            return Ok(Outcome::Rejected(error));
+            return Ok(Outcome::Reported(report));
+        }
+        // Health may report the last metadata records as lost.
+        if has_only_metadata && case.file.ends_with(".log") {
+            expectations.iter_mut().for_each(|expected| expected.is_in_doubt = true);
         }
         let failure = self.verify(expectations).await?.pop_first();
         Ok(failure.map_or(Outcome::Passed, |(log, why)| Outcome::Failed(format!("{log}: {why}"))))

@@ -106,6 +106,8 @@ pub(super) async fn write_logs(
     script.send(&mut plain, "av").await?;
     let mut records = script.read(&BTreeMap::new()).await?;
     cluster.wait_for_sync().await;
+    // Otherwise the files that a power cut leaves would depend on the number of logs.
+    script.partitions().try_for_each(|partition| cluster.sync_names(&partition.to_string()))?;
     let synced_end = script.end;
     script.send(&mut plain, "wx").await?;
     script.send(&mut plain, "yz").await?;

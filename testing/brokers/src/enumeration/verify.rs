@@ -14,7 +14,9 @@ use milena_protocol::ids::{ProducerEpoch, ProducerId};
 use super::cluster::{RunError, VICTIM};
 use super::expectation::{Expectation, Reading, Verdict};
 use super::records::{SentBatch, value_at};
-use super::requests::{Backoff, Partition, Producer, Session, Source, node_id};
+use super::requests::{Backoff, Partition, Producer, Session, Source, node_id, retry};
+
+pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// The leader epoch of each record that a pass has found, by partition.
 type Found = BTreeMap<Partition, BTreeMap<i64, i32>>;
@@ -45,6 +47,24 @@ pub(super) async fn verify(
     let found = it.compare_replicas().await;
     it.check_health(found).await;
     Ok(it.failures)
+}
+
+/// Returns what health says about the metadata log, if a single node no longer knows all topics.
+pub(super) async fn report_of_lost_topics(
+    partitions: impl Iterator<Item = Partition>,
+) -> Result<Option<String>, RunError> {
+    let session = Session::open(1).await?;
+    let transactions = Partition { topic: "__transaction_state", index: 0 };
+    if partitions.chain([transactions]).all(|partition| session.describe(partition).is_some()) {
+        return Ok(None);
+    }
+    retry(async || {
+        let findings = check_cluster(&session.admin).await?.diagnosis.findings;
+        let mut items = findings.into_iter().flat_map(|finding| finding.which);
+        let report = items.find(|item| item.starts_with(METADATA_LOG));
+        Ok(Some(report.ok_or("topics are gone, and health does not name the metadata log")?))
+    })
+    .await
 }
 
 fn fail_all(pending: &[&Expectation], error: &RunError) -> Vec<Verdict> {
