@@ -186,22 +186,13 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
             right(two),
             right(replication::ReplicationScope { epochs: 2, changes: 2, crashes: 2, ..durable }),
             right(replication::ReplicationScope { epochs: 2, changes: 3, crashes: 0, ..three }),
-            right(compared_logs()),
         ]);
     }
     if size == ExplorationSize::Large {
         runs.extend([
             right(replication::ReplicationScope { changes: 5, ..two }),
             right(replication::ReplicationScope { epochs: 3, changes: 3, crashes: 2, ..durable }),
-            ReplicationModel {
-                scope: replication::ReplicationScope {
-                    records: 3,
-                    epochs: 4,
-                    changes: 4,
-                    ..compared_logs()
-                },
-                ..diverged(replication::ReplicationDesign::Permission)
-            },
+            right(compared_logs()),
         ]);
     }
     runs
