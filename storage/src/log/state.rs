@@ -37,6 +37,7 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
+use crate::log::derived::epochs_check;
 use crate::log::evidence::{ReachedOffset, RecoveryEvidence};
 use crate::log::growth_rate::{GrowthPace, NextSegment};
 use crate::log::remote_bounds::RemoteBounds;
@@ -450,9 +451,10 @@ impl LogState {
     /// Writes the current leader epochs to their file. Concurrent calls are serialised.
     pub(crate) fn write_epochs(&self, survives: DurabilityLevel) -> io::Result<()> {
         let _turn = self.epochs_file.lock();
-        let text = self.epochs.read().render();
+        let (disk, epochs) = (&*self.environment.disk, self.epochs.read().clone());
+        epochs_check::write(disk, &self.directory, &epochs, survives)?;
         let path = self.directory.join("leader-epoch-checkpoint");
-        checkpoint::replace_atomically(&*self.environment.disk, &path, text.as_bytes(), survives)
+        checkpoint::replace_atomically(disk, &path, epochs.render().as_bytes(), survives)
     }
 
     /// Returns whether this log is individually offline.

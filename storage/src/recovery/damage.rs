@@ -23,6 +23,7 @@ use crate::environment::DirectoryEnvironment;
 use crate::environment::marks::{LogMark, StoredMarks};
 use crate::error::StorageError;
 use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::log::derived::epochs_check::ProvenEpochs;
 use crate::log::intact_batches;
 use crate::segment::batch_check::{BatchPrefix, DamagedRange};
 use crate::segment::gap_witness::GapWitnesses;
@@ -39,6 +40,7 @@ pub(super) struct ProvenEnd<'r> {
     /// The log had every record below this offset.
     pub(super) offset: Offset,
     pub(super) marks: StoredMarks,
+    pub(super) proven_epochs: Option<&'r ProvenEpochs>,
     /// The content of `leader-epoch-checkpoint`, which is complete below `synced_end`.
     pub(super) stored_epochs: Option<&'r LeaderEpochHistory>,
     pub(super) synced_end: Option<Offset>,
@@ -191,6 +193,13 @@ impl ProvenEnd<'_> {
                 _ => after.end == Some(mark.end),
             };
             return epoch != mark.epoch && is_exception;
+        }
+        if let Some(ProvenEpochs { epochs, .. }) = self.proven_epochs.filter(|it| base < it.end)
+            && ![LeaderEpoch::NONE, epoch].contains(&epochs.epoch_at(base))
+            && point.epoch.is_none_or(|it| it <= epochs.epoch_at(base))
+            && after.header.is_some_and(|next| epochs.epoch_at(next.base_offset) == next.epoch)
+        {
+            return true;
         }
         let next_base = after.header.map(|next| next.base_offset);
         let begins_later =

@@ -24,6 +24,7 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ProducerStateManager;
 use crate::log::buffering::Buffering;
 use crate::log::damage::LogDamage;
+use crate::log::derived::epochs_check::ProvenEpochs;
 use crate::log::derived::leader_epochs::{UnreadLog, read_stored_epochs};
 use crate::log::derived::log_start;
 use crate::log::evidence::FileEnding;
@@ -87,9 +88,13 @@ pub(crate) fn recover<R: RecoveryRules>(
                 || holes::had_records(&directory, segment.base_offset, gap))
     };
     let (marks, page_cache) = (target.stored, environment.marks.page_cache);
+    let witnesses = if R::CHECKS_BATCHES_AGAINST_MARKS { marks } else { StoredMarks::default() };
+    let proven_epochs =
+        stored_epochs.as_ref().and_then(|stored| ProvenEpochs::read(&directory, stored, witnesses));
     let proven = ProvenEnd {
         offset: target.proven_end().max(start.offset),
-        marks: if R::CHECKS_BATCHES_AGAINST_MARKS { marks } else { StoredMarks::default() },
+        marks: witnesses,
+        proven_epochs: proven_epochs.as_ref(),
         stored_epochs: stored_epochs.as_ref(),
         synced_end: target.marks.recovery_point,
         is_rest_unsynced: R::EXPECTS_TORN_WRITES
@@ -122,7 +127,10 @@ pub(crate) fn recover<R: RecoveryRules>(
         environment.check_io("read an index", loaded)?;
     }
     let unread = UnreadLog { environment, segments: &segments, log_start, end: start.offset };
-    let checksum = start.mark.and_then(|mark| mark.epochs_checksum);
+    let checksum = start.mark.and_then(|mark| mark.epochs_checksum).or_else(|| {
+        let proven = proven_epochs.as_ref().filter(|it| it.end >= start.offset)?;
+        Some(proven.epochs.checksum_below(start.offset))
+    });
     let (epochs, are_epochs_rebuilt) = unread.load_epochs(stored_epochs.as_ref(), checksum)?;
     recovery.epochs = epochs;
     if start.mark.is_none_or(|mark| mark.has_producers) {

@@ -5,10 +5,11 @@
 //! |---|---|---|
 //! | `aborted`, `transaction_check` | `.txnindex` | before transactional records are read or compacted |
 //! | `lookup_indexes` | `.index`, `.timeindex` | at the first read that may block |
-//! | `leader_epochs` | `leader-epoch-checkpoint` | when the log is opened |
+//! | `leader_epochs`, `epochs_check` | `leader-epoch-checkpoint` | when the log is opened |
 //! | `log_start` | `log-start-offset-checkpoint` | when the log is opened |
 
 pub(crate) mod aborted;
+pub(crate) mod epochs_check;
 pub(crate) mod leader_epochs;
 pub(crate) mod log_start;
 pub(crate) mod lookup_indexes;

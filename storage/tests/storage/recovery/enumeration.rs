@@ -53,9 +53,11 @@ pub fn damages(path: &Path, bytes: &[u8], older: Option<&Vec<u8>>) -> Vec<Damage
     for (index, batch) in Batches::new(bytes).enumerate() {
         add(format!("cut before batch {index}"), &|it| it.truncate(start));
         add(format!("zeros from batch {index}"), &|it| it[start..].fill(0));
-        // Length, magic, checksum, last offset delta and records.
-        let flips = [(10, 1), (11, 0), (16, 0), (18, 0), (26, 0), (64, 2)];
-        for (byte, bit) in flips {
+        // Base offset, length, leader epoch, magic, checksum, last offset delta and records.
+        let flips = [(0, 7), (5, 0), (7, 0), (7, 1), (7, 3), (10, 1), (11, 0), (12, 6), (15, 0)];
+        for (byte, bit) in
+            flips.into_iter().chain([(15, 1), (15, 2), (16, 0), (18, 0), (26, 0), (64, 2)])
+        {
             add(format!("batch {index} byte {byte} bit {bit}"), &|it| it[start + byte] ^= 1 << bit);
         }
         start += batch.total_bytes();
