@@ -56,11 +56,22 @@ impl QuorumFiles {
     /// When the file cannot be read or is damaged. The node must not start then, because it could
     /// vote a second time in the same epoch.
     pub fn read_state(&self) -> io::Result<Option<QuorumState>> {
-        match fs::read_to_string(self.directory.join(QUORUM_STATE)) {
-            Ok(text) => QuorumState::parse(&text).map(Some).map_err(io::Error::other),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
+        let path = self.directory.join(QUORUM_STATE);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+            })?,
+        };
+        QuorumState::parse(&String::from_utf8_lossy(&bytes)).map(Some).map_err(|error| {
+            io::Error::other(format!(
+                "{error}: {}. Without it this node could vote twice. If the other voters are \
+                 intact, move {} away, and the node copies the metadata from them. If it is the \
+                 only voter, remove only that file",
+                path.display(),
+                self.directory.display()
+            ))
+        })
     }
 
     /// Replaces the quorum state, durably.
