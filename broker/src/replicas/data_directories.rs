@@ -81,6 +81,15 @@ impl DataDirectories {
         if located.is_none() {
             self.check_not_on_unusable_disk(named)?;
         }
+        let id = TopicIdPartition::new(topic_id, index);
+        if let Some(located) = &located
+            && is_expected
+            && named.is_some_and(|named| self.is_missing(named))
+            && self.all.iter().chain(&self.of_metadata).any(|it| it.follows_crash())
+        {
+            // Its newest records may be in the write buffer or sync journal of that directory.
+            located.directory.doubt_moved_log(topic, id)?;
+        }
         let is_orphan = located.as_ref().is_some_and(|located| located.is_orphan);
         let named = named.and_then(|id| self.find(id)).or_else(|| self.emptiest(is_cordoned));
         let named = named.expect("a broker has at least one data directory");
@@ -89,7 +98,7 @@ impl DataDirectories {
         }
         let mut directory = located.map_or(Arc::clone(named), |located| located.directory);
         for other in self.all.iter().filter(|other| is_expected && other.id() != directory.id()) {
-            directory.take_marks_from(other, topic, TopicIdPartition::new(topic_id, index));
+            directory.take_marks_from(other, topic, id);
         }
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
@@ -141,12 +150,16 @@ impl DataDirectories {
         Ok(OpenedLog { log, directory_id: directory.id(), is_orphan, is_after_power_loss })
     }
 
+    /// Whether the metadata names a directory that this process does not have.
+    fn is_missing(&self, id: Uuid) -> bool {
+        id != Uuid::UNASSIGNED_DIRECTORY && self.find(id).is_none()
+    }
+
     /// A log whose directory is unknown may be in one that could not be opened. An empty log must
     /// not take its place.
     fn check_not_on_unusable_disk(&self, named: Option<Uuid>) -> Result<(), StorageError> {
-        let is_unknown = |id| id != Uuid::UNASSIGNED_DIRECTORY && self.find(id).is_none();
         match self.failures.unusable_directories.first() {
-            Some(unusable) if named.is_some_and(is_unknown) => {
+            Some(unusable) if named.is_some_and(|id| self.is_missing(id)) => {
                 Err(StorageError::Offline { reason: unusable.cause.clone() })
             }
             _ => Ok(()),

@@ -236,6 +236,23 @@ fn a_partition_that_is_moved_to_another_directory_after_a_kill_is_whole() {
     assert!(!node.has_undelivered_records());
 }
 
+#[test]
+fn a_partition_that_is_moved_off_a_removed_directory_after_a_kill_reports_its_loss() {
+    let Some(node) = Node::killed_with_buffer() else { return };
+    let ([first, second], [holder, _]) = (node.directories(), node.holder_and_other());
+    let remaining = if holder == first { second } else { first };
+    for log in ["orders-0", "__cluster_metadata-0"] {
+        if holder.join(log).exists() {
+            fs::rename(holder.join(log), remaining.join(log)).unwrap();
+        }
+    }
+    let directories = format!("log.dirs={}", remaining.display());
+    let command = unprivileged(&node.root.path().join("log"));
+    let process = Process::launch(command, &remaining, &[&directories, HTTP]);
+    let kind = "partitions that have lost records";
+    until_health_names(&process, kind, &["orders-0", "may be lost"]);
+}
+
 /// Starts a killed node that cannot read the directory of its partition, and returns that too.
 fn start_without_permission(node: &Node) -> (Process, PathBuf) {
     let log = node.holder_and_other()[0].join("orders-0");

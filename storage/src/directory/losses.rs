@@ -4,12 +4,13 @@ use std::io;
 use std::path::PathBuf;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
-use milena_protocol::partition::TopicPartition;
+use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::names::is_valid_name;
+use super::replay::was_active;
 use crate::error::{OpenLogError, StorageError};
-use crate::log::evidence::LOST_RECORDS;
+use crate::log::evidence::{IncompleteLog, LOST_RECORDS};
 
 /// A loss of records that no operator has acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +54,35 @@ impl LogDirectory {
         }
         self.known.lock().insert(TopicPartition::new(topic, partition), None);
         Ok(())
+    }
+
+    /// Returns whether the previous process ended without an orderly stop, so that its write
+    /// buffers and sync journals may have held the only copy of records.
+    #[must_use]
+    pub fn follows_crash(&self) -> bool {
+        let previous = self.previous.as_ref().filter(|it| !it.is_of_earlier_release());
+        self.had_fast_writes || previous.is_some_and(|it| !it.is_synced)
+    }
+
+    /// Marks a closed log as possibly missing its newest records, because it was moved here after
+    /// a crash, from a directory that the node no longer has. Does nothing if the log was idle, or
+    /// has been opened here before. Blocks.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn doubt_moved_log(&self, topic: &str, log: TopicIdPartition) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let (disk, path) = (&*environment.disk, self.log_path(topic, log.partition));
+        let is_known = environment.marks.marks(log).highest().is_some()
+            || environment.checkpoints.marks(topic, log.partition) != Default::default();
+        if is_known || !was_active(disk, &path) {
+            return Ok(());
+        }
+        let marked = IncompleteLog::mark_lost_tail(disk, &path).and_then(|mark| {
+            mark.map_or(Ok(()), |mark| disk.sync_data(&mark))?;
+            disk.sync_directory(&path)
+        });
+        environment.check_io("mark a log as incomplete", marked)
     }
 
     /// Quarantines a log whose `partition.metadata` does not have `expected_id`. Checkpoints that

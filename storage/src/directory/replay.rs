@@ -31,6 +31,8 @@ pub(crate) mod undelivered;
 /// The outcome of [`replay`].
 #[derive(Debug, Default)]
 pub(super) struct Replayed {
+    /// Whether the previous process has left a buffer or a journal.
+    pub(super) had_fast_writes: bool,
     pub(super) has_lost_buffer: bool,
     pub(super) has_damaged_journal: bool,
     /// Descriptions of the damage that entries have replaced, by the names of the logs.
@@ -53,6 +55,7 @@ pub(super) fn replay(
 ) -> io::Result<Replayed> {
     let (mut replayed, mut logs) = (Replayed::default(), EntriesByLog::new());
     let (has_journal, has_buffer) = (journal::exists(root), buffer::exists(root));
+    replayed.had_fast_writes = has_journal || has_buffer;
     if has_journal {
         let content = journal::read(root)?;
         collect_journal(&content, &mut logs);
@@ -167,7 +170,7 @@ fn topic_logs(
 
 /// Whether one of a log's last two segments ends in allocated space, or cannot be read. An idle log
 /// is trimmed, and has nothing in the buffer.
-fn was_active(disk: &dyn Disk, log: &Path) -> bool {
+pub(super) fn was_active(disk: &dyn Disk, log: &Path) -> bool {
     let ends_in_zeros = |base_offset| -> io::Result<bool> {
         let (file, mut last) = (File::open(SegmentFileKind::Log.path(log, base_offset))?, [0; 8]);
         let Some(start) = file.metadata()?.len().checked_sub(8) else { return Ok(false) };
