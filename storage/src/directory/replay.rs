@@ -12,7 +12,7 @@ use std::path::Path;
 
 use milena_protocol::ids::Uuid;
 
-use self::delivery::{Entry, deliver, segment_offsets};
+use self::delivery::{Entry, Trust, deliver, segment_offsets};
 use self::undelivered::LogEntries;
 use super::logs::read_topic_id;
 use super::names::{METADATA_TOPIC, parse_log_name};
@@ -118,6 +118,7 @@ fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &
 fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
     let mut entries: Vec<_> = journal::decode_entries(&content.entries).collect();
     entries.sort_by_key(|(address, _)| *address);
+    let trust = if content.is_current { Trust::Current } else { Trust::MayBeStale };
     let start_of = |address| SegmentAddress { position: 0, ..address };
     for of_segment in entries.chunk_by(|a, b| start_of(a.0) == start_of(b.0)) {
         let Some((first, _)) = of_segment.first() else { continue };
@@ -128,10 +129,7 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
                     let new = bytes.get((last.end() - position) as usize..);
                     last.bytes.extend_from_slice(new.unwrap_or_default());
                 }
-                _ => {
-                    let (bytes, is_current) = (bytes.to_vec(), content.is_current);
-                    joined.push(Entry { base_offset, position, bytes, is_current });
-                }
+                _ => joined.push(Entry { base_offset, position, bytes: bytes.to_vec(), trust }),
             }
         }
     }
@@ -142,13 +140,16 @@ fn collect_buffer(root: &Path, was_rebooted: bool, logs: &mut EntriesByLog) -> i
     let mut chunks = EntriesByLog::new();
     let damage = buffer::read_unwritten(root, |address, bytes| {
         let SegmentAddress { base_offset, position, .. } = address;
-        let entry = Entry { base_offset, position, bytes, is_current: false };
+        let entry = Entry { base_offset, position, bytes, trust: Trust::MayBeStale };
         entries_of(&mut chunks, &address).push(entry);
     })?;
-    // A power loss may keep a chunk, and take the unsynced bytes before it.
-    let is_current = !was_rebooted && damage != Some(BufferDamage::File);
+    let trust = match damage {
+        Some(BufferDamage::File) => Trust::MayBeStale,
+        _ if was_rebooted => Trust::CurrentAfterReboot,
+        _ => Trust::Current,
+    };
     for (log, of_log) in chunks {
-        let entries = of_log.entries.into_iter().map(|entry| Entry { is_current, ..entry });
+        let entries = of_log.entries.into_iter().map(|entry| Entry { trust, ..entry });
         logs.entry(log).or_default().entries.extend(entries);
     }
     Ok(damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted))

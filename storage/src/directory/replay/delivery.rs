@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | has the same bytes, or zeros in place of some | is written | is written |
 //! | has other bytes, which are no intact batch | is written; they are quarantined | is rejected |
-//! | has another intact batch there, ends before it or is missing | is rejected | is rejected |
+//! | has another intact batch there, ends before it or is otherwise missing | is rejected | is rejected |
+//! | is the newest and missing, and the entry begins it | is written | is rejected |
 //! | is older than all others, so that retention has removed it | is dropped | is dropped |
 //!
 //! Entries are removed durably before their log changes in any other way than by an append. So they
@@ -35,8 +36,18 @@ pub(crate) struct Entry {
     pub(crate) base_offset: Offset,
     pub(crate) position: u64,
     pub(crate) bytes: Vec<u8>,
-    /// Whether the segment has had these bytes and all before them, so that rejecting them is a loss.
-    pub(crate) is_current: bool,
+    pub(crate) trust: Trust,
+}
+
+/// What is known about an entry. Files of undelivered records store the numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// Its file may be that of an earlier process.
+    MayBeStale = 0,
+    /// The segment has had these bytes and all before them, so rejecting them is a loss.
+    Current = 1,
+    /// It is current, but a power loss may have taken unsynced bytes before it.
+    CurrentAfterReboot = 2,
 }
 
 impl Entry {
@@ -63,7 +74,7 @@ pub(crate) struct Delivery {
 impl Delivery {
     fn reject(&mut self, entry: &Entry) {
         self.has_rejected = true;
-        self.has_lost_records |= entry.is_current;
+        self.has_lost_records |= entry.trust == Trust::Current;
     }
 }
 
@@ -72,11 +83,24 @@ impl Delivery {
 pub(crate) fn deliver(disk: &dyn Disk, log: &Path, entries: &[Entry]) -> io::Result<Delivery> {
     let mut delivery = Delivery::default();
     for of_segment in entries.chunk_by(|a, b| a.base_offset == b.base_offset) {
-        let Some(&Entry { base_offset, .. }) = of_segment.first() else { continue };
+        let Some(&Entry { base_offset, position, trust, .. }) = of_segment.first() else {
+            continue;
+        };
         let path = SegmentFileKind::Log.path(log, base_offset);
         match disk.open(&path, OpenMode::Write) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
-                if segment_offsets(disk, log)?.first().is_none_or(|first| *first < base_offset) {
+                let segments = segment_offsets(disk, log)?;
+                let is_next = segments.last().is_some_and(|last| *last < base_offset);
+                if is_next && position == 0 && trust == Trust::Current {
+                    let created = disk.open(&path, OpenMode::CreateNew)?;
+                    write_segment(disk, (&created, &path), of_segment, &mut delivery)?;
+                    disk.sync_directory(log)?;
+                    let path = path.display();
+                    delivery.repairs.push(format!(
+                        "{path} was missing, and is restored from the write buffer or the sync \
+                         journal"
+                    ));
+                } else if segments.first().is_none_or(|first| *first < base_offset) {
                     of_segment.iter().for_each(|entry| delivery.reject(entry));
                 }
             }
@@ -112,7 +136,7 @@ fn write_segment(
         }
         if let Some(conflict) = find_conflict(file, len, entry)? {
             let mut segment = FileWindow::open(path, len, ReadSource::Cache)?;
-            if !entry.is_current || has_other_batch(&mut segment, entry)? {
+            if entry.trust == Trust::MayBeStale || has_other_batch(&mut segment, entry)? {
                 delivery.reject(entry);
                 continue;
             }
@@ -129,7 +153,8 @@ fn find_conflict(file: &File, len: u64, entry: &Entry) -> io::Result<Option<Rang
     let mut present = vec![0; (len.min(entry.end()) - entry.position) as usize];
     match file.read_exact_at(&mut present, entry.position) {
         // A write may make a bad sector readable again.
-        Err(error) if error.raw_os_error() == Some(libc::EIO) && entry.is_current => {}
+        Err(error)
+            if error.raw_os_error() == Some(libc::EIO) && entry.trust != Trust::MayBeStale => {}
         read => read?,
     }
     let pairs = || present.iter().zip(&entry.bytes);

@@ -15,7 +15,7 @@ use milena_protocol::ids::{Offset, Uuid};
 use milena_protocol::partition::TopicPartition;
 use parking_lot::Mutex;
 
-use super::delivery::{Delivery, Entry, deliver};
+use super::delivery::{Delivery, Entry, Trust, deliver};
 use crate::directory::names::parse_log_name;
 use crate::disk::Disk;
 use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
@@ -59,10 +59,10 @@ impl LogEntries {
 
     fn encode(&self) -> Vec<u8> {
         let mut out = [&MAGIC[..], &[u8::from(self.is_tail_lost)]].concat();
-        for Entry { base_offset, position, bytes, is_current } in &self.entries {
+        for Entry { base_offset, position, bytes, trust } in &self.entries {
             out.extend_from_slice(&base_offset.0.to_be_bytes());
             out.extend_from_slice(&position.to_be_bytes());
-            out.push(u8::from(*is_current));
+            out.push(*trust as u8);
             out.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
             out.extend_from_slice(bytes);
         }
@@ -76,13 +76,17 @@ impl LogEntries {
         let mut entries = Vec::new();
         while let Some((base_offset, after)) = rest.split_first_chunk() {
             let (position, after) = after.split_first_chunk()?;
-            let ([is_current, len @ ..], after) = after.split_first_chunk::<5>()?;
+            let ([trust, len @ ..], after) = after.split_first_chunk::<5>()?;
             let (bytes, after) = after.split_at_checked(u32::from_be_bytes(*len) as usize)?;
             entries.push(Entry {
                 base_offset: Offset(i64::from_be_bytes(*base_offset)),
                 position: u64::from_be_bytes(*position),
                 bytes: bytes.to_vec(),
-                is_current: *is_current == 1,
+                trust: match trust {
+                    1 => Trust::Current,
+                    2 => Trust::CurrentAfterReboot,
+                    _ => Trust::MayBeStale,
+                },
             });
             rest = after;
         }

@@ -221,6 +221,20 @@ fn an_entry_replaces_damaged_bytes_of_the_segment_and_they_are_quarantined() {
     }
 }
 
+#[test]
+fn a_chunk_replaces_damaged_bytes_after_a_reboot_too() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let expected = crash_with(Holder::Buffer, root.path(), &disk);
+    edit(root.path(), FIRST_SEGMENT, |it| {
+        it[5 * CHUNK_BYTES + 9..][..6].copy_from_slice(b"damage");
+    });
+    change_witness(root.path(), "boot.id=");
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let log = open_log(&directory, LogConfig::default());
+    assert_eq!((values(&log), log.incomplete()), (expected, None));
+}
+
 /// As when an operator has copied the log from another replica.
 #[test]
 fn an_entry_does_not_replace_other_intact_batches() {
