@@ -66,8 +66,11 @@ fn parse(text: &str) -> Option<CopyMark> {
 pub(crate) fn read_mark(disk: &dyn Disk, log: &Path) -> Option<MoveMark> {
     // The name of a damaged mark still gives the directory's role.
     let source = |name| {
-        let read = FRAME.read(disk, &log.join(name), parse);
-        read.map_or(Some(Uuid::ZERO), |mark| mark.map(|mark| mark.source))
+        let path = log.join(name);
+        match FRAME.read(disk, &path, parse) {
+            Ok(mark) => mark.map(|mark| mark.source),
+            Err(_) => path.exists().then_some(Uuid::ZERO),
+        }
     };
     source(COPY).map(MoveMark::CopyOf).or_else(|| source(SUCCESSOR).map(MoveMark::SuccessorOf))
 }

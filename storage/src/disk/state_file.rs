@@ -145,11 +145,16 @@ fn without_checksum<'a>(file: &'a str, separator: &str) -> Option<&'a str> {
 }
 
 fn read_if_present(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, DamagedFile> {
-    use io::ErrorKind::{NotADirectory, NotFound};
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    // A read also fails without a free descriptor or in an unreadable directory, file or not.
+    let is_unseen = || {
+        let found = path.symlink_metadata();
+        found.is_err_and(|error| matches!(error.kind(), NotFound | PermissionDenied))
+    };
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         // An error of the directory is reported when that is opened.
-        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) || is_unseen() => Ok(None),
         Err(cause) => {
             let damaged = DamagedFile { path: path.to_owned(), cause };
             disk.report_damaged_file(&damaged);

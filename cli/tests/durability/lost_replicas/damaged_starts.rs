@@ -64,6 +64,7 @@ fn a_flipped_bit_costs_the_only_replica_one_batch_and_no_offset() {
         write(&cluster, "orders", 1);
         until("the damage is reached", || consume(&cluster, "orders").1 == 10);
         until_reported(&cluster, "orders-0 offset 10 on node 1");
+        until_reported(&cluster, "intact replica");
         let skip = ["topic", "skip-damaged", "orders", "--partition", "0"];
         let skip = [&skip[..], &["--i-accept-that-records-are-lost", "--bootstrap"]].concat();
         run_milena(&skip, &cluster.node(1).address());
