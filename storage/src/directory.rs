@@ -63,6 +63,7 @@ mod restart;
 mod stop;
 #[cfg(test)]
 mod tests;
+mod topic_id;
 
 const WITNESS: &str = "loss-witness";
 /// Kafka writes this file on a clean shutdown, and skips recovery if it finds it at startup.

@@ -27,7 +27,7 @@ use crate::error::{ReadError, StorageError};
 use crate::index::{
     IndexVerification, OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TransactionIndex,
 };
-use crate::segment::gap_file::GapFile;
+use crate::segment::gap_state::GapFile;
 use crate::segment::integrity::{SegmentIntegrity, VERIFIED_SLACK_BYTES, VerifiedRanges};
 
 pub(crate) mod batch_check;
@@ -36,6 +36,7 @@ mod checks;
 mod faults;
 pub(crate) mod file_scan;
 mod gap_file;
+mod gap_state;
 pub(crate) mod gap_witness;
 pub(crate) mod holes;
 pub(crate) mod integrity;

@@ -12,8 +12,12 @@ use crate::cycles::ModuleGraph;
 /// The maximum line width.
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
-const UNSAFE_FILES: [&str; 3] =
-    ["storage/src/disk/map.rs", "storage/src/disk/map/buffer.rs", "storage/src/disk/map/sigbus.rs"];
+const UNSAFE_FILES: [&str; 4] = [
+    "storage/src/disk/map.rs",
+    "storage/src/disk/map/buffer.rs",
+    "storage/src/disk/map/lines.rs",
+    "storage/src/disk/map/sigbus.rs",
+];
 /// The directory of each crate, with the crates of this workspace on which it may depend.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),

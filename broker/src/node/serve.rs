@@ -55,8 +55,8 @@ const CONTROLLER_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Joins the cluster and serves until a future from `stop` completes. The node then hands over
-    /// its work and syncs its logs; a second such future aborts that. `on_ready` is called once clients are
-    /// served.
+    /// its work and syncs its logs; a second such future aborts that. `on_ready` is called once
+    /// clients are served.
     ///
     /// # Errors
     /// [`ServeError`].

@@ -1,7 +1,7 @@
 //! Data directories left behind by killed brokers of earlier releases.
 //!
-//! `fixtures/make_data_directory.py` and `fixtures/make_fast_writes.py` made the archives, each with
-//! the release that first had its format.
+//! `fixtures/make_data_directory.py` and `fixtures/make_fast_writes.py` made the archives, each
+//! with the release that first had its format.
 
 use std::process::Command;
 

@@ -9,8 +9,8 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::identity::random;
-use super::logs::read_topic_id;
 use super::names::{FUTURE_SUFFIX, is_valid_name};
+use super::topic_id::read_topic_id;
 use crate::config::LogConfig;
 use crate::directory::move_progress::{self, MoveMark};
 use crate::disk::checkpoint::DurabilityLevel;

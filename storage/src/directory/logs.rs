@@ -10,6 +10,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::identity::random;
 use super::names::is_valid_name;
+use super::topic_id::read_topic_id;
 use super::{FoundPartition, LogDirectory};
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
@@ -342,19 +343,4 @@ impl LogDirectory {
         }
         Ok(Some((path, Duration::from_millis(delay))))
     }
-}
-
-/// Reads the topic id of a log's directory, if it records one. An unreadable file is an error, so
-/// that the log is not mistaken for another topic's.
-pub(super) fn read_topic_id(directory: &Path) -> io::Result<Option<Uuid>> {
-    let text = match std::fs::read_to_string(directory.join(PARTITION_METADATA)) {
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
-        {
-            return Ok(None);
-        }
-        text => text?,
-    };
-    let id = |line: &str| Uuid::parse(line.strip_prefix("topic_id:")?.trim());
-    Ok(text.lines().find_map(id))
 }

@@ -14,9 +14,9 @@ use milena_protocol::ids::Uuid;
 
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
 use self::undelivered::LogEntries;
-use super::logs::read_topic_id;
 use super::names::{METADATA_TOPIC, parse_log_name};
 use super::previous_process::LossWitness;
+use super::topic_id::read_topic_id;
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
 use crate::environment::segment_address::SegmentAddress;

@@ -20,7 +20,8 @@ use crate::log::state::LogState;
 impl LogDirectory {
     /// Rejects further appends to the logs of topics, and makes all their records and checkpoints
     /// durable. Returns whether the next start will be lossless under any kernel. It is not if a
-    /// log is offline, is being moved here, or was not opened and may have unsynced records. Blocks.
+    /// log is offline, is being moved here, or was not opened and may have unsynced records.
+    /// Blocks.
     ///
     /// # Errors
     /// Fails on a disk error. The stop then counts as a kill.

@@ -30,7 +30,8 @@ const TMPFS: u32 = 0x0102_1994;
 pub struct MountIdentity {
     /// Changes with every boot. It has no white space.
     pub boot_id: String,
-    /// Changes with every mount. `None` if the kernel reuses these ids, as it does before Linux 6.8.
+    /// Changes with every mount. `None` if the kernel reuses these ids, as it does before Linux
+    /// 6.8.
     pub mount_id: Option<u64>,
     /// The same for all mounts of a file system, until the last one is gone. It has no white space.
     pub file_system_id: Option<String>,

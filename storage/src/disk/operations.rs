@@ -4,10 +4,18 @@ use std::fmt;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::mount_identity::MountIdentity;
-use super::state_file::DamagedFile;
+
+/// A state file that exists but cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+pub struct DamagedFile {
+    pub path: PathBuf,
+    /// Of the kind `InvalidData` if the file could be read.
+    pub cause: io::Error,
+}
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

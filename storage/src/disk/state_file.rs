@@ -18,7 +18,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::checkpoint::{DurabilityLevel, replace_atomically};
-use super::{Disk, OpenMode};
+pub use super::operations::DamagedFile;
+use super::operations::{Disk, OpenMode};
 
 const LINE_VERSION: &str = "1 ";
 const VERSION_KEY: &str = "format=";
@@ -36,15 +37,6 @@ pub enum Frame {
     OptionalTrailer,
     /// In a second file, unless an earlier release wrote the first or a crash came between them.
     Detached,
-}
-
-/// A state file that exists but cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {cause}", path.display())]
-pub struct DamagedFile {
-    pub path: PathBuf,
-    /// Of the kind `InvalidData` if the file could be read.
-    pub cause: io::Error,
 }
 
 impl Frame {

@@ -11,12 +11,12 @@
 //! The first four are Kafka's. The last is Milena's own: the page cache survives a kill -9, so
 //! recovery only has to read a log after the position recorded here. Its first line is `milena 1
 //! BOOT MOUNT CRC`: the kernel's boot id, the mount id, and the CRC-32 of the rest. Under another
-//! kernel or mount a line counts only for bytes that are proven in another way. The rest is a checkpoint with lines `topic partition
-//! topicId offset segment position producers timestamp offset`. The log was intact up to `offset`,
-//! which is byte `position` of segment `segment`; `producers` is 1 if there is a producer snapshot
-//! at `offset` and 0 if there were no producers; the last two fields are the segment's largest
-//! timestamp and the last offset of its batch. A second line `topic partition epochs CRC` has the
-//! checksum of the leader epochs below `offset`.
+//! kernel or mount a line counts only for bytes that are proven in another way. The rest is a
+//! checkpoint with lines `topic partition topicId offset segment position producers timestamp
+//! offset`. The log was intact up to `offset`, which is byte `position` of segment `segment`;
+//! `producers` is 1 if there is a producer snapshot at `offset` and 0 if there were no producers;
+//! the last two fields are the segment's largest timestamp and the last offset of its batch. A
+//! second line `topic partition epochs CRC` has the checksum of the leader epochs below `offset`.
 //!
 //! The first three end with the line `__milena_checksum 0 -N`, where N - 1 is the CRC-32 of the
 //! other lines. Kafka and earlier releases accept that line, and drop it when they write the file,

@@ -18,7 +18,8 @@ use crate::log::state::{LogState, LogTail};
 use crate::log::writer::Log;
 
 impl LogState {
-    /// Has the segment inspected whose damage the producer state is in doubt about, if there is one.
+    /// Has the segment inspected whose damage the producer state is in doubt about, if there is
+    /// one.
     pub(crate) fn suspect_doubted(&self, tail: &LogTail) {
         if let Some(doubt) = tail.producers.doubt() {
             self.suspect(doubt.from, 0);

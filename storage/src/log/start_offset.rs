@@ -170,8 +170,8 @@ impl LogState {
         self.environment.checkpoints.mark_log_start_changed();
     }
 
-    /// Persists a log start offset durably. If the new checkpoint were not synced, a power cut could
-    /// leave it empty, and the deleted records of every log would return.
+    /// Persists a log start offset durably. If the new checkpoint were not synced, a power cut
+    /// could leave it empty, and the deleted records of every log would return.
     pub(crate) fn persist_log_start(&self, start: Option<Offset>) -> Result<(), StorageError> {
         let environment = &self.environment;
         let ledger = &environment.checkpoints;

@@ -9,8 +9,9 @@
 //!   Threads that waited for it reload the segment list.
 //!
 //! Order of publication in an append: bytes in the map → published length → index entry → size of
-//! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` → `saving` → `tail` →
-//! everything else; `log_start_lock` comes before `tail`, and never together with the others.
+//! the segment → written mark → log end offset. Order of locks: `replacing` → `sync` → `saving` →
+//! `tail` → everything else; `log_start_lock` comes before `tail`, and never together with the
+//! others.
 
 use std::io;
 use std::path::Path;

@@ -374,9 +374,9 @@ impl Log {
         self.state.tail.lock().mark.followed_epoch
     }
 
-    /// Stores a leader epoch in the log's marks, for the replication protocol. It survives a kill at
-    /// once, and a power loss together with the next record that is synced. It is forgotten if the
-    /// log loses records that it was stored with.
+    /// Stores a leader epoch in the log's marks, for the replication protocol. It survives a kill
+    /// at once, and a power loss together with the next record that is synced. It is forgotten if
+    /// the log loses records that it was stored with.
     pub fn set_followed_epoch(&mut self, epoch: LeaderEpoch) {
         let mut tail = self.state.tail.lock();
         if tail.mark.followed_epoch != epoch {

@@ -335,7 +335,8 @@ fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-/// Whether a lost write explains `bytes`: a sector in them ends in zeros, or the file ends too early.
+/// Whether a lost write explains `bytes`: a sector in them ends in zeros, or the file ends too
+/// early.
 fn has_unwritten_sector(file: &[u8], bytes: Range<usize>) -> bool {
     let ends = ((bytes.start + 1).next_multiple_of(SECTOR_BYTES)..=bytes.end).step_by(SECTOR_BYTES);
     let rest = file.get(bytes.start..).unwrap_or_default();

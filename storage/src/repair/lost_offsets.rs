@@ -9,8 +9,8 @@ use crate::log::writer::Log;
 
 impl Log {
     /// Extends an [incomplete](Self::incomplete) log to its former end with a batch without
-    /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had read
-    /// the lost records would otherwise miss the next ones.
+    /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had
+    /// read the lost records would otherwise miss the next ones.
     ///
     /// # Errors
     /// When the disk fails or is full, or the log has a later epoch.

@@ -25,10 +25,8 @@ use super::rules::{RepairRules, SafeRepairRules};
 use super::session::LogRepair;
 use crate::log::reader::LogReader;
 use cursor::{ReplicaCursor, ReplicaView};
-use versions::MergedBatch;
+use versions::{MergedBatch, Replicas};
 
-/// A set of replicas, one bit for each. The lowest is this one.
-type Replicas = u64;
 const LOCAL: Replicas = 1;
 
 /// A merge in progress. Its methods block; none needs the partition's lock. Dropping it leaves the

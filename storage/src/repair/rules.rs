@@ -64,8 +64,8 @@ pub trait RepairRules {
         is_confirmed
     }
 
-    /// Whether an unwitnessed base offset with so many wrong bits may be recomputed. Batches that were copied
-    /// from other offsets have valid checksums too.
+    /// Whether an unwitnessed base offset with so many wrong bits may be recomputed. Batches that
+    /// were copied from other offsets have valid checksums too.
     #[must_use]
     fn may_restore_base_offset(wrong_bits: u32, has_neighbour: bool) -> bool {
         wrong_bits <= u32::from(has_neighbour)

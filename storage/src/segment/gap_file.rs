@@ -6,53 +6,17 @@
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
-use parking_lot::Mutex;
 
+use super::gap_state::GapFileState;
 use super::gap_witness::{GapWitness, GapWitnesses, WITNESS_BYTES};
 use super::{Segment, SegmentFileKind, open_or_create};
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::disk::descriptors::FileId;
 use crate::environment::{DirectoryEnvironment, health};
 use crate::error::StorageError;
-
-/// What is in memory of a segment's `.gaps` file.
-#[derive(Debug, Default)]
-pub(crate) struct GapFile {
-    state: Mutex<GapFileState>,
-    /// The log may end after its last batch, so that the next batch follows a gap.
-    may_end_in_gap: AtomicBool,
-    is_unsynced: AtomicBool,
-}
-
-#[derive(Debug, Default)]
-struct GapFileState {
-    /// Read on demand, and dropped with the segment's map.
-    loaded: Option<GapWitnesses>,
-    /// The last witness and its end in the file, once this process has appended one.
-    last: Option<(GapWitness, u64)>,
-    descriptor: Option<FileId>,
-}
-
-impl GapFile {
-    /// The state of the same file for another [`Segment`].
-    pub(super) fn reopened(&self) -> Self {
-        let may_end_in_gap = AtomicBool::new(self.may_end_in_gap.load(Ordering::Relaxed));
-        Self { may_end_in_gap, ..Self::default() }
-    }
-
-    pub(super) fn unload(&self) {
-        self.state.lock().loaded = None;
-    }
-
-    /// Whether witnesses were appended since the last sync.
-    pub(crate) fn is_unsynced(&self) -> bool {
-        self.is_unsynced.load(Ordering::Acquire)
-    }
-}
 
 impl GapFileState {
     fn close(&mut self, environment: &DirectoryEnvironment) {

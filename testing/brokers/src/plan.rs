@@ -192,7 +192,8 @@ impl FaultPlanner {
         }
     }
 
-    /// The next process finds the pages of a failed sync in the cache, and the one after it does not.
+    /// The next process finds the pages of a failed sync in the cache, and the one after it does
+    /// not.
     fn add_failed_sync(&mut self, at: Duration, until: Duration, node: NodeIndex) {
         self.plan.push((at, Fault::FailSync(node, self.rng.within(1, 200))));
         let later = until + Duration::from_millis(self.rng.within(2_000, 6_000));

@@ -217,7 +217,8 @@ impl SlotWriter {
             }
             filled += part.len();
         }
-        // After a fault the file lacks these bytes, and its entry must still match the earlier ones.
+        // After a fault the file lacks these bytes, and its entry must still match the earlier
+        // ones.
         self.slot.ensure_intact()?;
         self.checksum = hasher.finalize();
         self.slot.store_word((filled as u64) << 32 | u64::from(self.checksum));

@@ -8,9 +8,11 @@ use milena_protocol::record::compression::{Compression, decompress};
 use milena_protocol::record::rebuild::{self, Kept};
 use milena_protocol::record::record::{Record, Records, put_varint, varint_bytes};
 
-use super::Replicas;
 use crate::repair::error::RepairError;
 use crate::repair::rules::RepairRules;
+
+/// A set of replicas, one bit for each. The lowest is this one.
+pub(super) type Replicas = u64;
 
 /// The largest decompressed size of a batch whose versions are compared.
 const MAX_PLAIN_BYTES: usize = 256 << 20;

@@ -86,8 +86,8 @@ pub async fn monitor_isr(node: usize, progress: RunProgress) -> turmoil::Result 
     Ok(())
 }
 
-/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends, and fast
-/// writes.
+/// Enables tracking of eligible leader replicas, on which the power-loss guarantee depends, and
+/// fast writes.
 async fn set_features(admin: &Admin, bug: Option<PlantedBug>) -> Result<(), ClientError> {
     let level = i16::from(bug != Some(PlantedBug::NobodyIsEligible));
     let update = UpdateFeaturesUpdate {

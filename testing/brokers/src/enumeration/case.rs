@@ -11,8 +11,8 @@ use crate::plan::{Mount, NODES};
 pub(super) enum Stop {
     Kill,
     Sigterm,
-    /// Of all nodes if every log is flushed. Otherwise Milena tolerates it on one node of three, and
-    /// the others are killed.
+    /// Of all nodes if every log is flushed. Otherwise Milena tolerates it on one node of three,
+    /// and the others are killed.
     PowerCut,
 }
 

@@ -1,0 +1,23 @@
+//! Reads the topic id in a log's `partition.metadata`.
+
+use std::io;
+use std::path::Path;
+
+use milena_protocol::ids::Uuid;
+
+use crate::log::state::PARTITION_METADATA;
+
+/// Reads the topic id of a log's directory, if it records one. An unreadable file is an error, so
+/// that the log is not mistaken for another topic's.
+pub(super) fn read_topic_id(directory: &Path) -> io::Result<Option<Uuid>> {
+    let text = match std::fs::read_to_string(directory.join(PARTITION_METADATA)) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
+        {
+            return Ok(None);
+        }
+        text => text?,
+    };
+    let id = |line: &str| Uuid::parse(line.strip_prefix("topic_id:")?.trim());
+    Ok(text.lines().find_map(id))
+}
