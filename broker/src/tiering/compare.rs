@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_cluster::tier::{Manifest, uploaded_end};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::run::Batches;
-use milena_storage::ReadLimit;
+use milena_storage::{ReadError, ReadLimit};
 
 use super::error::{TieringError, on_disk};
 use super::remote_log::RemoteLog;
@@ -78,7 +78,11 @@ async fn has_same_batch(
     }
     let local = on_disk(move || {
         let read = reader.read_blocking(offset, ReadLimit::new(reader.offsets().log_end_offset, 0));
-        Ok(read.ok().and_then(|slice| fingerprint(&slice.records, offset)))
+        match read {
+            Ok(slice) => Ok(fingerprint(&slice.records, offset)),
+            Err(error @ ReadError::Storage(_)) => Err(error.into()),
+            Err(_) => Ok(None),
+        }
     });
     let Some(local) = local.await? else { return Ok(None) };
     let stored = tiering.bucket()?.reader.read(manifest, offset, 0).await?;
