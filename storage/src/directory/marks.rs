@@ -11,8 +11,8 @@ use crate::environment::marks::{MarkStore, PageCache};
 
 /// Call it before the witness of the previous process is replaced.
 ///
-/// Apache Kafka and earlier releases truncate logs without lowering their marks. Before they do,
-/// they rewrite the recovery points, and earlier releases the witness too.
+/// Apache Kafka and earlier releases truncate logs without lowering their marks. Earlier releases
+/// replace the witness before they do, and Kafka rewrites the recovery points right afterwards.
 pub(super) fn open_marks(
     disk: &dyn Disk,
     root: &Path,

@@ -3,6 +3,7 @@
 //! Bytes that are missing or that the disk cannot read are returned as zeros, which no batch check
 //! accepts. So a bad sector is damage like any other.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -35,6 +36,8 @@ pub(crate) struct FileWindow {
     skew: usize,
     start: u64,
     len: usize,
+    /// The positions of the blocks that the disk could not read, and that were read as zeros.
+    unreadable: BTreeSet<u64>,
 }
 
 impl FileWindow {
@@ -45,12 +48,18 @@ impl FileWindow {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened?),
         };
-        Ok(Self { file, size, buffer: Vec::new(), skew: 0, start: 0, len: 0 })
+        let (buffer, unreadable) = (Vec::new(), BTreeSet::new());
+        Ok(Self { file, size, buffer, skew: 0, start: 0, len: 0, unreadable })
     }
 
     /// The size that the file should have.
     pub(crate) fn size(&self) -> u64 {
         self.size
+    }
+
+    /// The number of blocks so far that the disk could not read.
+    pub(crate) fn unreadable_blocks(&self) -> usize {
+        self.unreadable.len()
     }
 
     /// Whether the file has the byte at `position`.
@@ -87,7 +96,7 @@ impl FileWindow {
         (self.start, self.len) = (start, 0);
         let target = self.buffer.get_mut(self.skew + kept..self.skew + len).unwrap_or_default();
         match &self.file {
-            Some(file) => read_or_zero(file, target, start + kept as u64)?,
+            Some(file) => read_or_zero(file, target, start + kept as u64, &mut self.unreadable)?,
             None => target.fill(0),
         }
         self.len = len;
@@ -105,7 +114,12 @@ fn open_direct(path: &Path) -> Option<File> {
     Some(file)
 }
 
-fn read_or_zero(file: &File, target: &mut [u8], position: u64) -> io::Result<()> {
+fn read_or_zero(
+    file: &File,
+    target: &mut [u8],
+    position: u64,
+    unreadable: &mut BTreeSet<u64>,
+) -> io::Result<()> {
     let mut filled = 0;
     while let Some(rest) = target.get_mut(filled..).filter(|rest| !rest.is_empty()) {
         let at = position + filled as u64;
@@ -119,12 +133,14 @@ fn read_or_zero(file: &File, target: &mut [u8], position: u64) -> io::Result<()>
             Err(error) if Errno::from_io_error(&error) != Some(Errno::IO) => return Err(error),
             Err(_) if rest.len() <= BLOCK_BYTES => {
                 rest.fill(0);
+                unreadable.insert(at);
                 break;
             }
             // Retry block by block, so that only the unreadable blocks are lost.
             Err(_) => {
                 let mut blocks = rest.chunks_mut(BLOCK_BYTES).zip((at..).step_by(BLOCK_BYTES));
-                return blocks.try_for_each(|(block, at)| read_or_zero(file, block, at));
+                return blocks
+                    .try_for_each(|(block, at)| read_or_zero(file, block, at, unreadable));
             }
         }
     }

@@ -77,7 +77,7 @@ impl FileWitness {
 /// Returns the text of `meta.properties` as this release reads it.
 pub(crate) fn without_guard(meta: &str) -> &str {
     let meta = before_fast_writes_guard(meta);
-    meta.strip_suffix(UNDELIVERED_GUARD).unwrap_or(meta)
+    meta.split_once(UNDELIVERED_GUARD).map_or(meta, |(before, _)| before)
 }
 
 fn before_fast_writes_guard(meta: &str) -> &str {
@@ -131,4 +131,14 @@ fn lock(root: &Path) -> io::Result<File> {
 
 fn format_id(id: u64) -> String {
     format!("{id:016x}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_after_the_guard_of_undelivered_records_are_ignored() {
+        assert_eq!(without_guard(&format!("version=1\n{UNDELIVERED_GUARD}\0\0\0")), "version=1\n");
+    }
 }

@@ -39,6 +39,12 @@ impl Log {
         let needs_file = evidence.has_reached_offset && (!is_vouched || end == state.log_start());
         let (disk, directory) = (&*state.environment.disk, &*state.directory);
         let reached = if needs_file { ReachedOffset::read(disk, directory) } else { Ok(None) };
+        let reached = match reached {
+            Err(file) if health::is_exhaustion(&file.cause) => {
+                return state.environment.check_io("read a log's end", Err(file.cause));
+            }
+            reached => reached,
+        };
         // A damaged file may have named a later end.
         let is_end_unknown = reached.is_err() && !is_vouched;
         let reached = reached.ok().flatten().map(|(reached, _)| reached);
@@ -57,8 +63,9 @@ impl Log {
         };
         let is_doubtful = is_cut || is_end_unknown || damage.is_some() || evidence.gap.is_some();
         if is_doubtful || evidence.is_marked_incomplete {
+            let mark = IncompleteLog::read(disk, directory);
             let IncompleteLog { expected_end: marked, is_tail_lost, .. } =
-                IncompleteLog::read(disk, directory).unwrap_or_default();
+                state.environment.check_io("read a log's mark", mark)?.unwrap_or_default();
             let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
             let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
             self.incomplete =

@@ -21,6 +21,7 @@ use milena_protocol::record::batch::LOG_OVERHEAD_BYTES;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::state_file::{self, DamagedFile, Frame};
 use crate::disk::{DirectoryEntry, Disk, OpenMode};
+use crate::environment::health::is_exhaustion;
 
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";
@@ -48,7 +49,8 @@ pub struct IncompleteLog {
 
 impl IncompleteLog {
     /// Reads the mark of the log in `directory`. A damaged one stands for a loss of unknown size.
-    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> Option<Self> {
+    /// Fails without a free descriptor.
+    pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> io::Result<Option<Self>> {
         let lost_tail = Self { is_tail_lost: true, ..Self::default() };
         let parse = |text: &str| match text {
             "" => Some(Self::default()),
@@ -58,7 +60,10 @@ impl IncompleteLog {
                 Some(Self { expected_end, ..Self::default() })
             }
         };
-        Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse).unwrap_or(Some(lost_tail))
+        match Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse) {
+            Err(file) if is_exhaustion(&file.cause) => Err(file.cause),
+            read => Ok(read.unwrap_or(Some(lost_tail))),
+        }
     }
 
     /// Writes the mark, durably if it has an offset. Without one it needs no checksum, and replaces
@@ -75,7 +80,7 @@ impl IncompleteLog {
     /// Marks a closed log as having lost its tail, unless its mark has an offset. Returns the file
     /// if it was written, which is not synced.
     pub(crate) fn mark_lost_tail(disk: &dyn Disk, directory: &Path) -> io::Result<Option<File>> {
-        let has_offset = Self::read(disk, directory).is_some_and(|it| it.expected_end.is_some());
+        let has_offset = Self::read(disk, directory)?.is_some_and(|it| it.expected_end.is_some());
         (!has_offset).then(|| write_mark_in_place(disk, directory, LOST_TAIL)).transpose()
     }
 

@@ -71,6 +71,16 @@ pub fn locate_log(
         orphan.promote_orphan(topic, partition)?;
         return Ok(found(orphan, true));
     };
+    // An unreadable one may have the mark that says which is newer.
+    for holder in holders.iter().filter(|_| holders.len() > 1) {
+        let path = holder.log_path(topic, partition);
+        if let Err(error) = std::fs::read_dir(&path)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            let reason = format!("cannot read {}: {error}", path.display());
+            return Err(StorageError::Offline { reason });
+        }
+    }
     let mut kept = holders.iter().find(|it| Some(it.id()) == named).unwrap_or(first);
     // Quarantining the target of a link would break the link.
     let path = |directory: &LogDirectory| directory.log_path(topic, partition);

@@ -206,7 +206,8 @@ pub(crate) struct JournalContent {
     pub(crate) is_current: bool,
 }
 
-/// Reads all intact entries. Blocks that the disk cannot read count as damaged.
+/// Reads all intact entries. One block that the disk cannot read counts as damaged. More are an
+/// error, because they may be both copies of a write, and may become readable again.
 pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
     let (path, has_witness) = (root.join(NAME), FileWitness::JOURNAL.exists(root));
     let len = match path.metadata() {
@@ -214,6 +215,19 @@ pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
         found => found?.len(),
     };
     let mut file = FileWindow::open(&path, len, ReadSource::Cache)?;
+    let content = read_content(root, &mut file, has_witness)?;
+    match file.unreadable_blocks() {
+        0 | 1 => Ok(content),
+        count => Err(io::Error::other(format!("cannot read {count} blocks of {}", path.display()))),
+    }
+}
+
+fn read_content(
+    root: &Path,
+    file: &mut FileWindow,
+    has_witness: bool,
+) -> io::Result<JournalContent> {
+    let len = file.size();
     let last_block = len.saturating_sub(BLOCK_BYTES as u64);
     let mut header_at = |position| -> io::Result<_> {
         Ok(Header::decode(file.bytes(position, BLOCK_BYTES)?).filter(|it| it.half_bytes <= len))
@@ -229,7 +243,7 @@ pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
     for number in [header.first_generation, header.first_generation.wrapping_add(1)] {
         let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
         let groups =
-            Generation { file: &mut file, header, number, available }.read(&mut entries)?;
+            Generation { file: &mut *file, header, number, available }.read(&mut entries)?;
         let is_complete = match header.copy_position() == last_block {
             true => has_a_copy_of_each(&groups),
             false => groups.iter().all(|group| group.gap_before == 0),
