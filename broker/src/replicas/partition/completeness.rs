@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::follower::LogPosition;
 use milena_cluster::replica::incomplete::OwnLog;
@@ -58,6 +59,10 @@ impl Partition {
     /// Covers the offsets of lost records at the end of the log, before this replica leads in
     /// `epoch` without them.
     pub(crate) fn skip_lost_offsets(&self, epoch: LeaderEpoch, now: Timestamp) {
+        // Its replay rejects a gap, and its clients see zxids instead of offsets.
+        if &**self.topic() == ZOOKEEPER_TOPIC {
+            return;
+        }
         let mut state = self.state.lock(Work::ChangeRole);
         if let Err(error) = state.log.skip_lost_offsets(epoch, now) {
             tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
