@@ -63,7 +63,7 @@ impl std::fmt::Display for JoinError {
             Self::Refused(code) if *code == ErrorCode::DUPLICATE_BROKER_REGISTRATION => write!(
                 f,
                 "another broker with this node.id is running in the cluster; give this one a \
-                 different node.id"
+                 different node.id, or wait for its old session to expire if it was just restarted"
             ),
             Self::Refused(code) if *code == ErrorCode::INCONSISTENT_CLUSTER_ID => write!(
                 f,
