@@ -153,8 +153,10 @@ impl LogState {
         }
         let removed = self.take_oldest(&mut tail, plan.len());
         drop(tail);
-        self.checkpoint_log_start();
         let first = self.segments.load().first().map(|segment| segment.base_offset);
+        // A full disk must not prevent the removal, and the next save tries again.
+        let _ = first.map(|first| self.write_queued_snapshot(first));
+        self.checkpoint_log_start();
         self.update_manifest(|entries| entries.retain(|base, _| Some(*base) >= first))?;
         for segment in &removed {
             self.discard(segment)?;

@@ -136,6 +136,14 @@ impl LogState {
         }
     }
 
+    /// Writes the snapshot of a roll at `offset`, if no save has done so. Call it before the
+    /// segments below it are removed, or a start would take an older snapshot for the newest state.
+    pub(crate) fn write_queued_snapshot(&self, offset: Offset) -> io::Result<()> {
+        let _saving = self.saving.lock();
+        let queued = self.tail.lock().snapshots.iter().find(|(at, _)| *at == offset).cloned();
+        queued.map_or(Ok(()), |(_, bytes)| self.write_rolled_snapshot(offset, &bytes))
+    }
+
     fn write_rolled_snapshot(&self, offset: Offset, bytes: &[u8]) -> io::Result<()> {
         let (disk, path) =
             (&*self.environment.disk, SegmentFileKind::Snapshot.path(&self.directory, offset));
