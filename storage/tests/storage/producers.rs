@@ -76,3 +76,26 @@ fn producers_go_with_what_they_wrote() {
     let (_directory, log) = open(root.path(), Arc::new(RealDisk));
     assert!(log.producers().is_empty());
 }
+
+#[test]
+fn a_producer_continues_after_a_kill_that_follows_the_removal_of_all_its_batches() {
+    let root = tempfile::tempdir().unwrap();
+    let send = |log: &mut Log, sequence| {
+        log.append_as_leader(&idempotent(7, 0, sequence, &[vec![1]]), context(0)).map(drop)
+    };
+    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    send(&mut log, 0).unwrap();
+    directory.stop().unwrap();
+    drop((log, directory));
+
+    // The stop has left a snapshot, which the next batch outdates.
+    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    send(&mut log, 1).unwrap();
+    log.update_high_watermark(Offset(2));
+    log.advance_log_start_offset(Offset(2)).unwrap();
+    assert_eq!(log.apply_retention(NOW).unwrap().len(), 1);
+    drop((log, directory));
+
+    let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    send(&mut log, 2).unwrap();
+}
