@@ -53,8 +53,8 @@ impl QuorumFiles {
     /// The persisted quorum state; none on a new node.
     ///
     /// # Errors
-    /// When the file cannot be read or is damaged. The node must not start then, because it could
-    /// vote a second time in the same epoch.
+    /// When the file cannot be read, and with `InvalidData` when it is damaged. The node must not
+    /// vote as usual then, because it could vote a second time in the same epoch.
     pub fn read_state(&self) -> io::Result<Option<QuorumState>> {
         let path = self.directory.join(QUORUM_STATE);
         let bytes = match fs::read(&path) {
@@ -64,13 +64,7 @@ impl QuorumFiles {
             })?,
         };
         QuorumState::parse(&String::from_utf8_lossy(&bytes)).map(Some).map_err(|error| {
-            io::Error::other(format!(
-                "{error}: {}. Without it this node could vote twice. If the other voters are \
-                 intact, move {} away, and the node copies the metadata from them. If it is the \
-                 only voter, remove only that file",
-                path.display(),
-                self.directory.display()
-            ))
+            io::Error::new(io::ErrorKind::InvalidData, format!("{error}: {}", path.display()))
         })
     }
 

@@ -1,6 +1,7 @@
 //! Restores the driver from disk: the snapshot, the log after it, and the quorum member.
 
 use std::fmt;
+use std::io;
 use std::time::Duration;
 
 use milena_cluster::configs::StaticValues;
@@ -83,7 +84,19 @@ pub fn restore(options: RestoreOptions<'_>) -> Result<ControllerDriver, FatalErr
     }
     // The log has created the directory that also holds the small files.
     let files = QuorumFiles::open(directory).map_err(|error| damaged(&error))?;
-    let state = files.read_state().map_err(|error| damaged(&error))?;
+    let state = match files.read_state() {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            if !known_voters.has_others() {
+                let advice = "No other voter depends on its vote: remove the file and start again";
+                return Err(FatalError(format!("{error}. {advice}")));
+            }
+            tracing::error!(target: LOGGER, %error, "this voter has lost its vote, and catches up");
+            // The rules for a voter that has lost records keep it from voting twice.
+            log.mark_incomplete().map_err(|error| damaged(&error))?;
+            None
+        }
+        read => read.map_err(|error| damaged(&error))?,
+    };
     let snapshot = files.read_snapshot().map_err(|error| damaged(&error))?;
     let snapshot_id = reconcile(&mut log, &snapshot, (options.clock)())?;
     if known_voters.has_others() {
