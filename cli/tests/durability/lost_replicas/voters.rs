@@ -79,6 +79,14 @@ fn a_voter_with_a_shorter_log_helps_no_lagging_voter_to_lead() {
 }
 
 #[test]
+fn a_voter_with_a_damaged_quorum_state_helps_no_lagging_voter_to_lead() {
+    survives(|log| {
+        keep_batches(log, 1);
+        fs::write(log.join("quorum-state"), [0xff; 20]).unwrap();
+    });
+}
+
+#[test]
 fn two_voters_without_their_logs_elect_the_third() {
     let mut cluster = Cluster::start(3, &[]);
     fill(&cluster, "orders", &[]);
