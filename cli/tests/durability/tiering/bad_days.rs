@@ -30,6 +30,8 @@ fn an_outage_stops_neither_producers_nor_the_tail_and_resets_no_consumer() {
     tiered.create(&OFFLOADED);
     tiered.write(batch(&[1]));
     tiered.until_offloaded();
+    // The file goes after the offset has moved, and a start would serve it again.
+    until("the segment is removed", || segments(tiered.elected()).len() == 1);
     tiered.set_store_away(true);
     tiered.cluster.node(1).kill();
     tiered.cluster.node(1).start();
