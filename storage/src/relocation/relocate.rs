@@ -333,15 +333,15 @@ impl LogRelocation {
             }
         }
         let Some(whole) = copied.next.take() else { return Ok(0) };
-        let (end, is_cut) = {
+        let end = whole.end;
+        {
             let _alone = self.source.replacing.lock();
-            let is_cut = self.source.truncation_count() != whole.truncation_count;
+            // The copy keeps its own epochs then: they show which of its segments are outdated.
+            if self.source.truncation_count() != whole.truncation_count {
+                return Ok(0);
+            }
             copied.epochs = self.source.epochs.read().clone();
-            copied.epochs.truncate_to(if is_cut { copied.end } else { whole.end });
-            (whole.end, is_cut)
-        };
-        if is_cut {
-            return Ok(0);
+            copied.epochs.truncate_to(end);
         }
         copied.end = end;
         let text = copied.epochs.render();

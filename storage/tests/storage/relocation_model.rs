@@ -119,7 +119,8 @@ fn compaction_goes_on_during_a_move() {
 /// A copy must not keep truncated records or expose deleted ones.
 #[test]
 fn a_copy_follows_what_is_cut_and_deleted() {
-    for seed in (0..quick_or_long(2, 12)).chain([seed()]) {
+    // With the seed 483996, a truncation during the copy of a segment reaches the one before it.
+    for seed in (0..quick_or_long(2, 12)).chain([483_996, seed()]) {
         let mut random = Rng::from_state(seed);
         let root = tempfile::tempdir().unwrap();
         let config = LogConfig {
