@@ -21,7 +21,7 @@ use crate::replicas::partition::Partition;
 use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::tier_status::{PartitionTierStatus, TransferCounts};
 
-/// How long a failed read is reported if nobody reads that offset again.
+/// How long a failed read is reported if no client reads that offset again.
 const FAILED_READ_MEMORY: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
