@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `.lock` | held with `flock` while the process lives |
 //! | `meta.properties` | `version=1`, `cluster.id`, `node.id`, `directory.id` |
+//! | `milena-identity` | a copy of those ids, from which the file is restored |
 //! | `reserve` | space to fall back on: see `environment/emergency_reserve.rs` |
 //! | `loss-witness` | the page cache, directory id, broker epoch: see [`LossWitness`] |
 //! | `milena-written-marks`, `milena-durable-marks` | where each log ended: see `environment/marks` |
@@ -20,7 +21,7 @@
 //! and the files of the ledger (`environment/checkpoint_store.rs`). Whatever else is there is left
 //! alone and listed by [`LogDirectory::quarantined`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,11 +46,12 @@ use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
 use crate::environment::emergency_reserve::EmergencyReserve;
 use crate::environment::failure::StorageFailure;
+use crate::environment::marks::LogMark;
 use crate::environment::write_options::WriteOptions;
 use crate::error::{OpenDirectoryError, StorageError};
 
 pub mod future_logs;
-mod identity;
+pub(crate) mod identity;
 mod late_delivery;
 mod logs;
 pub mod losses;
@@ -132,6 +134,8 @@ pub struct LogDirectory {
     undelivered_elsewhere: Mutex<Vec<Arc<UndeliveredFiles>>>,
     /// What the replay has repaired, by the names of logs that are not open yet.
     replay_repairs: Mutex<BTreeMap<String, Vec<String>>>,
+    /// The written marks from before a restart of the machine, of logs that are not open yet.
+    marks_before_reboot: Mutex<HashMap<TopicIdPartition, LogMark>>,
     known: Mutex<BTreeMap<TopicPartition, Option<Uuid>>>,
     /// The directories of future logs.
     futures: Mutex<BTreeMap<TopicPartition, PathBuf>>,
@@ -183,6 +187,8 @@ impl LogDirectory {
         let reserve = EmergencyReserve::find(path, space, &*disk);
         let mut ledger = CheckpointStore::load(path.to_owned(), kernel.clone());
         let last = previous.clone();
+        let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
+        let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);
         let replayed = replay::replay(&*disk, path, (last.as_ref(), &kernel), &ledger, || {
             assume_power_loss(&*disk, path, previous.as_mut())
         })
@@ -220,6 +226,7 @@ impl LogDirectory {
             undelivered,
             undelivered_elsewhere: Mutex::default(),
             replay_repairs: Mutex::new(replayed.repairs),
+            marks_before_reboot: Mutex::new(marks_before_reboot),
             known: Mutex::default(),
             futures: Mutex::default(),
             links: BTreeSet::new(),

@@ -45,9 +45,11 @@ pub use config::{
     LocalRetention, LogCleanupPolicy, LogCompression, LogConfig, LogTimestamps, RecordValidation,
 };
 pub use directory::future_logs::fits_future_name;
+pub use directory::identity::restore_identity;
 pub use directory::losses::LossReport;
 pub use directory::move_progress::MoveMark;
 pub use directory::previous_process::LossWitness;
+pub use directory::replay::salvage::SalvagedBatches;
 pub use directory::replay::undelivered::UndeliveredRecords;
 pub use directory::{DirectoryOptions, DirectoryUsage, FoundPartition, LogDirectory};
 pub use disk::checkpoint;

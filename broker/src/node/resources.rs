@@ -11,6 +11,7 @@ use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Uuid};
 use milena_storage::{
     DirectoryOptions, FailureScope, LogDirectory, OpenDirectoryError, StorageFailure,
+    restore_identity,
 };
 
 use super::directory_check::check_directory;
@@ -110,6 +111,19 @@ impl NodeResources {
             endpoints: endpoints(config, &self.bound, |scope| scope != ListenerScope::Controllers),
             rack: config.get(broker_keys::BROKER_RACK).map(Into::into),
             log_dirs: self.directories.iter().map(|directory| directory.id()).collect(),
+        }
+    }
+}
+
+/// Restores damaged `meta.properties` files, before the node takes its ids from them.
+pub(super) fn restore_identities(config: &Config, environment: &NodeEnvironment) {
+    let configured = (config.node_id, config.cluster_id.as_deref());
+    for path in config.log_dirs.iter().chain([&config.metadata_log_dir]) {
+        if restore_identity(&*environment.disk, path, configured) {
+            tracing::warn!(
+                path = %path.display(),
+                "meta.properties was missing or changed, and is restored from milena-identity"
+            );
         }
     }
 }

@@ -27,7 +27,7 @@ use super::join::{check_not_removed, check_roles, join_cluster};
 use super::metadata_location::locate_metadata;
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
-use super::resources::NodeResources;
+use super::resources::{NodeResources, restore_identities};
 use super::secure;
 use crate::broker::Broker;
 use crate::ca::certificates::begin_with_valid_certificates;
@@ -82,6 +82,8 @@ impl Node {
         began: Instant,
         while_starting: impl FnOnce(&Config, &[BoundHttpListener]) -> G,
     ) -> Result<Self, StartError> {
+        let environment = NodeEnvironment::real();
+        restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;
@@ -89,7 +91,7 @@ impl Node {
         let _guard = while_starting(&config, &ports.http);
         let joined = join_cluster(&mut config, &mut ports.bound);
         let incarnation_id = tokio::runtime::Handle::current().block_on(joined)?;
-        Self::build(config, began, &NodeEnvironment::real(), ports, incarnation_id)
+        Self::build(config, began, &environment, ports, incarnation_id)
     }
 
     /// As [`Node::start`], in another environment and as a task of the current runtime.
@@ -101,6 +103,7 @@ impl Node {
         mut config: Config,
         began: Instant,
     ) -> Result<Self, StartError> {
+        restore_identities(&config, &environment);
         locate_metadata(&mut config)?;
         check_not_removed(&config)?;
         let mut ports = NodePorts::take(&mut config)?;

@@ -10,11 +10,15 @@ use milena_protocol::ids::{NodeId, Uuid};
 use rustix::fs::FlockOperation;
 
 use crate::disk::Disk;
-use crate::disk::checkpoint::{self, DurabilityLevel};
-use crate::environment::file_witness::without_guard;
+use crate::disk::checkpoint::{DurabilityLevel, replace_atomically};
+use crate::disk::state_file::{Frame, is_same_id, keep_damaged};
+use crate::environment::file_witness::{is_guard_version, update_guards, without_guard};
 use crate::error::OpenDirectoryError;
 
 const META: &str = "meta.properties";
+/// The ids again, with a checksum. `meta.properties` is Kafka's and has none.
+const COPY: &str = "milena-identity";
+const ID_KEYS: [&str; 3] = ["node.id", "directory.id", "cluster.id"];
 
 /// The content of `meta.properties`.
 pub(super) struct MetaProperties {
@@ -29,6 +33,7 @@ impl MetaProperties {
         expected_cluster: Option<&str>,
         disk: &dyn Disk,
     ) -> Result<Self, OpenDirectoryError> {
+        let copy = restore(disk, root, (Some(node_id), expected_cluster));
         let path = root.join(META);
         let io = |error| OpenDirectoryError::Io { path: path.clone(), error };
         let text = match std::fs::read_to_string(&path) {
@@ -36,12 +41,7 @@ impl MetaProperties {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(io(error)),
         };
-        let properties: BTreeMap<&str, &str> = without_guard(&text)
-            .lines()
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.split_once('='))
-            .map(|(key, value)| (key.trim(), value.trim()))
-            .collect();
+        let properties = parse(&text);
         if properties.get("version").is_some_and(|version| *version != "1") {
             let reason = "only version 1 is supported".to_owned();
             return Err(OpenDirectoryError::Malformed { path, reason });
@@ -73,21 +73,89 @@ impl MetaProperties {
         let keys: BTreeSet<&str> = properties.keys().copied().collect();
         let is_complete = ["version", "node.id", "directory.id"].iter().all(|k| keys.contains(k))
             && (cluster_id.is_none() || keys.contains("cluster.id"));
+        let mut ids = format!("node.id={node_id}\ndirectory.id={directory_id}\n");
+        ids.extend(cluster_id.iter().map(|id| format!("cluster.id={id}\n")));
         if !is_complete {
-            let mut text = format!("version=1\nnode.id={node_id}\ndirectory.id={directory_id}\n");
-            if let Some(cluster_id) = &cluster_id {
-                text.push_str(&format!("cluster.id={cluster_id}\n"));
-            }
-            checkpoint::replace_atomically(
-                disk,
-                &path,
-                text.as_bytes(),
-                DurabilityLevel::PowerLoss,
-            )
-            .map_err(io)?;
+            write(disk, root, &ids).map_err(io)?;
+        }
+        if copy.as_ref() != Some(&ids) {
+            // On a full disk, the next start tries again.
+            let _ =
+                Frame::Trailer.replace(disk, &root.join(COPY), &ids, DurabilityLevel::PowerLoss);
         }
         Ok(Self { cluster_id, directory_id })
     }
+}
+
+fn parse(text: &str) -> BTreeMap<&str, &str> {
+    let lines = without_guard(text).lines().filter(|line| !line.starts_with('#'));
+    let pairs = lines.filter_map(|line| line.split_once('='));
+    pairs.map(|(key, value)| (key.trim(), value.trim())).collect()
+}
+
+fn write(disk: &dyn Disk, root: &Path, ids: &str) -> io::Result<()> {
+    let text = format!("version=1\n{ids}");
+    replace_atomically(disk, &root.join(META), text.as_bytes(), DurabilityLevel::PowerLoss)
+}
+
+/// Restores a missing or damaged `meta.properties` of a data directory from its copy, unless the
+/// configured node id or cluster id is another one. Call it before the file is read. Returns
+/// whether the file was restored; any error recurs when the directory is opened.
+pub fn restore_identity(
+    disk: &dyn Disk,
+    root: &Path,
+    configured: (Option<NodeId>, Option<&str>),
+) -> bool {
+    let is_needed = || read_copy(disk, root).filter(|copy| is_damaged(root, copy, configured));
+    // The lock is only taken if there is something to do.
+    let Some(_lock) = is_needed().and_then(|_| lock(root).ok()) else { return false };
+    restore(disk, root, configured);
+    is_needed().is_none()
+}
+
+/// Does the same under the directory's lock, and returns the copy.
+fn restore(
+    disk: &dyn Disk,
+    root: &Path,
+    configured: (Option<NodeId>, Option<&str>),
+) -> Option<String> {
+    let (copy, path) = (read_copy(disk, root)?, root.join(META));
+    if is_damaged(root, &copy, configured) {
+        std::fs::read(&path).iter().for_each(|bytes| drop(keep_damaged(disk, &path, bytes)));
+        let _ = write(disk, root, &copy).and_then(|()| update_guards(disk, root, false));
+    }
+    Some(copy)
+}
+
+fn read_copy(disk: &dyn Disk, root: &Path) -> Option<String> {
+    Frame::Trailer.read(disk, &root.join(COPY), |text| Some(text.to_owned())).ok()?
+}
+
+/// Whether `meta.properties` differs from its copy, and neither the settings nor another program
+/// have given the directory a new identity.
+fn is_damaged(root: &Path, copy: &str, (node, cluster): (Option<NodeId>, Option<&str>)) -> bool {
+    let bytes = match std::fs::read(root.join(META)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return false,
+        read => read.unwrap_or_default(),
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let (found, copy) = (parse(&text), parse(copy));
+    let differs = |key, value: Option<&str>| value.zip(copy.get(key)).is_some_and(|(a, b)| a != *b);
+    let node = node.map(|id| id.to_string());
+    let is_reconfigured = differs("node.id", node.as_deref()) || differs("cluster.id", cluster);
+    let is_reformatted =
+        found.get("directory.id").zip(copy.get("directory.id")).is_some_and(|(id, known)| {
+            Uuid::parse(id).is_some() && !is_same_id(id.as_bytes(), known.as_bytes())
+        });
+    let is_restorable = match found.get("version").copied() {
+        Some("1") => {
+            ID_KEYS.iter().any(|key| copy.contains_key(key) && found.get(key) != copy.get(key))
+                || std::str::from_utf8(&bytes).is_err()
+        }
+        // Any other version may be that of a later release.
+        version => version.is_none_or(is_guard_version),
+    };
+    is_restorable && !is_reconfigured && !is_reformatted
 }
 
 pub(super) fn lock(root: &Path) -> Result<File, OpenDirectoryError> {

@@ -1,6 +1,7 @@
 //! Delivers the records that a replay had to keep, when their log is opened in any directory.
 
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_protocol::ids::Uuid;
@@ -44,6 +45,12 @@ impl LogDirectory {
                 }
             }
         }
+    }
+
+    /// Lists the files whose records the log in the directory `log` has rejected.
+    pub(super) fn files_rejected_by(&self, log: &Path) -> Vec<PathBuf> {
+        let elsewhere = self.undelivered_elsewhere.lock();
+        elsewhere.iter().chain([&self.undelivered]).flat_map(|it| it.rejected_by(log)).collect()
     }
 
     /// Completes a log that is about to be opened, and returns what was repaired in it.

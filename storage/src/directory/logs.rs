@@ -15,6 +15,7 @@ use super::{FoundPartition, LogDirectory};
 use crate::config::LogConfig;
 use crate::disk::OpenMode;
 use crate::disk::paths::broken_link;
+use crate::disk::state_file::is_same_id;
 use crate::environment::checkpoint_store::TailMark;
 use crate::environment::health;
 use crate::environment::marks::StoredMarks;
@@ -152,6 +153,9 @@ impl LogDirectory {
         };
         let mut log = Log::new(recovery::recover::<R>(environment, target)?);
         log.assess(marks, stored)?;
+        let before_reboot = self.marks_before_reboot.lock().remove(&id).filter(|_| !is_new);
+        log.committed_before_reboot = before_reboot.map(|mark| mark.committed);
+        log.rejected_files = self.files_rejected_by(log.path());
         self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);
         Ok(log)
@@ -206,8 +210,7 @@ impl LogDirectory {
         }
         // The marks show that the topic had records here, and no other topic has so similar an id.
         let had_records = stored.highest().is_some_and(|mark| mark.end > Offset::ZERO);
-        let is_garbled =
-            |id: Uuid| id.0.iter().zip(expected.0).filter(|(a, b)| **a != *b).count() <= 2;
+        let is_garbled = |id: Uuid| is_same_id(&id.0, &expected.0);
         let is_ours = match ReachedOffset::topic_id(&**self.disk(), directory) {
             Some(repeated) => repeated == expected,
             None => had_records && found.is_none_or(is_garbled),

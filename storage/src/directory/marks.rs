@@ -1,13 +1,29 @@
 //! Opens the marks of a directory's logs, unless another program has outdated them.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::Path;
+
+use milena_protocol::partition::TopicIdPartition;
 
 use super::previous_process::LossWitness;
 use crate::disk::Disk;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::environment::checkpoint_store::{CheckpointFile, CheckpointStore};
-use crate::environment::marks::{MarkStore, PageCache};
+use crate::environment::marks::{LogMark, MarkStore, PageCache};
+
+/// Reads the written marks of the previous process. If the machine has restarted since, they are as
+/// old as the kernel's last write-back.
+pub(super) fn previous_written_marks(
+    root: &Path,
+    previous: Option<&LossWitness>,
+    checkpoints: &CheckpointStore,
+) -> HashMap<TopicIdPartition, LogMark> {
+    let valid = previous.filter(|it| !checkpoints.outdates_marks && !it.is_of_earlier_release());
+    let read =
+        |it: &LossWitness| MarkStore::read_written(root, (it.directory_id, &it.mount.boot_id));
+    valid.map(read).unwrap_or_default()
+}
 
 /// Call it before the witness of the previous process is replaced.
 ///

@@ -11,9 +11,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use milena_protocol::ids::Uuid;
+use milena_protocol::partition::TopicIdPartition;
 
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
 use self::undelivered::LogEntries;
+use super::marks::previous_written_marks;
 use super::names::{METADATA_TOPIC, parse_log_name};
 use super::previous_process::LossWitness;
 use super::topic_id::read_topic_id;
@@ -26,6 +28,7 @@ use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
 
 mod delivery;
+pub(crate) mod salvage;
 pub(crate) mod undelivered;
 
 /// The outcome of [`replay`].
@@ -70,10 +73,14 @@ pub(super) fn replay(
         replayed.has_damaged_journal && !previous.is_some_and(|it| it.is_of(kernel));
     let may_have_lost = has_lost_journal || replayed.has_lost_buffer;
     if may_have_lost {
+        let previous = previous.filter(|it| it.is_of(kernel));
+        let marks = previous_written_marks(root, previous, checkpoints);
         // The address of a damaged entry may be damaged too.
         for name in topic_logs(disk, root, checkpoints)? {
             let log = root.join(&name);
-            let is_affected = has_lost_journal || was_active(disk, &log);
+            // Recovery compares such a log with its mark, and knows exactly what it lacks.
+            let has_mark = id_of(&log, &name).is_some_and(|id| marks.contains_key(&id));
+            let is_affected = !has_mark && (has_lost_journal || was_active(disk, &log));
             if is_affected && IncompleteLog::mark_lost_tail(disk, &log).is_err() {
                 let mark = LogEntries { entries: Vec::new(), is_tail_lost: true };
                 mark.keep(disk, root, (&name, Uuid::ZERO))?;
@@ -110,6 +117,10 @@ pub(super) fn replay(
     Ok(replayed)
 }
 
+fn id_of(log: &Path, name: &str) -> Option<TopicIdPartition> {
+    Some(TopicIdPartition::new(read_topic_id(log).ok()??, parse_log_name(name)?.1))
+}
+
 fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &'a mut Vec<Entry> {
     &mut logs.entry((address.directory.to_owned(), address.topic_id)).or_default().entries
 }
@@ -124,12 +135,8 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
         let Some((first, _)) = of_segment.first() else { continue };
         let joined = entries_of(logs, first);
         for &(SegmentAddress { base_offset, position, .. }, bytes) in of_segment {
-            match joined.last_mut() {
-                Some(last) if last.base_offset == base_offset && position <= last.end() => {
-                    let new = bytes.get((last.end() - position) as usize..);
-                    last.bytes.extend_from_slice(new.unwrap_or_default());
-                }
-                _ => joined.push(Entry { base_offset, position, bytes: bytes.to_vec(), trust }),
+            if !joined.last_mut().is_some_and(|last| last.extend(base_offset, position, bytes)) {
+                joined.push(Entry { base_offset, position, bytes: bytes.to_vec(), trust });
             }
         }
     }

@@ -115,6 +115,11 @@ impl Frame {
     }
 }
 
+/// Whether two random ids differ in so few bytes that one must be a damaged copy of the other.
+pub(crate) fn is_same_id(first: &[u8], second: &[u8]) -> bool {
+    first.len() == second.len() && first.iter().zip(second).filter(|(a, b)| a != b).count() <= 2
+}
+
 /// Returns the path of the trailer of a [`Frame::Detached`].
 #[must_use]
 pub fn trailer_path(path: &Path) -> PathBuf {
@@ -156,7 +161,7 @@ fn read_if_present(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Dama
 }
 
 /// Copies a damaged file and reports it, unless that has been done.
-fn keep_damaged(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> DamagedFile {
+pub(crate) fn keep_damaged(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> DamagedFile {
     let cause = "the file is damaged, or a later release wrote it";
     let cause = io::Error::new(io::ErrorKind::InvalidData, cause);
     let (damaged, copy) = (DamagedFile { path: path.into(), cause }, with_suffix(path, ".damaged"));

@@ -17,6 +17,7 @@ use std::path::Path;
 use rustix::fs::FlockOperation;
 
 use crate::disk::checkpoint::{self, DurabilityLevel};
+use crate::disk::state_file::is_same_id;
 use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode};
 
@@ -54,12 +55,16 @@ impl FileWitness {
         root.join(self.0).exists()
     }
 
-    /// Whether the witness exists, and names a file other than the one with the id `found`.
+    /// Whether the witness exists, and there is no file with the id `found` that it may name. A
+    /// damaged witness may name any.
     pub(crate) fn contradicts(self, root: &Path, found: Option<u64>) -> io::Result<bool> {
-        match std::fs::read(root.join(self.0)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            read => Ok(Some(read?) != found.map(|id| format_id(id).into_bytes())),
-        }
+        let text = match std::fs::read(root.join(self.0)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            read => read?,
+        };
+        let is_id = |id: &[u8]| id.len() == 16 && id.iter().all(u8::is_ascii_hexdigit);
+        let is_intact = text.strip_suffix(b"\n").is_some_and(is_id);
+        Ok(found.is_none_or(|id| is_intact && !is_same_id(&text, format_id(id).as_bytes())))
     }
 
     pub(crate) fn remove(self, disk: &dyn Disk, root: &Path) -> io::Result<()> {
@@ -78,6 +83,11 @@ impl FileWitness {
 pub(crate) fn without_guard(meta: &str) -> &str {
     let meta = before_fast_writes_guard(meta);
     meta.split_once(UNDELIVERED_GUARD).map_or(meta, |(before, _)| before)
+}
+
+/// Whether a version in `meta.properties` is that of a guard.
+pub(crate) fn is_guard_version(version: &str) -> bool {
+    [GUARD, UNDELIVERED_GUARD].iter().any(|it| it.ends_with(&format!("\nversion={version}\n")))
 }
 
 fn before_fast_writes_guard(meta: &str) -> &str {

@@ -280,6 +280,18 @@ impl ProducerStateManager {
         Ok(None)
     }
 
+    /// Takes each producer's batches from `recent`, if they end with the same one.
+    pub(crate) fn adopt_recent_batches(&mut self, recent: &Self) {
+        let last = |it: &ProducerStateEntry| {
+            (it.epoch, it.recent_batches().last().map(|it| (it.last_offset, it.last_sequence)))
+        };
+        for (id, known) in &mut self.by_id {
+            if let Some(found) = recent.by_id.get(id).filter(|found| last(found) == last(known)) {
+                (known.batches, known.batch_count) = (found.batches, found.batch_count);
+            }
+        }
+    }
+
     /// Returns whether there is state for a producer.
     pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.by_id.contains_key(&id)

@@ -67,6 +67,8 @@ impl Log {
             let IncompleteLog { expected_end: marked, is_tail_lost, .. } =
                 state.environment.check_io("read a log's mark", mark)?.unwrap_or_default();
             let expected_end = marked.max(Some(known_end)).filter(|expected| *expected > end);
+            // The written mark shows how long the lost tail was.
+            let is_tail_lost = is_tail_lost && stored.written.is_none_or(|mark| mark.end <= end);
             let (gap, is_start_lost) = (evidence.gap, evidence.is_start_lost);
             self.incomplete =
                 Some(IncompleteLog { expected_end, gap, is_start_lost, is_tail_lost });
@@ -110,9 +112,23 @@ impl Log {
     /// # Errors
     /// Fails if the mark cannot be written. It still applies to this process.
     pub fn expect_current_end(&mut self) -> Result<(), StorageError> {
-        let end = Some(self.log_end_offset());
+        self.expect_end(self.log_end_offset())
+    }
+
+    /// Marks the log as incomplete if it is known to have had more committed records before the
+    /// machine restarted. That is normal after a power cut, so call it only for a log without other
+    /// replicas, where it is a loss.
+    ///
+    /// # Errors
+    /// Fails if the mark cannot be written. It still applies to this process.
+    pub fn expect_end_before_reboot(&mut self) -> Result<(), StorageError> {
+        let end = self.committed_before_reboot.take().filter(|end| *end > self.log_end_offset());
+        end.map_or(Ok(()), |end| self.expect_end(end))
+    }
+
+    fn expect_end(&mut self, end: Offset) -> Result<(), StorageError> {
         let incomplete = self.incomplete.get_or_insert_default();
-        incomplete.expected_end = incomplete.expected_end.max(end);
+        incomplete.expected_end = incomplete.expected_end.max(Some(end));
         self.persist_incomplete_mark()
     }
 

@@ -3,7 +3,7 @@
 //! | file in the log's directory | content |
 //! |---|---|
 //! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
-//! | `incomplete` | the log may lack records; the end offset that it had, if that is known, or `tail` |
+//! | `incomplete` | the log may lack records; the end offset that it had, if that is known; `tail` if it may have had more |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
 //! An active log ends in allocated space, and an idle one ends at the offset in a checkpoint or in
@@ -52,13 +52,13 @@ impl IncompleteLog {
     /// Fails without a free descriptor.
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> io::Result<Option<Self>> {
         let lost_tail = Self { is_tail_lost: true, ..Self::default() };
-        let parse = |text: &str| match text {
-            "" => Some(Self::default()),
-            LOST_TAIL => Some(lost_tail),
-            _ => {
-                let expected_end = Some(Offset(text.strip_suffix('\n')?.parse().ok()?));
-                Some(Self { expected_end, ..Self::default() })
-            }
+        let parse = |text: &str| {
+            let offset = text.strip_suffix(LOST_TAIL).unwrap_or(text);
+            let expected_end = match offset {
+                "" => None,
+                _ => Some(Offset(offset.strip_suffix('\n')?.parse().ok()?)),
+            };
+            Some(Self { expected_end, is_tail_lost: offset != text, ..Self::default() })
         };
         match Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse) {
             Err(file) if is_exhaustion(&file.cause) => Err(file.cause),
@@ -69,19 +69,20 @@ impl IncompleteLog {
     /// Writes the mark, durably if it has an offset. Without one it needs no checksum, and replaces
     /// no checkpoint. An empty disk has such a mark for every log.
     pub(crate) fn write(self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+        let tail = if self.is_tail_lost { LOST_TAIL } else { "" };
         let Some(end) = self.expected_end else {
-            let text = if self.is_tail_lost { LOST_TAIL } else { "" };
-            return write_mark_in_place(disk, directory, text).map(drop);
+            return write_mark_in_place(disk, directory, tail).map(drop);
         };
-        let (path, text) = (directory.join(INCOMPLETE), format!("{end}\n"));
+        let (path, text) = (directory.join(INCOMPLETE), format!("{end}\n{tail}"));
         Frame::Detached.replace(disk, &path, &text, DurabilityLevel::PowerLoss)
     }
 
-    /// Marks a closed log as having lost its tail, unless its mark has an offset. Returns the file
-    /// if it was written, which is not synced.
+    /// Marks a closed log as having lost its tail. Returns the file if it is not synced yet.
     pub(crate) fn mark_lost_tail(disk: &dyn Disk, directory: &Path) -> io::Result<Option<File>> {
-        let has_offset = Self::read(disk, directory)?.is_some_and(|it| it.expected_end.is_some());
-        (!has_offset).then(|| write_mark_in_place(disk, directory, LOST_TAIL)).transpose()
+        match Self::read(disk, directory)?.filter(|it| it.expected_end.is_some()) {
+            Some(mark) => Self { is_tail_lost: true, ..mark }.write(disk, directory).map(|()| None),
+            None => write_mark_in_place(disk, directory, LOST_TAIL).map(Some),
+        }
     }
 
     /// Removes the mark, if there is one.

@@ -21,7 +21,12 @@ pub(crate) struct SavedProducers<'a> {
     pub(crate) windows: &'a [Offset],
     pub(crate) snapshots: &'a [Offset],
     pub(crate) is_hole: HoleCheck<'a>,
+    /// Whether to read the batches before a snapshot too, which has only each producer's last one.
+    pub(crate) reads_before_snapshot: bool,
 }
+
+/// The number of offsets before a snapshot in which a producer may still retry a batch.
+const RETRIED_OFFSETS: i64 = 100_000;
 
 /// Tells whether records are missing in the gap at the end of a sealed segment.
 pub(crate) type HoleCheck<'a> = &'a dyn Fn(&Segment, &Range<Offset>) -> bool;
@@ -35,9 +40,29 @@ impl SavedProducers<'_> {
         end: Offset,
     ) -> Result<ProducerStateManager, StorageError> {
         let newest = segments.first().and_then(|first| self.load_newest(first, end));
-        let (from, mut producers) = newest.unwrap_or((Offset(i64::MIN), Default::default()));
+        let (from, kind, mut producers) =
+            newest.unwrap_or((Offset(i64::MIN), SegmentFileKind::Producers, Default::default()));
+        if self.reads_before_snapshot && kind == SegmentFileKind::Snapshot {
+            let last_two = segments.iter().rev().filter(|it| it.base_offset < from).take(2);
+            let start = last_two.last().map_or(from, |segment| segment.base_offset);
+            let (offsets, mut recent) =
+                (start.max(from.plus(-RETRIED_OFFSETS))..from, Default::default());
+            self.apply_batches(environment, segments, offsets, &mut recent)?;
+            producers.adopt_recent_batches(&recent);
+        }
+        self.apply_batches(environment, segments, from..end, &mut producers)?;
+        Ok(producers)
+    }
+
+    fn apply_batches(
+        &self,
+        environment: &DirectoryEnvironment,
+        segments: &[Arc<Segment>],
+        Range { start: from, end }: Range<Offset>,
+        producers: &mut ProducerStateManager,
+    ) -> Result<(), StorageError> {
         if from >= end {
-            return Ok(producers);
+            return Ok(());
         }
         let first = segments.partition_point(|it| it.base_offset <= from).saturating_sub(1);
         let replayed = segments.iter().enumerate().skip(first);
@@ -47,7 +72,7 @@ impl SavedProducers<'_> {
             let wanted = from.max(segment.base_offset)..end;
             let reached =
                 intact_batches::visit_parts(environment, bounds, wanted, &mut |part| match part {
-                    SegmentPart::Batch(batch) => _ = apply(&mut producers, batch),
+                    SegmentPart::Batch(batch) => _ = apply(producers, batch),
                     SegmentPart::Damage(offsets) => producers.skip_damage(offsets.start),
                 })?;
             if let Some(next) = next.filter(|next| reached.max(from) < end.min(*next))
@@ -56,7 +81,7 @@ impl SavedProducers<'_> {
                 producers.skip_damage(reached);
             }
         }
-        Ok(producers)
+        Ok(())
     }
 
     /// The newest intact file at or before `end`, in the directory of `segment`.
@@ -64,7 +89,7 @@ impl SavedProducers<'_> {
         &self,
         segment: &Segment,
         end: Offset,
-    ) -> Option<(Offset, ProducerStateManager)> {
+    ) -> Option<(Offset, SegmentFileKind, ProducerStateManager)> {
         let windows = self.windows.iter().map(|offset| (*offset, SegmentFileKind::Producers));
         let snapshots = self.snapshots.iter().map(|offset| (*offset, SegmentFileKind::Snapshot));
         let mut files: Vec<_> = windows.chain(snapshots).filter(|(at, _)| *at <= end).collect();
@@ -76,7 +101,7 @@ impl SavedProducers<'_> {
                 SegmentFileKind::Producers => window::decode(&bytes),
                 _ => ProducerStateManager::decode(&bytes),
             };
-            Some((offset, producers?))
+            Some((offset, kind, producers?))
         })
     }
 }
@@ -91,7 +116,8 @@ pub(crate) fn as_of(state: &LogState, end: Offset) -> Result<ProducerStateManage
     };
     let windows = &offsets_of(SegmentFileKind::Producers);
     let snapshots = &offsets_of(SegmentFileKind::Snapshot);
-    let saved = SavedProducers { windows, snapshots, is_hole: &|it, gap| state.is_hole(it, gap) };
+    let is_hole: HoleCheck<'_> = &|segment, gap| state.is_hole(segment, gap);
+    let saved = SavedProducers { windows, snapshots, is_hole, reads_before_snapshot: true };
     saved.replay(environment, &state.segments.load_full(), end)
 }
 

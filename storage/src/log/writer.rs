@@ -4,6 +4,7 @@
 //! needs is published through [`LogState`](crate::log::state::LogState), in the order its head
 //! gives.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_protocol::ids::{
@@ -67,6 +68,10 @@ pub struct Log {
     pub(crate) recovered_end: Offset,
     /// The records from this offset on are quarantined and not truncated yet.
     pub(crate) quarantined_from: Option<Offset>,
+    /// A high watermark that the log had before the machine restarted.
+    pub(crate) committed_before_reboot: Option<Offset>,
+    /// The files with records from the write buffer or sync journal that do not continue the log.
+    pub(crate) rejected_files: Vec<PathBuf>,
 }
 
 impl Log {
@@ -74,7 +79,16 @@ impl Log {
         let state = Arc::new(state);
         let (place, recovered_end) = (LogPlace::new(Arc::clone(&state)), state.log_end());
         let opened_start = state.log_start();
-        Self { state, place, incomplete: None, opened_start, recovered_end, quarantined_from: None }
+        Self {
+            state,
+            place,
+            incomplete: None,
+            opened_start,
+            recovered_end,
+            quarantined_from: None,
+            committed_before_reboot: None,
+            rejected_files: Vec::new(),
+        }
     }
 
     /// Returns the topic name.

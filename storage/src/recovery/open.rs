@@ -50,7 +50,7 @@ pub(crate) fn recover<R: RecoveryRules>(
         if target.marks.log_start.is_none() && files.has_log_start {
             let name = (&*target.topic, target.partition);
             target.marks.log_start =
-                log_start::restore(environment, &directory, name, target.topic_id);
+                log_start::restore(environment, &directory, name, target.topic_id)?;
         }
     }
     files.replace_missing_start(environment, &directory, target.marks.log_start)?;
@@ -135,7 +135,9 @@ pub(crate) fn recover<R: RecoveryRules>(
     recovery.epochs = epochs;
     if start.mark.is_none_or(|mark| mark.has_producers) {
         let (windows, snapshots) = (&files.windows, &files.snapshots);
-        let saved = SavedProducers { windows, snapshots, is_hole: &is_hole };
+        // With a tail mark there should be `.producers`. Without one, the scan reads those batches.
+        let reads_before_snapshot = start.mark.is_some();
+        let saved = SavedProducers { windows, snapshots, is_hole: &is_hole, reads_before_snapshot };
         recovery.producers = saved.replay(environment, &segments, start.offset)?;
     }
     let (log_end, scanned_bytes) = recovery.scan(&mut segments, start)?;

@@ -1,16 +1,21 @@
 //! Keeps the offsets of lost records from being given to other records.
 
-use milena_protocol::ids::{LeaderEpoch, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 use super::fill;
 use crate::error::AppendError;
 use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::log::writer::Log;
 
+/// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the number
+/// of uncompressed records that a write buffer or sync journal of the default size can hold.
+const UNKNOWN_TAIL_OFFSETS: i64 = 100_000_000;
+
 impl Log {
     /// Extends an [incomplete](Self::incomplete) log to its former end with a batch without
     /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had
-    /// read the lost records would otherwise miss the next ones.
+    /// read the lost records would otherwise miss the next ones. If that end is unknown, it skips
+    /// more offsets than the log can have lost.
     ///
     /// # Errors
     /// When the disk fails or is full, or the log has a later epoch.
@@ -19,8 +24,23 @@ impl Log {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<(), AppendError> {
+        let Some(incomplete) = self.incomplete else { return Ok(()) };
+        let known = incomplete.expected_end.unwrap_or(Offset::ZERO).max(self.log_end_offset());
+        let unknown = if incomplete.is_tail_lost { UNKNOWN_TAIL_OFFSETS } else { 0 };
+        self.skip_to(known.plus(unknown), epoch, now)
+    }
+
+    /// Extends the log to `end` with a batch without records.
+    pub(crate) fn skip_to(
+        &mut self,
+        end: Offset,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
         let start = self.log_end_offset();
-        let Some(end) = self.incomplete.and_then(|it| it.expected_end) else { return Ok(()) };
+        if start >= end {
+            return Ok(());
+        }
         let mut epochs = LeaderEpochHistory::default();
         epochs.assign(epoch, start);
         // No batch spans more than 2³¹ offsets, and no file that claims so many is believed.

@@ -14,6 +14,7 @@ mod file_views;
 mod flush;
 mod full_disk;
 mod holes;
+mod identity;
 mod log;
 mod mapping_faults;
 mod model;

@@ -57,6 +57,21 @@ fn all_five_batches_are_recognised_after_a_kill_at_any_step_of_a_save() {
     }
 }
 
+#[test]
+fn all_five_batches_are_recognised_although_only_the_snapshot_is_left() {
+    let root = tempfile::tempdir().unwrap();
+    let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    (0..BATCHES).for_each(|sequence| _ = send(&mut log, sequence));
+    directory.stop().unwrap();
+    drop((log, directory));
+    std::fs::remove_file(root.path().join(format!("orders-0/{BATCHES:020}.producers"))).unwrap();
+
+    let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+    for sequence in BATCHES - 5..BATCHES {
+        assert_eq!(send(&mut log, sequence), (Offset(sequence.into()), true));
+    }
+}
+
 /// Producer state from a truncated history must not constrain the records that replace it.
 #[test]
 fn producers_go_with_what_they_wrote() {

@@ -2,6 +2,7 @@
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -111,6 +112,11 @@ pub fn random_values(random: &mut Rng, records: u64, bytes: u64) -> Vec<Vec<u8>>
             (0..len).map(|index| fill.wrapping_add(index as u8)).collect()
         })
         .collect()
+}
+
+/// Returns whether a test panics.
+pub fn fails(test: impl FnOnce()) -> bool {
+    catch_unwind(AssertUnwindSafe(test)).is_err()
 }
 
 /// Returns the steps at which to inject a fault: all in a long run, and otherwise every seventh.

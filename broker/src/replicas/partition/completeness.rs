@@ -8,7 +8,7 @@ use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX
 use milena_cluster::replica::follower::LogPosition;
 use milena_cluster::replica::incomplete::OwnLog;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_storage::IncompleteLog;
+use milena_storage::{IncompleteLog, Log};
 
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
@@ -59,8 +59,7 @@ impl Partition {
     /// Covers the offsets of lost records at the end of the log, before this replica leads in
     /// `epoch` without them.
     pub(crate) fn skip_lost_offsets(&self, epoch: LeaderEpoch, now: Timestamp) {
-        // Its replay rejects a gap, and its clients see zxids instead of offsets.
-        if &**self.topic() == ZOOKEEPER_TOPIC {
+        if !self.tolerates_gaps() {
             return;
         }
         let mut state = self.state.lock(Work::ChangeRole);
@@ -68,6 +67,31 @@ impl Partition {
             tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
         }
         state.log_changed();
+    }
+
+    /// Appends the records that only the write buffer or sync journal has kept of the only replica,
+    /// and reports those before them as lost.
+    pub(crate) fn salvage_records(&self, now: Timestamp) {
+        if !self.tolerates_gaps() {
+            return;
+        }
+        let mut state = self.state.lock(Work::ChangeRole);
+        for batches in state.log.find_salvage() {
+            let (from, last) = (state.log.log_end_offset(), batches.offsets.start.plus(-1));
+            if from <= last {
+                self.write_report(&state.log, &format!("offsets {from} to {last} are lost"));
+            }
+            if let Err(error) = state.log.append_salvaged(&batches, now) {
+                tracing::error!(partition = %self, %error, "cannot restore the newest records");
+                break;
+            }
+        }
+        state.log_changed();
+    }
+
+    /// The ZooKeeper service's replay rejects a gap, and its clients see zxids instead of offsets.
+    fn tolerates_gaps(&self) -> bool {
+        &**self.topic() != ZOOKEEPER_TOPIC
     }
 
     /// Publishes the last stable offset again, which damage may have held back. With
@@ -158,17 +182,19 @@ impl Partition {
         let tail = (is_tail_lost && end.is_none()).then(|| {
             format!("offsets from {best_end} on may be lost with the write buffer or sync journal")
         });
-        for loss in start.into_iter().chain(end).chain(tail) {
-            let (partition, report) = (self.to_string(), log.loss_report_path());
-            tracing::error!(
-                partition,
-                report = %report.display(),
-                "{loss}: no available replica has them. Restore them from their source if you can, \
-                 then delete the report"
-            );
-            if let Err(error) = log.report_loss(&format!("{loss}: {LOST_EVERYWHERE}")) {
-                tracing::error!(partition, %error, "cannot write the report of lost records");
-            }
+        start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));
+    }
+
+    fn write_report(&self, log: &Log, loss: &str) {
+        let (partition, report) = (self.to_string(), log.loss_report_path());
+        tracing::error!(
+            partition,
+            report = %report.display(),
+            "{loss}: no available replica has them. Restore them from their source if you can, \
+             then delete the report"
+        );
+        if let Err(error) = log.report_loss(&format!("{loss}: {LOST_EVERYWHERE}")) {
+            tracing::error!(partition, %error, "cannot write the report of lost records");
         }
     }
 }

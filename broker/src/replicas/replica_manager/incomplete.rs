@@ -81,7 +81,10 @@ impl ReplicaManager {
             IncompleteAction::Lead if awaits_bucket => {}
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
-                    hosted.report_loss(own.summary.extent.end_offset, true);
+                    if partition.replicas.len() == 1 {
+                        hosted.salvage_records(WallClock.now());
+                    }
+                    hosted.report_loss(hosted.own_log().summary.extent.end_offset, true);
                     hosted.skip_lost_offsets(partition.leader_epoch, WallClock.now());
                 }
                 hosted.mark_complete();

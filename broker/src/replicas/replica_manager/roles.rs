@@ -321,6 +321,9 @@ impl ReplicaManager {
                 &config.log,
                 assignment.is_expected,
             )?;
+        if partition.replicas.len() == 1 {
+            log.expect_end_before_reboot()?;
+        }
         let is_added =
             partition.adding_replicas.contains(&self.node) && !partition.isr.contains(&self.node);
         if is_added || log.incomplete().is_some() {

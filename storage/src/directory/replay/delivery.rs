@@ -55,6 +55,17 @@ impl Entry {
         self.position.saturating_add(self.bytes.len() as u64)
     }
 
+    /// Adds bytes that begin within the entry or at its end. Returns false for any others.
+    pub(crate) fn extend(&mut self, base_offset: Offset, position: u64, bytes: &[u8]) -> bool {
+        let is_adjacent =
+            self.base_offset == base_offset && (self.position..=self.end()).contains(&position);
+        if is_adjacent {
+            let new = bytes.get((self.end() - position) as usize..);
+            self.bytes.extend_from_slice(new.unwrap_or_default());
+        }
+        is_adjacent
+    }
+
     /// Returns the entry's bytes in a range of the segment that it covers.
     fn slice(&self, range: &Range<u64>) -> &[u8] {
         let index = |position: u64| position.saturating_sub(self.position) as usize;
@@ -91,7 +102,7 @@ pub(crate) fn deliver(disk: &dyn Disk, log: &Path, entries: &[Entry]) -> io::Res
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
                 let segments = segment_offsets(disk, log)?;
                 let is_next = segments.last().is_some_and(|last| *last < base_offset);
-                if is_next && position == 0 && trust == Trust::Current {
+                if is_next && position == 0 && trust != Trust::MayBeStale {
                     let created = disk.open(&path, OpenMode::CreateNew)?;
                     write_segment(disk, (&created, &path), of_segment, &mut delivery)?;
                     disk.sync_directory(log)?;

@@ -3,9 +3,9 @@
 //!
 //! A file is delivered and removed before its log is opened, so it never becomes stale. If the log
 //! rejects entries, as the replacement of a missing log does, it becomes incomplete and gets a
-//! quarantined copy of the file. That log is never offered the entries again. The file still waits
-//! for the original log, until replicas have restored the records or an operator has acknowledged
-//! their loss.
+//! quarantined copy of the file. That log is never offered the entries again, but may take their
+//! batches as a last resort (`salvage`). The file still waits for the original log, until replicas
+//! have restored the records or an operator has acknowledged their loss.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ impl LogEntries {
         out
     }
 
-    fn decode(file: &[u8]) -> Option<Self> {
+    pub(super) fn decode(file: &[u8]) -> Option<Self> {
         let (content, checksum) = file.split_last_chunk()?;
         let content = Some(content).filter(|it| crc32fast::hash(it).to_be_bytes() == *checksum)?;
         let (is_tail_lost, mut rest) = content.strip_prefix(MAGIC)?.split_first()?;
@@ -165,6 +165,13 @@ impl UndeliveredFiles {
 
     pub(crate) fn list(&self) -> Vec<UndeliveredRecords> {
         self.files.lock().clone()
+    }
+
+    /// Lists the quarantined copies that the log in the directory `log` has of waiting files.
+    pub(crate) fn rejected_by(&self, log: &Path) -> Vec<PathBuf> {
+        let files = self.files.lock();
+        let rejected = files.iter().filter(|it| it.rejected_by.as_deref() == Some(log));
+        rejected.map(|it| it.copy_in(log)).collect()
     }
 
     /// Keeps other programs out of the directory exactly while there are files.

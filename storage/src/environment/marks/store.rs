@@ -11,7 +11,7 @@ use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
 use super::mark::{LogMark, StoredMarks};
-use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS};
+use super::table::{MAX_SLOTS, MarkTable, PAGE_SLOTS, read_table};
 use crate::disk::Disk;
 
 const WRITTEN: &str = "milena-written-marks";
@@ -82,18 +82,24 @@ impl MarkStore {
         (directory_id, boot_id): (Uuid, &str),
         page_cache: PageCache,
     ) -> io::Result<Self> {
-        let seed = |boot: &str| {
-            crc32fast::hash(&[&[VERSION][..], &directory_id.0, boot.as_bytes()].concat())
-        };
         let tables = Arc::new(Tables {
-            written: MarkTable::open(disk, root.join(WRITTEN), seed(boot_id))?,
-            durable: MarkTable::open(disk, root.join(DURABLE), seed(""))?,
+            written: MarkTable::open(disk, root.join(WRITTEN), seed(directory_id, boot_id))?,
+            durable: MarkTable::open(disk, root.join(DURABLE), seed(directory_id, ""))?,
             // The previous process may have been killed before it synced them.
             is_durable_changed: AtomicBool::new(true),
             free: Mutex::default(),
         });
         let slots = Mutex::new(Slots::load(disk, &tables)?);
         Ok(Self { tables, slots, syncing: Mutex::default(), page_cache })
+    }
+
+    /// Reads the written marks that were stored under a boot id, before the tables are opened. An
+    /// unreadable file has none.
+    pub(crate) fn read_written(
+        root: &Path,
+        (directory_id, boot_id): (Uuid, &str),
+    ) -> HashMap<TopicIdPartition, LogMark> {
+        read_table(&root.join(WRITTEN), seed(directory_id, boot_id)).unwrap_or_default()
     }
 
     /// Returns the marks of a log.
@@ -147,6 +153,10 @@ impl MarkStore {
         }
         Ok(())
     }
+}
+
+fn seed(directory_id: Uuid, boot_id: &str) -> u32 {
+    crc32fast::hash(&[&[VERSION][..], &directory_id.0, boot_id.as_bytes()].concat())
 }
 
 impl Tables {

@@ -3,9 +3,10 @@
 //! The lines are stored one after the other, so that a kill tears at most one, and the first valid
 //! one counts. A free slot is all zeros. The file grows by a page at a time.
 
+use std::collections::HashMap;
 use std::fs::File;
-use std::io;
-use std::path::PathBuf;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
 
 use milena_protocol::partition::TopicIdPartition;
 
@@ -93,4 +94,12 @@ impl MarkTable {
         }
         Ok(true)
     }
+}
+
+/// Reads the marks of a file without mapping it.
+pub(super) fn read_table(path: &Path, seed: u32) -> io::Result<HashMap<TopicIdPartition, LogMark>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take((MAX_SLOTS * SLOT_BYTES) as u64).read_to_end(&mut bytes)?;
+    let first_valid = |slot: &[Line]| slot.iter().find_map(|line| LogMark::decode(line, seed));
+    Ok(bytes.as_chunks().0.chunks(2).filter_map(first_valid).collect())
 }

@@ -12,8 +12,9 @@ use std::path::Path;
 use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use crate::disk::checkpoint::DurabilityLevel;
-use crate::disk::state_file::Frame;
+use crate::disk::state_file::{DamagedFile, Frame};
 use crate::environment::DirectoryEnvironment;
+use crate::environment::health::is_exhaustion;
 use crate::error::StorageError;
 
 pub(crate) const FILE_NAME: &str = "milena-log-start";
@@ -25,11 +26,19 @@ pub(crate) fn restore(
     directory: &Path,
     (topic, partition): (&str, PartitionIndex),
     topic_id: Uuid,
-) -> Option<Offset> {
-    let start = read(environment, &directory.join(FILE_NAME), topic_id)?;
-    environment.checkpoints.update(topic, partition, |marks| marks.log_start = Some(start));
-    environment.checkpoints.mark_log_start_changed();
-    Some(start)
+) -> Result<Option<Offset>, StorageError> {
+    let start = match read(environment, &directory.join(FILE_NAME), topic_id) {
+        // The file may be intact, and without it deleted records would return.
+        Err(file) if is_exhaustion(&file.cause) => {
+            return environment.check_io("read a log start offset", Err(file.cause));
+        }
+        read => read.ok().flatten(),
+    };
+    if start.is_some() {
+        environment.checkpoints.update(topic, partition, |marks| marks.log_start = start);
+        environment.checkpoints.mark_log_start_changed();
+    }
+    Ok(start)
 }
 
 /// Writes the copy. A full disk is not an error, because the checkpoint has the offset.
@@ -78,7 +87,7 @@ pub(crate) fn read_tier_start(
     directory: &Path,
     topic_id: Uuid,
 ) -> Option<Offset> {
-    read(environment, &directory.join(TIER_FILE_NAME), topic_id)
+    read(environment, &directory.join(TIER_FILE_NAME), topic_id).ok()?
 }
 
 /// Writes and syncs the start of both tiers.
@@ -112,13 +121,17 @@ pub(crate) fn remove_tier_start(
 }
 
 /// A damaged file has no offset, so nothing is deleted because of it.
-fn read(environment: &DirectoryEnvironment, path: &Path, topic_id: Uuid) -> Option<Offset> {
+fn read(
+    environment: &DirectoryEnvironment,
+    path: &Path,
+    topic_id: Uuid,
+) -> Result<Option<Offset>, DamagedFile> {
     let parse = |text: &str| {
         let (id, start) = text.split_once(' ')?;
         Some((Uuid::parse(id)?, Offset(start.parse().ok()?)))
     };
-    let (id, start) = Frame::Line.read(&*environment.disk, path, parse).ok()??;
-    (id == topic_id).then_some(start)
+    let found = Frame::Line.read(&*environment.disk, path, parse)?;
+    Ok(found.filter(|(id, _)| *id == topic_id).map(|(_, start)| start))
 }
 
 fn render(topic_id: Uuid, start: Offset) -> String {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_protocol::ids::PartitionIndex;
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_storage::disk::FaultDisk;
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
@@ -12,7 +12,7 @@ use super::fixture::{
     CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, crash_with, durable, edit,
     files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
 };
-use crate::support::{TOPIC, TOPIC_ID, open_directory, open_log};
+use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
 
 const CHUNKS: &str = "write-buffer";
 const TABLE: &str = "write-buffer-table";
@@ -171,6 +171,11 @@ fn a_journal_that_is_deleted_after_a_kill_loses_nothing_in_a_later_power_cut() {
 /// The last group's too, whose damage looks like a torn write.
 #[test]
 fn any_one_damaged_block_of_the_journal_loses_nothing() {
+    check_damaged_blocks_of_journal(|_| ());
+}
+
+/// Damages each block in turn, after `change` to the journal.
+pub fn check_damaged_blocks_of_journal(change: fn(&mut Vec<u8>)) {
     // The header, five groups of one block and one of three in two copies, and the last block.
     for block in (0..17).chain([33]) {
         let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
@@ -181,6 +186,7 @@ fn any_one_damaged_block_of_the_journal_loses_nothing() {
         log.flush_handle().flush(log.log_end_offset()).unwrap();
         drop((log, directory));
         disk.cut_power(root.path()).unwrap();
+        edit(root.path(), JOURNAL, change);
         edit(root.path(), JOURNAL, |it| it[block * BLOCK..][..BLOCK].fill(0xa5));
 
         let directory = open_directory(root.path(), Arc::new(disk));
@@ -188,6 +194,71 @@ fn any_one_damaged_block_of_the_journal_loses_nothing() {
         assert_eq!(values(&log), expected, "block {block}");
         assert!(!directory.has_damaged_journal() && !is_tail_lost(&log), "block {block}");
     }
+}
+
+#[test]
+fn a_damaged_witness_is_no_loss() {
+    let damages: [fn(&mut Vec<u8>); 3] =
+        [Vec::clear, |it| it.fill(0xa5), |it| it[3] = if it[3] == b'0' { b'1' } else { b'0' }];
+    for (holder, name) in
+        [(Holder::Buffer, "loss-witness-writes"), (Holder::Journal, "loss-witness-syncs")]
+    {
+        for damage in damages {
+            let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+            let expected = crash_with(holder, root.path(), &disk);
+            edit(root.path(), name, damage);
+            let directory = open_directory(root.path(), Arc::new(disk));
+            let log = open_log(&directory, LogConfig::default());
+            assert_eq!((values(&log), log.incomplete()), (expected, None), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_log_that_reaches_its_written_mark_has_lost_nothing_with_the_buffer() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let expected = fill_buffer(&directory, &mut log);
+    log.flush().unwrap();
+    drop((log, directory));
+    delete(root.path(), &[CHUNKS]);
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let log = open_log(&directory, LogConfig::default());
+    assert_eq!((values(&log), log.incomplete()), (expected, None));
+}
+
+#[test]
+fn the_offsets_of_a_tail_of_unknown_length_are_not_used_again() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let expected = crash_with(Holder::Journal, root.path(), &disk);
+    delete(root.path(), &[JOURNAL]);
+    // The first start ends before the log leads.
+    drop(open_log(&open_directory(root.path(), Arc::new(disk.clone())), durable()));
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let mut log = open_log(&directory, durable());
+    log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
+    assert!(log.log_end_offset().0 >= expected.len() as i64, "{}", log.log_end_offset());
+}
+
+#[test]
+fn committed_records_that_are_missing_after_a_reboot_are_known() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, LogConfig::default());
+    let end = Offset(fill_buffer(&directory, &mut log).len() as i64);
+    log.update_high_watermark(end);
+    drop((log, directory));
+    disk.reboot(root.path()).unwrap();
+    flip_chunks(root.path());
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let mut log = open_log(&directory, LogConfig::default());
+    assert_eq!(log.incomplete(), None, "other replicas would have them");
+    log.expect_end_before_reboot().unwrap();
+    assert_eq!(log.incomplete().unwrap().expected_end, Some(end));
 }
 
 /// A journal without the header's copy is that of an earlier release, which has each group once.

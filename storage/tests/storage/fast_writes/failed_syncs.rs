@@ -26,8 +26,15 @@ fn fail_to_sync(log: &mut Log, disk: &FaultDisk) -> Vec<Vec<u8>> {
     values
 }
 
+/// Opens a directory after its process has ended.
+pub type Restart = fn(&Path, &FaultDisk) -> LogDirectory;
+
 #[test]
 fn the_journal_is_replayed_although_the_page_cache_has_its_records() {
+    check_replay_after_failed_sync(restart);
+}
+
+pub fn check_replay_after_failed_sync(restart: Restart) {
     let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     let directory = open(root.path(), Arc::new(disk.clone()));
     let expected = fill_journal(&directory, &mut open_log(&directory, durable()));
@@ -50,6 +57,10 @@ fn a_replayed_write_that_does_not_reach_the_disk_is_noticed() {
 
 #[test]
 fn records_that_follow_a_failed_sync_survive_a_power_cut() {
+    check_records_after_failed_sync(restart);
+}
+
+pub fn check_records_after_failed_sync(restart: Restart) {
     // With the smaller size, the failed pages are in a sealed segment.
     for (segment_bytes, is_truncated) in [(1 << 20, false), (15_000, false), (1 << 20, true)] {
         let config = || LogConfig { segment_bytes, ..LogConfig::default() };

@@ -6,4 +6,6 @@ mod failed_syncs;
 mod fixture;
 mod journal;
 mod model;
+mod planted_bugs;
+mod salvage;
 mod undelivered;

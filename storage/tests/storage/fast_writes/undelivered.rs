@@ -79,10 +79,16 @@ impl Node {
 
 #[test]
 fn a_log_that_was_moved_to_another_directory_gets_its_entries() {
-    for node in Node::each() {
-        node.rename("first/orders-0", "second/orders-0");
-        node.assert_delivered();
-    }
+    [Holder::Buffer, Holder::Journal].into_iter().for_each(|it| check_moved_log(it, |_| ()));
+}
+
+/// Moves a log after a crash, and starts twice. `between` gets the first data directory.
+pub fn check_moved_log(holder: Holder, between: fn(&Path)) {
+    let node = Node::crashed(holder);
+    node.rename("first/orders-0", "second/orders-0");
+    drop(node.open_first());
+    between(&node.path("first"));
+    node.assert_delivered();
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The tests of recovery fail when any one of its rules is broken.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use milena_storage::{Log, LogConfig, LogDirectory, RecoveryRules};
@@ -8,7 +7,7 @@ use milena_storage::{Log, LogConfig, LogDirectory, RecoveryRules};
 use super::enumeration::{check, damages};
 use super::marks::{check_torn_power_cuts, check_unsynced_tail_mark};
 use super::stopped_log::{Stop, StoppedLog, is_segment};
-use crate::support::{PARTITION, TOPIC, TOPIC_ID};
+use crate::support::{PARTITION, TOPIC, TOPIC_ID, fails};
 
 fn open_with<R: RecoveryRules>(directory: &LogDirectory, config: LogConfig) -> Log {
     directory.open_log_with_rules::<R>(TOPIC, TOPIC_ID, PARTITION, config).unwrap()
@@ -23,10 +22,6 @@ macro_rules! without {
         }
         open_with::<Bug>
     }};
-}
-
-fn fails(test: impl FnOnce()) -> bool {
-    catch_unwind(AssertUnwindSafe(test)).is_err()
 }
 
 /// Whether a case of the enumeration fails whose name contains `kind`.
