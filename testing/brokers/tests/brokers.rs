@@ -1,7 +1,9 @@
-//! Runs the whole-broker simulation with many seeds, each in a process of its own.
+//! Runs the whole-broker simulation with many seeds, each in a process of its own, and the
+//! enumeration of stops and damage.
 
 use std::process::{Command, Stdio};
 
+use milena_brokers::enumeration::Scenario;
 use milena_brokers::planted::PlantedBug;
 use milena_seeds::{is_long_run, quick_or_long};
 
@@ -123,4 +125,27 @@ fn planted_bugs_are_found() {
 fn a_cluster_survives_disks_that_do_not_sync_metadata() {
     let bug = PlantedBug::UnsyncedMetadataCounts;
     assert_eq!(Run::of(&mut simulation(bug.revealing_seed(), Some(bug))).end().1, None);
+}
+
+/// `ENUMERATION=PATTERN` runs the cases that match instead, such as a single one.
+#[test]
+fn no_damage_after_any_stop_loses_or_misplaces_an_intact_record() {
+    let quick = ["1-replica/kill/new-mount", "3-replicas/power-cut"].map(|it| (it.to_owned(), 50));
+    let all = Scenario::all().map(|scenario| (scenario.to_string(), 1)).collect();
+    let requested = std::env::var("ENUMERATION").map(|pattern| vec![(pattern, 1)]);
+    let (mut cases, mut failures) = (0, Vec::new());
+    for (pattern, one_in) in requested.unwrap_or(quick_or_long(quick.to_vec(), all)) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_simulate-brokers"));
+        let output = command.args(["enumerate", &pattern, &one_in.to_string()]);
+        let output = output.stderr(Stdio::inherit()).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        let tally = text.lines().last().unwrap_or_default();
+        println!("{pattern}: {tally}");
+        cases += tally.split(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0_u64);
+        if !output.status.success() {
+            failures.push(format!("{pattern}:\n{text}"));
+        }
+    }
+    println!("ENUMERATION: {cases} cases");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -45,6 +45,11 @@ impl Expectation {
         self.destroyed.is_empty()
     }
 
+    /// Returns whether the node may skip offsets, because it has lost records or may have.
+    pub(super) fn may_skip(&self) -> bool {
+        self.is_in_doubt || !self.is_whole()
+    }
+
     /// Returns the log end offset at the stop.
     pub(super) fn end(&self) -> i64 {
         self.records.last_key_value().map_or(0, |(last, _)| last + 1)

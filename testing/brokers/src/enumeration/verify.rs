@@ -186,7 +186,7 @@ impl Verification {
                 pending.iter().map(|it| (it.partition, next_batch(it).encode(it.partition)));
             let results = session.produce(None, batches).await;
             let judge = |it: &&Expectation| match results.get(&it.partition) {
-                Some(Ok(offset)) if *offset == it.end() || *offset > it.end() && !it.is_whole() => {
+                Some(Ok(offset)) if *offset == it.end() || *offset > it.end() && it.may_skip() => {
                     offsets.insert(it.partition, *offset);
                     Verdict::Passed
                 }
