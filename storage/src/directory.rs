@@ -189,7 +189,7 @@ impl LogDirectory {
         let last = previous.clone();
         let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);
-        let replayed = replay::replay(&*disk, path, (last.as_ref(), &kernel), &ledger, || {
+        let replayed = replay::replay(&*disk, path, (last.as_ref(), &witness), &ledger, || {
             assume_power_loss(&*disk, path, previous.as_mut())
         })
         .map_err(at(path))?;
@@ -235,9 +235,6 @@ impl LogDirectory {
             lock: Arc::new(lock),
         };
         directory.classify_entries().map_err(at(path))?;
-        // A new directory has lost nothing.
-        witness.has_pending_loss &= directory.previous.is_some() || directory.log_count() > 0;
-        directory.witness.get_mut().clone_from(&witness);
         directory.undelivered.update_guard().map_err(at(path))?;
         if directory.previous.as_ref() != Some(&witness) {
             directory.write_witness(&witness).map_err(at(&path.join(WITNESS)))?;
@@ -411,7 +408,7 @@ impl LogDirectory {
         let awake = maintenance.active_logs();
         self.registry.environment.write_buffer.maintain()?;
         self.registry.sync(false)?;
-        self.registry.environment.sync_journal.tick()?;
+        self.registry.environment.sync_journal.tick(&self.registry.environment.marks)?;
         self.registry.save(&awake)?;
         self.registry.save(&[])?;
         self.registry.sync(true)?;

@@ -388,6 +388,15 @@ impl Segment {
             {
                 return Err(StorageError::Deleted);
             }
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                let (path, cause) = (self.path(SegmentFileKind::Log), error.to_string());
+                return Err(environment.health.take_log_offline(
+                    self.log.0,
+                    path,
+                    "map a segment",
+                    cause,
+                ));
+            }
             map => environment.check_io("map a segment", map)?,
         };
         self.note_map(&map);

@@ -5,17 +5,44 @@
 
 use std::path::{Path, PathBuf};
 
+use milena_storage::LogDirectory;
+use milena_storage::checkpoint::{DurabilityLevel, replace_atomically};
+
 use super::directory_check::check_directory;
 use super::error::StartError;
 use crate::config::Config;
 use crate::controller::metadata_log;
+
+const POINTER: &str = "metadata-log-dir";
 
 /// Sets [`Config::metadata_location`], and checks that the node can use that directory.
 pub(super) fn locate_metadata(config: &mut Config) -> Result<(), StartError> {
     if !config.log_dirs.contains(&config.metadata_log_dir) {
         config.metadata_location = locate_outside(config)?;
     }
-    check_directory(&config.metadata_location).map_err(StartError::Directory)
+    let location = &config.metadata_location;
+    if let Ok(elsewhere) = std::fs::read_to_string(location.join(POINTER))
+        && !has_metadata(location)
+    {
+        return Err(StartError::Unsupported(format!(
+            "the metadata log of this node is in {}: set metadata.log.dir to it. If it is lost, \
+             delete {}",
+            elsewhere.trim(),
+            location.join(POINTER).display(),
+        )));
+    }
+    check_directory(location).map_err(StartError::Directory)
+}
+
+/// Notes in a data directory that the metadata log is in another one. Without the setting, the
+/// node would otherwise begin a new log here, and quarantine every partition.
+pub(super) fn point_to_metadata(directory: &LogDirectory, location: &Path) {
+    let (path, text) = (directory.path().join(POINTER), format!("{}\n", location.display()));
+    if std::fs::read_to_string(&path).ok().as_ref() != Some(&text) {
+        let durability = DurabilityLevel::PowerLoss;
+        // On a full disk, the next start tries again.
+        let _ = replace_atomically(&**directory.disk(), &path, text.as_bytes(), durability);
+    }
 }
 
 fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {

@@ -11,7 +11,6 @@ mod metadata_location;
 mod orphaned_tokens;
 mod own_topic;
 mod ports;
-mod power_loss;
 mod quorum_member;
 mod resources;
 mod secure;

@@ -16,6 +16,7 @@ use milena_storage::{
 
 use super::directory_check::check_directory;
 use super::error::StartError;
+use super::metadata_location::point_to_metadata;
 use super::ports::endpoints;
 use crate::config::Config;
 use crate::network::listener::BoundListener;
@@ -90,6 +91,7 @@ impl NodeResources {
     /// a data directory, the broker's epoch shows that.
     pub(super) fn note_metadata(&self) -> Result<(), StartError> {
         let Some(directory) = self.separate_metadata_directory() else { return Ok(()) };
+        self.directories.iter().for_each(|it| point_to_metadata(it, directory.path()));
         directory.persist_broker_epoch(BrokerEpoch(0)).map_err(|error| {
             let (path, error) = (directory.path().to_owned(), io::Error::other(error));
             StartError::Directory(OpenDirectoryError::Io { path, error })

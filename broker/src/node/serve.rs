@@ -19,7 +19,6 @@ use super::debug::socket::DebugSocket;
 use super::error::ServeError;
 use super::orphaned_tokens;
 use super::ports::endpoint;
-use super::power_loss;
 use super::secure;
 use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
@@ -293,7 +292,6 @@ fn start_background_tasks(
     let tasks = &broker.diagnostics.tasks;
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
-    tasks::spawn(power_loss::clear_when_settled(broker.clone()));
     maintenance::spawn_tasks(logs, tasks);
     tasks.spawn("tiering", crate::tiering::drive_partitions(broker.tiering.clone()));
     let reporter = broker.clone();

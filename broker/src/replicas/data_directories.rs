@@ -21,8 +21,6 @@ pub(super) struct OpenedLog {
     pub(super) directory_id: Uuid,
     /// It is a copy whose original is lost, and may lack the newest records.
     pub(super) is_orphan: bool,
-    /// Unsynced records of an earlier process may be lost.
-    pub(super) is_after_power_loss: bool,
 }
 
 /// A broker's data directories; there is at least one.
@@ -146,8 +144,7 @@ impl DataDirectories {
                  move, which may lack the newest records"
             );
         }
-        let is_after_power_loss = is_expected && directory.has_pending_loss();
-        Ok(OpenedLog { log, directory_id: directory.id(), is_orphan, is_after_power_loss })
+        Ok(OpenedLog { log, directory_id: directory.id(), is_orphan })
     }
 
     /// Whether the metadata names a directory that this process does not have.

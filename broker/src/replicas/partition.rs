@@ -91,7 +91,7 @@ pub struct Partition {
     is_retired: AtomicBool,
     /// Whether the log has lost records that other replicas may have.
     may_lack_records: AtomicBool,
-    /// Whether the log may have lost unsynced records, and the partition has had no leader since.
+    /// Whether the log is from an earlier process, and the partition has had no leader since.
     awaits_first_leader: AtomicBool,
     state: WatchedLock<ReplicaState>,
 }

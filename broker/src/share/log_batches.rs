@@ -51,7 +51,9 @@ impl LogBatches {
                 first: batch.base_offset(),
                 end: batch.next_offset(),
                 bytes: batch.total_bytes(),
-                is_for_consumers: !batch.attributes().is_control() && !is_aborted(&batch, &aborted),
+                is_for_consumers: batch.record_count() > 0
+                    && !batch.attributes().is_control()
+                    && !is_aborted(&batch, &aborted),
             });
             rest = next;
         }

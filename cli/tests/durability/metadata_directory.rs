@@ -73,3 +73,13 @@ fn a_node_does_not_choose_between_two_metadata_logs() {
     let error = failed_start(directory.path(), &settings);
     assert!(error.contains("hold a metadata log"), "{error}");
 }
+
+#[test]
+fn a_node_that_is_started_without_the_setting_begins_no_new_metadata_log() {
+    let metadata = tempfile::tempdir().unwrap();
+    let Broker { directory, process, .. } = start_with_record(&[&setting(metadata.path())]);
+    process.kill();
+    let error = failed_start(directory.path(), &[]);
+    assert!(error.contains("set metadata.log.dir"), "{error}");
+    assert!(directory.path().join("orders-0").exists());
+}

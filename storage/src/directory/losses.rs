@@ -17,10 +17,19 @@ use crate::log::evidence::{IncompleteLog, LOST_RECORDS};
 pub struct LossReport {
     pub topic: String,
     pub partition: PartitionIndex,
-    /// The latest loss, with its offsets.
+    /// The latest losses, with their offsets.
     pub description: String,
     /// The file that lists the log's losses. Deleting it acknowledges them.
     pub path: PathBuf,
+}
+
+/// The number of lines of a report that describe it. One start may write several.
+const DESCRIBED_LOSSES: usize = 3;
+
+fn describe_latest(report: &str) -> String {
+    let lines: Vec<&str> = report.lines().collect();
+    let latest = lines.rchunks(DESCRIBED_LOSSES).next();
+    latest.map_or("records were lost".to_owned(), |lines| lines.join("; "))
 }
 
 impl LogDirectory {
@@ -123,7 +132,7 @@ impl LogDirectory {
             |TopicPartition { topic, partition }| {
                 let path = self.log_path(topic, *partition).join(LOST_RECORDS);
                 let description = match std::fs::read_to_string(&path) {
-                    Ok(text) => text.lines().last().unwrap_or("records were lost").to_owned(),
+                    Ok(text) => describe_latest(&text),
                     Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
                     Err(error) => {
                         format!("records were lost, and the report is unreadable: {error}")

@@ -361,7 +361,7 @@ impl LogRegistry {
                     ticks = ticks.wrapping_add(1);
                     let is_ledgers = ticks.is_multiple_of(CHECKPOINT_TICKS);
                     let _ = self.sync(is_ledgers);
-                    let _ = self.environment.sync_journal.tick();
+                    let _ = self.environment.sync_journal.tick(&self.environment.marks);
                     if is_ledgers {
                         self.environment.probe();
                         self.keep_reserve();

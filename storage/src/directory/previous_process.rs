@@ -25,8 +25,6 @@ pub struct LossWitness {
     is_of_earlier_release: bool,
     /// Whether all records of topics are durable, and no log of one has been opened since.
     pub(super) is_synced: bool,
-    /// Whether records may have been lost at some start, and the broker has yet to deal with that.
-    pub(super) has_pending_loss: bool,
     pub directory_id: Uuid,
     /// Epoch of the broker's last registration, −1 if it had none.
     pub broker_epoch: BrokerEpoch,
@@ -54,7 +52,6 @@ impl LossWitness {
             cache_id: cache_id.unwrap_or_else(|| random() as u64 | 1 << 63),
             is_of_earlier_release: false,
             is_synced: false,
-            has_pending_loss: true,
             directory_id,
             broker_epoch: BrokerEpoch(-1),
             incarnation_id: None,
@@ -66,7 +63,6 @@ impl LossWitness {
     pub(super) fn inherit(&mut self, previous: &Self) {
         if previous.has_kept_records_for(self) {
             self.is_synced = previous.is_synced;
-            self.has_pending_loss = previous.has_pending_loss;
             self.broker_epoch = previous.broker_epoch;
             self.incarnation_id = previous.incarnation_id;
         }
@@ -134,7 +130,6 @@ impl LossWitness {
             ("cache.mount", self.mount.mount_id.map(|id| id.to_string())),
             ("cache.file.system", self.mount.file_system_id.clone()),
             ("synced", self.is_synced.then(|| true.to_string())),
-            ("loss.pending", self.has_pending_loss.then(|| true.to_string())),
         ];
         for (name, value) in optional {
             if let Some(value) = value {
@@ -158,7 +153,6 @@ impl LossWitness {
             cache_id: field("cache.id").or(mount_id)?.parse().ok()?,
             is_of_earlier_release,
             is_synced: field("synced") == Some("true"),
-            has_pending_loss: field("loss.pending") == Some("true"),
             directory_id: Uuid::parse(field("directory.id")?)?,
             broker_epoch: BrokerEpoch(field("broker.epoch")?.parse().ok()?),
             incarnation_id: field("incarnation.id").and_then(Uuid::parse),

@@ -20,9 +20,12 @@ use super::names::{METADATA_TOPIC, parse_log_name};
 use super::previous_process::LossWitness;
 use super::topic_id::read_topic_id;
 use crate::disk::{Disk, is_unsupported};
-use crate::environment::checkpoint_store::{CheckpointStore, KernelIdentity};
+use crate::environment::checkpoint_store::CheckpointStore;
+use crate::environment::file_witness::has_fast_writes_guard;
+use crate::environment::marks::MarkStore;
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::sync_journal::file::{self as journal, JournalContent};
+use crate::environment::sync_journal::progress::JournalProgress;
 use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
 use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
@@ -52,15 +55,16 @@ type EntriesByLog = BTreeMap<(String, Uuid), LogEntries>;
 pub(super) fn replay(
     disk: &dyn Disk,
     root: &Path,
-    (previous, kernel): (Option<&LossWitness>, &KernelIdentity),
+    (previous, own): (Option<&LossWitness>, &LossWitness),
     checkpoints: &CheckpointStore,
     distrust_page_cache: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Replayed> {
     let (mut replayed, mut logs) = (Replayed::default(), EntriesByLog::new());
     let (has_journal, has_buffer) = (journal::exists(root), buffer::exists(root));
+    let kernel = &own.kernel();
     replayed.had_fast_writes = has_journal || has_buffer;
     if has_journal {
-        let content = journal::read(root)?;
+        let content = journal::read(root, JournalProgress::read(root, own.directory_id))?;
         collect_journal(&content, &mut logs);
         replayed.has_damaged_journal = content.is_damaged;
     }
@@ -68,6 +72,11 @@ pub(super) fn replay(
         let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
         replayed.has_lost_buffer = collect_buffer(root, was_rebooted, &mut logs)?;
     }
+    // The directory was copied without them. A guard that is only left over has marks beside it.
+    replayed.has_lost_buffer |= !replayed.had_fast_writes
+        && previous.is_none()
+        && has_fast_writes_guard(root)
+        && MarkStore::read_durable(root, own.directory_id).is_empty();
     // Otherwise the page cache still has the records, although the journal no longer says where.
     let has_lost_journal =
         replayed.has_damaged_journal && !previous.is_some_and(|it| it.is_of(kernel));

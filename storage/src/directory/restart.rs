@@ -37,21 +37,6 @@ impl LogDirectory {
         self.previous.as_ref().is_some_and(|previous| previous.has_kept_records_for(&witness))
     }
 
-    /// Returns whether this or an earlier start may have lost records, and
-    /// [`Self::clear_pending_loss`] has not been called since.
-    #[must_use]
-    pub fn has_pending_loss(&self) -> bool {
-        self.witness.lock().has_pending_loss
-    }
-
-    /// Records that the broker has dealt with the loss. Blocks.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
-    pub fn clear_pending_loss(&self) -> Result<(), StorageError> {
-        self.update_witness(|witness| witness.has_pending_loss = false)
-    }
-
     /// Returns whether the system reports which page cache holds the directory. If not, a kill is
     /// treated as a machine restart, and unsynced data may be lost.
     #[must_use]

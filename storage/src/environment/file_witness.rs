@@ -85,6 +85,11 @@ pub(crate) fn without_guard(meta: &str) -> &str {
     meta.split_once(UNDELIVERED_GUARD).map_or(meta, |(before, _)| before)
 }
 
+/// Whether `meta.properties` says that a write buffer or sync journal is in use.
+pub(crate) fn has_fast_writes_guard(root: &Path) -> bool {
+    std::fs::read_to_string(root.join(META)).is_ok_and(|text| text.contains(GUARD_START))
+}
+
 /// Whether a version in `meta.properties` is that of a guard.
 pub(crate) fn is_guard_version(version: &str) -> bool {
     [GUARD, UNDELIVERED_GUARD].iter().any(|it| it.ends_with(&format!("\nversion={version}\n")))

@@ -116,8 +116,8 @@ impl Log {
     }
 
     /// Marks the log as incomplete if it is known to have had more committed records before the
-    /// machine restarted. That is normal after a power cut, so call it only for a log without other
-    /// replicas, where it is a loss.
+    /// machine restarted. That is normal after a power cut, so call it only if no other replica has
+    /// them.
     ///
     /// # Errors
     /// Fails if the mark cannot be written. It still applies to this process.

@@ -3,7 +3,7 @@
 //! | file in the log's directory | content |
 //! |---|---|
 //! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
-//! | `incomplete` | the log may lack records; the end offset that it had, if that is known; `tail` if it may have had more |
+//! | `incomplete` | the log may lack records; the end offset that it had, if that is known, or `tail` |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
 //! An active log ends in allocated space, and an idle one ends at the offset in a checkpoint or in
@@ -52,13 +52,13 @@ impl IncompleteLog {
     /// Fails without a free descriptor.
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> io::Result<Option<Self>> {
         let lost_tail = Self { is_tail_lost: true, ..Self::default() };
-        let parse = |text: &str| {
-            let offset = text.strip_suffix(LOST_TAIL).unwrap_or(text);
-            let expected_end = match offset {
-                "" => None,
-                _ => Some(Offset(offset.strip_suffix('\n')?.parse().ok()?)),
-            };
-            Some(Self { expected_end, is_tail_lost: offset != text, ..Self::default() })
+        let parse = |text: &str| match text {
+            "" => Some(Self::default()),
+            LOST_TAIL => Some(lost_tail),
+            _ => {
+                let expected_end = Some(Offset(text.strip_suffix('\n')?.parse().ok()?));
+                Some(Self { expected_end, ..Self::default() })
+            }
         };
         match Frame::Detached.read(disk, &directory.join(INCOMPLETE), parse) {
             Err(file) if is_exhaustion(&file.cause) => Err(file.cause),
@@ -73,8 +73,14 @@ impl IncompleteLog {
         let Some(end) = self.expected_end else {
             return write_mark_in_place(disk, directory, tail).map(drop);
         };
-        let (path, text) = (directory.join(INCOMPLETE), format!("{end}\n{tail}"));
-        Frame::Detached.replace(disk, &path, &text, DurabilityLevel::PowerLoss)
+        // Earlier releases read only one of the two, and a lost tail implies more.
+        let text = if self.is_tail_lost { tail.to_owned() } else { format!("{end}\n") };
+        Frame::Detached.replace(
+            disk,
+            &directory.join(INCOMPLETE),
+            &text,
+            DurabilityLevel::PowerLoss,
+        )
     }
 
     /// Marks a closed log as having lost its tail. Returns the file if it is not synced yet.

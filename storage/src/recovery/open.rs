@@ -8,6 +8,8 @@ use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_protocol::partition::TopicPartition;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 
 use super::damage::{KeptDamage, ProvenEnd};
 use super::files::LogFiles;
@@ -45,6 +47,7 @@ pub(crate) fn recover<R: RecoveryRules>(
     let number = environment.next_log();
     let mut files = LogFiles::default();
     if !target.is_new {
+        check_access(&directory, Access::WRITE_OK)?;
         files = LogFiles::settled(environment, &mut target)
             .map_err(|error| io_error(&directory, error))?;
         if target.marks.log_start.is_none() && files.has_log_start {
@@ -59,6 +62,9 @@ pub(crate) fn recover<R: RecoveryRules>(
         let path = SegmentFileKind::Log.path(&directory, *base_offset);
         let failed = |error| io_error(&path, broken_link(&path).unwrap_or(error));
         let size = std::fs::metadata(&path).map_err(failed)?.len();
+        let is_active = Some(base_offset) == files.logs.last();
+        let write = if is_active { Access::WRITE_OK } else { Access::empty() };
+        check_access(&path, Access::READ_OK | write)?;
         segments.push(Arc::new(Segment::new(
             environment,
             number,
@@ -76,9 +82,9 @@ pub(crate) fn recover<R: RecoveryRules>(
         let segment = Segment::new(environment, number, Arc::clone(&directory), base_offset, 0);
         segments.push(Arc::new(segment));
     }
-    let start = ScanStart::choose::<R>(environment, &segments, &target);
-    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let stored_epochs = read_stored_epochs(&directory);
+    let start = ScanStart::choose::<R>(environment, &segments, &target, stored_epochs.as_ref());
+    let log_start = target.marks.log_start.unwrap_or(Offset::ZERO);
     let (is_compacted, manifest) = (target.is_compacted(), std::mem::take(&mut files.manifest));
     let is_hole = |segment: &Segment, gap: &Range<Offset>| {
         let readable = gap.start.max(log_start)..gap.end;
@@ -283,6 +289,15 @@ pub(crate) fn recover<R: RecoveryRules>(
     state.suspect_doubted(&state.tail.lock());
     state.compare_with_manifest()?;
     Ok(state)
+}
+
+/// A missing permission concerns only this log. Later it would take the whole directory offline.
+fn check_access(path: &Path, access: Access) -> Result<(), OpenLogError> {
+    match accessat(CWD, path, access, AtFlags::EACCESS) {
+        Err(Errno::ACCESS) => Err(io_error(path, Errno::ACCESS.into())),
+        // Other errors may come from a sandbox that denies the call itself.
+        _ => Ok(()),
+    }
 }
 
 fn io_error(path: &Path, error: io::Error) -> OpenLogError {

@@ -13,7 +13,8 @@ use super::target::RecoveryTarget;
 use crate::disk::map::SegmentMap;
 use crate::environment::DirectoryEnvironment;
 use crate::environment::checkpoint_store::TailMark;
-use crate::environment::marks::{PageCache, StoredMarks};
+use crate::environment::marks::{LogMark, PageCache, StoredMarks};
+use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The length field of an empty batch.
@@ -33,6 +34,7 @@ impl ScanStart {
         environment: &DirectoryEnvironment,
         segments: &[Arc<Segment>],
         target: &RecoveryTarget,
+        stored_epochs: Option<&LeaderEpochHistory>,
     ) -> Self {
         let foreign = || {
             let is_proven = |mark: &TailMark| {
@@ -41,6 +43,7 @@ impl ScanStart {
             target.marks.foreign_tail.filter(is_proven)
         };
         let mark = target.marks.tail.or_else(foreign);
+        let mark = mark.filter(|mark| has_epochs_of(mark, target.stored, stored_epochs));
         if let Some(mark) = mark.filter(|mark| mark.topic_id == target.topic_id) {
             let found = segments.iter().position(|segment| segment.base_offset == mark.segment);
             if let Some(segment) = found
@@ -57,6 +60,22 @@ impl ScanStart {
         let offset = segments.get(segment).map_or(Offset::ZERO, |segment| segment.base_offset);
         Self { segment, position: 0, offset, mark: None }
     }
+}
+
+/// Whether the epoch file reaches a tail mark. If not, the segment may be as outdated as that file.
+/// A leader without its last epoch would make its followers truncate their intact records.
+fn has_epochs_of(
+    tail: &TailMark,
+    stored: StoredMarks,
+    epochs: Option<&LeaderEpochHistory>,
+) -> bool {
+    let (none, last) = (LeaderEpochHistory::default(), tail.offset.plus(-1));
+    let epochs = epochs.unwrap_or(&none);
+    let confirms = |mark: LogMark| {
+        (mark.epoch_start..mark.end).contains(&last) && epochs.epoch_at(last) == mark.epoch
+    };
+    tail.epochs_checksum.is_none_or(|checksum| checksum == epochs.checksum_below(tail.offset))
+        || [stored.written, stored.durable].into_iter().flatten().any(confirms)
 }
 
 /// Whether the log has everything below a tail mark of another kernel or mount. Reads what lies

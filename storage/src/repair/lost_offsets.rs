@@ -1,10 +1,13 @@
 //! Keeps the offsets of lost records from being given to other records.
 
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::record::batch::patch;
+use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
 use super::fill;
 use crate::error::AppendError;
 use crate::index::leader_epochs::LeaderEpochHistory;
+use crate::index::producers::ActiveProducer;
 use crate::log::writer::Log;
 
 /// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the number
@@ -25,13 +28,39 @@ impl Log {
         now: Timestamp,
     ) -> Result<(), AppendError> {
         let Some(incomplete) = self.incomplete else { return Ok(()) };
-        let known = incomplete.expected_end.unwrap_or(Offset::ZERO).max(self.log_end_offset());
+        if let Some(end) = incomplete.expected_end {
+            self.skip_to(end, epoch, now)?;
+        }
         let unknown = if incomplete.is_tail_lost { UNKNOWN_TAIL_OFFSETS } else { 0 };
-        self.skip_to(known.plus(unknown), epoch, now)
+        self.fill_to(self.log_end_offset().plus(unknown), epoch, now)
+    }
+
+    /// Extends the log over offsets that are known to be lost, and aborts its open transactions.
+    /// An abort marker may be among the lost records, and the producer's next commit would then
+    /// expose the aborted ones.
+    pub(crate) fn skip_to(
+        &mut self,
+        end: Offset,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        let mut open = self.producers();
+        open.retain(|producer| producer.transaction_start_offset.is_some());
+        open.sort_by_key(|producer| producer.transaction_start_offset);
+        for (producer, offset) in open.iter().zip(self.log_end_offset().0..end.0) {
+            let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
+            let (kind, coordinator) = (ControlType::Abort, coordinator_epoch.max(0));
+            let marker =
+                end_transaction_marker(kind, producer_id, producer_epoch, coordinator, now);
+            let mut marker = marker.expect("a marker has one small record").to_vec();
+            patch::place(&mut marker, Offset(offset), epoch);
+            self.append_as_follower(&marker, now)?;
+        }
+        self.fill_to(end, epoch, now)
     }
 
     /// Extends the log to `end` with a batch without records.
-    pub(crate) fn skip_to(
+    fn fill_to(
         &mut self,
         end: Offset,
         epoch: LeaderEpoch,

@@ -92,21 +92,6 @@ fn a_stop_vouches_for_a_closed_log_only_if_the_last_stop_did() {
 }
 
 #[test]
-fn a_loss_stays_pending_across_kills_and_stops_until_it_is_cleared() {
-    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
-    assert!(!start_with_record(root.path(), &disk).0.has_pending_loss());
-    assert!(reboot(root.path(), &disk).has_pending_loss());
-    let (directory, log) = start_with_record(root.path(), &disk);
-    assert_eq!(directory.stop(), Ok(true));
-    drop((log, directory));
-    let directory = reboot(root.path(), &disk);
-    assert!(directory.has_kept_records() && directory.has_pending_loss());
-    directory.clear_pending_loss().unwrap();
-    drop(directory);
-    assert!(!start(root.path(), &disk).has_pending_loss());
-}
-
-#[test]
 fn a_damaged_witness_vouches_for_nothing() {
     let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     drop(start_with_record(root.path(), &disk));

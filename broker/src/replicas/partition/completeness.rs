@@ -33,12 +33,13 @@ impl Partition {
         }
     }
 
-    /// Notes that the log was opened after a restart of the machine.
-    pub(crate) fn note_power_loss(&self) {
+    /// Notes that the log is from an earlier process. Only the controller knows whether it may
+    /// lack records: a directory that was restored from a backup shows no sign of that.
+    pub(crate) fn note_restart(&self) {
         self.awaits_first_leader.store(true, Ordering::Release);
     }
 
-    /// Notes that the partition has a leader. Returns whether it is the first since a power loss.
+    /// Notes that the partition has a leader. Returns whether it is the first since the restart.
     pub(crate) fn note_leader(&self) -> bool {
         self.awaits_first_leader.swap(false, Ordering::AcqRel)
     }
@@ -69,6 +70,13 @@ impl Partition {
         state.log_changed();
     }
 
+    /// Counts committed records that a restart of the machine has taken as lost.
+    pub(crate) fn expect_end_before_reboot(&self) {
+        if let Err(error) = self.state.lock(Work::ChangeRole).log.expect_end_before_reboot() {
+            tracing::error!(partition = %self, %error, "cannot mark the log as incomplete");
+        }
+    }
+
     /// Appends the records that only the write buffer or sync journal has kept of the only replica,
     /// and reports those before them as lost.
     pub(crate) fn salvage_records(&self, now: Timestamp) {
@@ -79,7 +87,11 @@ impl Partition {
         for batches in state.log.find_salvage() {
             let (from, last) = (state.log.log_end_offset(), batches.offsets.start.plus(-1));
             if from <= last {
-                self.write_report(&state.log, &format!("offsets {from} to {last} are lost"));
+                let aborted = describe_aborted(&state.log);
+                self.write_report(
+                    &state.log,
+                    &format!("offsets {from} to {last} are lost{aborted}"),
+                );
             }
             if let Err(error) = state.log.append_salvaged(&batches, now) {
                 tracing::error!(partition = %self, %error, "cannot restore the newest records");
@@ -177,7 +189,8 @@ impl Partition {
             .filter(|_| is_own_log && is_start_lost)
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
-            format!("offsets {best_end} to {} are lost, and any later ones", end.plus(-1))
+            let aborted = if is_own_log { describe_aborted(log) } else { String::new() };
+            format!("offsets {best_end} to {} are lost, and any later ones{aborted}", end.plus(-1))
         });
         let tail = (is_tail_lost && end.is_none()).then(|| {
             format!("offsets from {best_end} on may be lost with the write buffer or sync journal")
@@ -197,4 +210,11 @@ impl Partition {
             tracing::error!(partition, %error, "cannot write the report of lost records");
         }
     }
+}
+
+/// Names the open transactions of a log, which are aborted because their markers may be lost.
+fn describe_aborted(log: &Log) -> String {
+    let first = log.producers().iter().filter_map(|it| it.transaction_start_offset).min();
+    let describe = |first| format!(" (open transactions, the first at {first}, are aborted)");
+    first.map(describe).unwrap_or_default()
 }

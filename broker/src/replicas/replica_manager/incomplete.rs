@@ -81,6 +81,7 @@ impl ReplicaManager {
             IncompleteAction::Lead if awaits_bucket => {}
             IncompleteAction::Lead | IncompleteAction::Complete => {
                 if action == IncompleteAction::Lead {
+                    hosted.expect_end_before_reboot();
                     if partition.replicas.len() == 1 {
                         hosted.salvage_records(WallClock.now());
                     }
@@ -95,7 +96,7 @@ impl ReplicaManager {
         Some(action)
     }
 
-    /// Has the first leader after a power loss compare the logs, if its election was unclean.
+    /// Has the first leader after a restart compare the logs, if its election was unclean.
     fn compare_after_power_loss(&self, hosted: &Partition, partition: &PartitionImage) {
         let now = self.shared.clock().now();
         if let Some(machine) = IncompleteReplica::after_power_loss(self.node, partition, now) {

@@ -313,14 +313,13 @@ impl ReplicaManager {
         let named = requested.or_else(|| partition.directory_of(self.node));
         let own = assignment.image.broker(self.node);
         let is_cordoned = |id| own.is_some_and(|broker| broker.is_cordoned(id));
-        let OpenedLog { mut log, directory_id, is_orphan, is_after_power_loss } =
-            self.directories.open_log(
-                named,
-                is_cordoned,
-                (topic.name().as_str(), topic.id(), *index),
-                &config.log,
-                assignment.is_expected,
-            )?;
+        let OpenedLog { mut log, directory_id, is_orphan } = self.directories.open_log(
+            named,
+            is_cordoned,
+            (topic.name().as_str(), topic.id(), *index),
+            &config.log,
+            assignment.is_expected,
+        )?;
         if partition.replicas.len() == 1 {
             log.expect_end_before_reboot()?;
         }
@@ -340,8 +339,8 @@ impl ReplicaManager {
         if is_orphan || has_invalid_epoch && partition.replicas.len() > 1 {
             hosted.mark_incomplete();
         }
-        if is_after_power_loss {
-            hosted.note_power_loss();
+        if assignment.is_expected {
+            hosted.note_restart();
         }
         if requested.is_some() {
             self.requests.forget(|replica| *replica == key);

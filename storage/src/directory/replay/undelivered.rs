@@ -193,10 +193,10 @@ impl UndeliveredFiles {
         let wanted: Vec<_> = self.files.lock().iter().filter(is_wanted).cloned().collect();
         let mut notes = Vec::new();
         for mut file in wanted {
-            let is_rejected =
-                file.copy_in(log).try_exists()? || !offer(&file, disk, log, &mut notes)?;
+            let was_rejected = file.copy_in(log).try_exists()?;
+            let is_rejected = was_rejected || !offer(&file, disk, log, &mut notes)?;
             file.rejected_by = is_rejected.then(|| log.to_owned());
-            if !is_rejected || file.is_obsolete() {
+            if !is_rejected || was_rejected && file.is_obsolete() {
                 self.remove(&file)?;
             } else if let Some(known) = self.files.lock().iter_mut().find(|it| it.path == file.path)
             {

@@ -102,6 +102,14 @@ impl MarkStore {
         read_table(&root.join(WRITTEN), seed(directory_id, boot_id)).unwrap_or_default()
     }
 
+    /// As [`Self::read_written`], for the durable marks.
+    pub(crate) fn read_durable(
+        root: &Path,
+        directory_id: Uuid,
+    ) -> HashMap<TopicIdPartition, LogMark> {
+        read_table(&root.join(DURABLE), seed(directory_id, "")).unwrap_or_default()
+    }
+
     /// Returns the marks of a log.
     pub(crate) fn marks(&self, log: TopicIdPartition) -> StoredMarks {
         self.slots.lock().by_log.get(&log).map(|slot| slot.load()).unwrap_or_default()

@@ -36,6 +36,9 @@ impl MarkTable {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 disk.open(&path, OpenMode::CreateNew)?
             }
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())));
+            }
             opened => opened?,
         };
         Ok(Self { lines: MappedLines::open(&file, 2 * MAX_SLOTS)?, path, file, seed })

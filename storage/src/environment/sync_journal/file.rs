@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use super::progress::JournalProgress;
 use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::{Disk, OpenMode};
@@ -112,6 +113,11 @@ impl JournalFile {
         self.position
     }
 
+    /// Where the next group begins.
+    pub(super) fn next_group(&self) -> JournalProgress {
+        JournalProgress { id: self.header.id, generation: self.generation, position: self.position }
+    }
+
     /// Whether the current generation has used a quarter of its space.
     pub(super) fn is_filling(&self) -> bool {
         self.position >= self.header.half_bytes / 4
@@ -208,14 +214,15 @@ pub(crate) struct JournalContent {
 
 /// Reads all intact entries. One block that the disk cannot read counts as damaged. More are an
 /// error, because they may be both copies of a write, and may become readable again.
-pub(crate) fn read(root: &Path) -> io::Result<JournalContent> {
+/// `progress` is a group that the journal is known to have had.
+pub(crate) fn read(root: &Path, progress: Option<JournalProgress>) -> io::Result<JournalContent> {
     let (path, has_witness) = (root.join(NAME), FileWitness::JOURNAL.exists(root));
     let len = match path.metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         found => found?.len(),
     };
     let mut file = FileWindow::open(&path, len, ReadSource::Cache)?;
-    let content = read_content(root, &mut file, has_witness)?;
+    let content = read_content(root, &mut file, has_witness, progress)?;
     match file.unreadable_blocks() {
         0 | 1 => Ok(content),
         count => Err(io::Error::other(format!("cannot read {count} blocks of {}", path.display()))),
@@ -226,6 +233,7 @@ fn read_content(
     root: &Path,
     file: &mut FileWindow,
     has_witness: bool,
+    progress: Option<JournalProgress>,
 ) -> io::Result<JournalContent> {
     let len = file.size();
     let last_block = len.saturating_sub(BLOCK_BYTES as u64);
@@ -240,6 +248,8 @@ fn read_content(
     let mut entries = Vec::new();
     let is_foreign = FileWitness::JOURNAL.contradicts(root, Some(header.id))?;
     let mut is_damaged = is_foreign;
+    let mut missing =
+        progress.filter(|it| it.id == header.id && it.generation >= header.first_generation);
     for number in [header.first_generation, header.first_generation.wrapping_add(1)] {
         let available = header.half_bytes.min(len.saturating_sub(header.start_of(number)));
         let groups =
@@ -249,8 +259,16 @@ fn read_content(
             false => groups.iter().all(|group| group.gap_before == 0),
         };
         is_damaged |= !is_complete || available < header.half_bytes;
+        let end: u64 =
+            groups.iter().map(|it| it.gap_before + it.copy_bytes * it.copies as u64).sum();
+        missing.take_if(|it| it.generation == number && it.position < end);
     }
-    Ok(JournalContent { entries, is_damaged, is_current: has_witness && !is_foreign })
+    let is_current = has_witness && !is_foreign && missing.is_none();
+    Ok(JournalContent {
+        entries,
+        is_damaged: is_damaged || has_witness && missing.is_some(),
+        is_current,
+    })
 }
 
 /// Adjacent valid copies of a group.

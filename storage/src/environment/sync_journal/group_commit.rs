@@ -19,10 +19,12 @@ use milena_protocol::partition::TopicPartition;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::file::{self, JournalFile};
+use super::progress;
 use crate::disk::descriptors::FileId;
 use crate::disk::verified_writes::is_full;
 use crate::disk::{Disk, OpenMode, is_unsupported};
 use crate::environment::health::DirectoryHealth;
+use crate::environment::marks::{MarkSlot, MarkStore};
 use crate::environment::segment_address::SegmentAddress;
 use crate::environment::write_options::WriteOptions;
 use crate::error::StorageError;
@@ -86,6 +88,7 @@ pub(crate) struct GroupOutcome(Arc<OnceLock<bool>>);
 #[derive(Debug)]
 struct OpenJournal {
     file: JournalFile,
+    progress: Option<Arc<MarkSlot>>,
     current: JournaledSegments,
     previous: JournaledSegments,
     /// Whether a write has failed for lack of space, so that no other may follow.
@@ -209,10 +212,11 @@ impl SyncJournal {
         for segment in &group.segments {
             journal.current.entry(segment.file_id).or_insert_with(|| Arc::clone(segment));
         }
+        let written = journal.file.next_group().as_mark();
         let appended = journal.file.append(&*self.disk, &group.entries);
         self.used_bytes.store(journal.file.used_bytes(), Ordering::Relaxed);
         match &appended {
-            Ok(()) => {}
+            Ok(()) => journal.progress.iter().for_each(|slot| slot.store_durable(&written)),
             Err(error) if is_full(error) => self.note_out_of_space(journal),
             Err(error) => drop(self.health.take_offline(OPERATION, error)),
         }
@@ -287,7 +291,7 @@ impl SyncJournal {
 
     /// Creates, empties or removes the file, as the last second's syncs require. Blocks. Call it
     /// after the segments were synced, when retiring is cheapest.
-    pub(crate) fn tick(&self) -> Result<(), StorageError> {
+    pub(crate) fn tick(&self, marks: &MarkStore) -> Result<(), StorageError> {
         let is_busy = self.demand.swap(0, Ordering::Relaxed) >= self.options.journal_from_syncs;
         let idle_ticks = if is_busy { 0 } else { self.idle_ticks.load(Ordering::Relaxed) + 1 };
         self.idle_ticks.store(idle_ticks.min(IDLE_TICKS), Ordering::Relaxed);
@@ -299,7 +303,7 @@ impl SyncJournal {
         };
         let observed = self.journal.lock().as_ref().map(observe);
         match observed {
-            None if is_allowed && is_busy => self.create(),
+            None if is_allowed && is_busy => self.create(marks),
             None => {}
             Some((is_unusable, _)) if is_unusable || !is_allowed || idle_ticks >= IDLE_TICKS => {
                 drop(retiring);
@@ -312,7 +316,7 @@ impl SyncJournal {
     }
 
     /// A failure only leaves the logs to sync their segments. The caller holds `retiring`.
-    fn create(&self) {
+    fn create(&self, marks: &MarkStore) {
         let needed = self.options.journal_bytes as u64 * SHARE_OF_SPACE;
         let space = self.disk.space(&self.root);
         let has_room = space.is_ok_and(|space| space.is_none_or(|it| it.usable_bytes >= needed));
@@ -322,7 +326,9 @@ impl SyncJournal {
         match JournalFile::create(&*self.disk, &self.root, self.options.journal_bytes) {
             Ok(file) => {
                 let (current, previous) = Default::default();
-                let journal = OpenJournal { file, current, previous, is_out_of_space: false };
+                let progress = marks.slot(&*self.disk, progress::SLOT).ok().flatten();
+                let journal =
+                    OpenJournal { file, progress, current, previous, is_out_of_space: false };
                 *self.journal.lock() = Some(journal);
                 self.is_open.store(true, Ordering::SeqCst);
             }
@@ -355,12 +361,12 @@ impl SyncJournal {
     /// Asserts what must hold while no other thread uses the journal or its logs. Reads the files.
     pub(crate) fn check_invariants(&self) {
         let journal = self.journal.lock();
-        let Some(OpenJournal { file, current, previous, is_out_of_space }) = &*journal else {
+        let Some(OpenJournal { file, current, previous, is_out_of_space, .. }) = &*journal else {
             return assert!(!self.is_open(), "entries are accepted without a file");
         };
         assert!(!(*is_out_of_space && self.is_open()), "entries are accepted without space");
         assert_eq!(file.has_previous(), !previous.is_empty(), "the older generation's segments");
-        let content = file::read(&self.root).expect("the journal can be read");
+        let content = file::read(&self.root, None).expect("the journal can be read");
         assert!(content.is_current && !content.is_damaged, "the next process would reject it");
         for (address, bytes) in file::decode_entries(&content.entries) {
             let name = format!("{}/{:020}.log", address.directory, address.base_offset.0);

@@ -9,8 +9,10 @@
 //! |---|---|
 //! | `file` | the file, and what a later process reads from it |
 //! | `group_commit` | collects the callers' bytes, and frees the file's space |
+//! | `progress` | a record outside the file of how far it was written |
 
 pub(crate) mod file;
 mod group_commit;
+pub(crate) mod progress;
 
 pub(crate) use group_commit::{GroupOutcome, JournaledSegment, SyncJournal};

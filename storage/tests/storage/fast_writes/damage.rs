@@ -9,7 +9,7 @@ use milena_storage::disk::FaultDisk;
 use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
 use super::fixture::{
-    CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, crash_with, durable, edit,
+    CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, commit, crash_with, durable, edit,
     files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
 };
 use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
@@ -194,6 +194,38 @@ pub fn check_damaged_blocks_of_journal(change: fn(&mut Vec<u8>)) {
         assert_eq!(values(&log), expected, "block {block}");
         assert!(!directory.has_damaged_journal() && !is_tail_lost(&log), "block {block}");
     }
+}
+
+#[test]
+fn a_copy_of_only_the_logs_and_their_identity_reports_the_missing_buffer() {
+    let root = tempfile::tempdir().unwrap();
+    kill_with_buffer(root.path());
+    for path in files_ending_in(root.path(), "") {
+        if path.is_file() && !path.ends_with("meta.properties") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    assert!(is_tail_lost(&open_log(&directory, LogConfig::default())));
+}
+
+#[test]
+fn an_older_copy_of_the_same_journal_is_reported() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, durable());
+    let older = fill_journal(&directory, &mut log);
+    let copy = fs::read(root.path().join(JOURNAL)).unwrap();
+    commit(&mut log);
+    directory.maintain().unwrap();
+    commit(&mut log);
+    drop((log, directory));
+    disk.cut_power(root.path()).unwrap();
+    fs::write(root.path().join(JOURNAL), copy).unwrap();
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let log = open_log(&directory, durable());
+    assert_eq!((values(&log).len(), is_tail_lost(&log)), (older.len() + 1, true));
 }
 
 #[test]

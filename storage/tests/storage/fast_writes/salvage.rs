@@ -3,12 +3,15 @@
 use std::fs;
 use std::sync::Arc;
 
-use milena_protocol::ids::Offset;
-use milena_storage::LogConfig;
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 use milena_storage::disk::FaultDisk;
+use milena_storage::{LogConfig, RealDisk};
 
 use super::fixture::{FIRST_SEGMENT, Holder, crash_with, edit};
-use crate::support::{NOW, PARTITION, TOPIC, TOPIC_ID, open_directory, open_log, read_all};
+use crate::support::{
+    NOW, PARTITION, TOPIC, TOPIC_ID, append, context, open_directory, open_log, read_all,
+};
 
 #[test]
 fn the_newest_records_keep_their_offsets_although_the_segment_is_lost() {
@@ -32,4 +35,32 @@ fn the_newest_records_keep_their_offsets_although_the_segment_is_lost() {
         assert!(found.iter().all(|(at, value)| expected[at.0 as usize] == *value), "{holder:?}");
         assert_eq!(found.last().unwrap().0, Offset(expected.len() as i64 - 1), "{holder:?}");
     }
+}
+
+/// The producer's next commit would otherwise expose records whose abort marker is lost.
+#[test]
+fn a_transaction_that_is_open_before_lost_offsets_is_aborted() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    let mut builder = BatchBuilder::new(BatchOptions {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(3),
+        base_sequence: Sequence(0),
+        is_transactional: true,
+        ..BatchOptions::default()
+    });
+    builder.append(NOW, None, Some(b"aborted"), &[]);
+    let first = builder.build().unwrap();
+    log.append_as_leader(&first, context(0)).unwrap();
+    append(&mut log, &[vec![1], vec![2]]).unwrap();
+    drop((log, directory));
+    edit(root.path(), FIRST_SEGMENT, |it| it.truncate(first.len()));
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
+    let [producer] = log.producers()[..] else { panic!("one producer") };
+    assert_eq!(producer.transaction_start_offset, None);
+    assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(3), Offset(3)));
 }

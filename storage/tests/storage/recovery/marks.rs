@@ -35,6 +35,29 @@ fn the_high_watermark_and_the_followed_epoch_survive_a_kill() {
     assert_eq!((log.high_watermark(), log.followed_epoch()), (Offset(2), LeaderEpoch(9)));
 }
 
+/// As the leader, it would make its followers truncate the records of the epoch that it lacks.
+#[test]
+fn an_older_copy_of_a_log_with_allocated_space_is_incomplete() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    append(&mut log, &[vec![1]]).unwrap();
+    directory.maintain().unwrap();
+    let paths =
+        ["00000000000000000000.log", "leader-epoch-checkpoint"].map(|it| log.path().join(it));
+    let older = paths.clone().map(|path| fs::read(path).unwrap());
+    log.append_as_leader(&batch(&[vec![2]]), context(1)).unwrap();
+    log.update_high_watermark(Offset(2));
+    directory.stop().unwrap();
+    drop((log, directory));
+    paths.iter().zip(older).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let log = open_log(&directory, LogConfig::default());
+    let expected_end = log.incomplete().and_then(|it| it.expected_end);
+    assert_eq!((log.log_end_offset(), expected_end), (Offset(1), Some(Offset(2))));
+}
+
 #[test]
 fn a_flipped_bit_is_no_torn_tail_even_without_marks() {
     let mut stopped = StoppedLog::new(Stop::Kill, false, false);

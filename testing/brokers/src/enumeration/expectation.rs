@@ -74,7 +74,9 @@ impl Expectation {
                 }
             }
         }
-        if let Some(first) = open.values().flatten().min().filter(|_| !self.is_decided) {
+        // A loss may take an open transaction with it, or abort it.
+        let is_open = !self.is_decided && self.is_whole();
+        if let Some(first) = open.values().flatten().min().filter(|_| is_open) {
             visible.retain(|offset| offset < first);
         }
         visible
@@ -173,8 +175,9 @@ impl Reading {
                 return Err(format!("returns {offset} after {}", self.next - 1));
             }
             self.next = offset + 1;
+            let is_in_gap = expected.destroyed.contains(&offset) && !expected.is_unchanged(&record);
             let is_new_marker =
-                record.is_marker() && expected.is_decided && offset > expected.end();
+                record.is_marker() && (is_in_gap || expected.is_decided && offset > expected.end());
             if is_hidden && self.isolation == Isolation::ReadCommitted || is_new_marker {
                 continue;
             }

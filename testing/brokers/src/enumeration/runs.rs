@@ -300,7 +300,7 @@ impl StoppedCluster {
         &self,
         log: &ScriptedLog,
         before: &StoredBatches,
-        has_damaged_fast_writes: bool,
+        has_lost_fast_writes: bool,
     ) -> io::Result<Expectation> {
         let is_alone = self.scenario.nodes == 1;
         // Such records are not promised to survive.
@@ -317,7 +317,7 @@ impl StoppedCluster {
                 destroyed.extend(records.range(*base_offset..batch.end_offset).map(|it| *it.0));
             }
         }
-        let is_in_doubt = is_alone && has_damaged_fast_writes;
+        let is_in_doubt = has_lost_fast_writes;
         if is_in_doubt {
             let stored_end = before.last_key_value().map_or(0, |(_, batch)| batch.end_offset);
             destroyed.extend(records.range(stored_end..).map(|(offset, _)| *offset));
@@ -363,10 +363,13 @@ impl StoppedCluster {
         self.damage(case, directory)?;
         let holds_records =
             ["write-buffer", "sync-journal"].iter().any(|it| case.file.starts_with(it));
+        // A chunk of the buffer has one checksum, so damage on every replica leaves no copy of it.
+        let is_every_copy =
+            self.scenario.nodes == 1 || matches!(case.damage, Damage::FlippedOnEveryReplica(_));
         let (mut before, mut expectations) = (Vec::new(), Vec::new());
         for log in logs {
             let stored = self.stored_batches(log.partition)?;
-            expectations.push(self.expect(log, &stored, holds_records)?);
+            expectations.push(self.expect(log, &stored, holds_records && is_every_copy)?);
             before.push(stored);
         }
         self.cluster.start().await?;
@@ -395,7 +398,11 @@ impl StoppedCluster {
             return Ok(Outcome::Reported(report));
         }
         // Health may report the last metadata records as lost.
-        if has_only_metadata && case.file.ends_with(".log") {
+        let has_lost_metadata = has_only_metadata && case.file.ends_with(".log");
+        // Without the witness, nothing shows that a power cut is what has torn the write buffer.
+        let hides_power_cut =
+            is_every_copy && self.scenario.stop == Stop::PowerCut && case.file == "loss-witness";
+        if has_lost_metadata || hides_power_cut {
             expectations.iter_mut().for_each(|expected| expected.is_in_doubt = true);
         }
         let failure = self.verify(expectations).await?.pop_first();
