@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use milena_cluster::tier::Impasse;
 use milena_protocol::ids::Offset;
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
@@ -80,6 +81,15 @@ impl fmt::Display for TieringError {
 impl From<TierError> for TieringError {
     fn from(error: TierError) -> Self {
         Self::Bucket(error)
+    }
+}
+
+impl From<Impasse> for TieringError {
+    fn from(impasse: Impasse) -> Self {
+        match impasse {
+            Impasse::Missing(offsets) => Self::Missing(offsets),
+            Impasse::Contradicted(offset) => Self::Contradicted(offset),
+        }
     }
 }
 

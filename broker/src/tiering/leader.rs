@@ -1,8 +1,5 @@
 //! A leader's part in tiering, for one leader epoch: it claims the manifest, compares its log with
 //! it, and then uploads, applies retention and deletes objects.
-//!
-//! If the log and the bucket contradict each other, both may hold the only copy of acknowledged
-//! records. The leader then changes neither, unless a setting says that its log wins.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,8 +7,8 @@ use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{
-    Change, ChangeError, Fence, Manifest, Reconciliation, RemoteRetention, Writer, has_later_epoch,
-    reconcile,
+    self, Change, ChangeError, Fence, LeaderStanding, Manifest, Reconciliation, RemoteRetention,
+    Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_tier::backup::check_owner;
@@ -54,17 +51,6 @@ pub(super) struct TierLeader {
     retained_at: Option<Instant>,
     swept_at: Instant,
     delete_failed_at: Option<Instant>,
-}
-
-/// What a serving leader does before its first upload.
-#[derive(Clone, Copy, Debug)]
-enum Verdict {
-    Continue,
-    /// The bucket continues the log, which has yet to accept a record.
-    AdoptBucket,
-    /// Starts the empty manifest again at the local start.
-    Clear,
-    Cut(Offset),
 }
 
 impl TierLeader {
@@ -433,37 +419,14 @@ async fn judge(
         }
         confirmed => confirmed?,
     }
-    let ((found, is_later), partition) = (relate(log, manifest).await?, &log.partition);
-    let (offsets, start) = (partition.reader().offsets(), partition.leadership_start());
-    // A single node keeps its leader epoch over a restart. But before its first upload, no record
-    // of this leadership can be in the bucket, whether or not its batches could be compared.
-    let is_starting = !partition.tier().is_reconciled(epoch);
-    let is_ahead = is_starting
-        && start.max(offsets.log_start_offset) < manifest.end_offset
-        && !manifest.objects.is_empty();
-    let offset = match found {
-        Reconciliation::Diverged(offset) if is_ahead => offset.min(start),
-        Reconciliation::Diverged(offset) => offset,
-        Reconciliation::Continue if is_ahead => start,
-        Reconciliation::Continue => return Ok(Verdict::Continue),
-        Reconciliation::StaleStart => return Ok(Verdict::Clear),
-        Reconciliation::Missing { base_offset, end_offset } => {
-            return Err(TieringError::Missing(base_offset..end_offset));
-        }
+    let standing = LeaderStanding {
+        leadership_start: log.partition.leadership_start(),
+        is_starting: !log.partition.tier().is_reconciled(epoch),
+        may_overwrite,
+        prefers_availability: !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE),
     };
-    let prefers_availability = !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE);
-    if is_starting && offset >= offsets.log_end_offset && start == offsets.log_end_offset {
-        Ok(Verdict::AdoptBucket)
-    } else if manifest.objects.is_empty() {
-        Ok(Verdict::Clear)
-    } else if partition.is_only_remote(offset) {
-        // Cutting there would delete records that only the bucket has.
-        Err(TieringError::Missing(offset..offsets.local_start_offset))
-    } else if may_overwrite || (prefers_availability && is_later && offset > manifest.log_start) {
-        Ok(Verdict::Cut(offset))
-    } else {
-        Err(TieringError::Contradicted(offset))
-    }
+    let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
+    on_disk(move || Ok(log.with_local_log(|it| tier::judge(&manifest, it, standing))?)).await
 }
 
 /// Deletes the objects that have left the manifest, and from time to time all unlisted ones.

@@ -16,6 +16,7 @@ mod saved_topic;
 mod schedule;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use change::{Change, ChangeError, Writer};
 pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};
@@ -30,3 +31,4 @@ pub(crate) use registry::{failure_record, replicas_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};
+pub use verdict::{Impasse, LeaderStanding, Verdict, judge};

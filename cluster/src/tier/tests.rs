@@ -134,3 +134,28 @@ fn the_start_of_an_empty_manifest_says_nothing_about_records_on_the_disk() {
     let cleared = commit(&expired, &Change::Clear { log_start: Offset(0) });
     assert_eq!((cleared.log_start, cleared.end_offset), (Offset(0), Offset(0)));
 }
+
+#[test]
+fn a_leader_cuts_the_bucket_only_if_a_setting_says_so_and_the_disk_has_the_rest() {
+    let careful = LeaderStanding {
+        leadership_start: Offset(18),
+        is_starting: true,
+        may_overwrite: false,
+        prefers_availability: false,
+    };
+    let epochs = history(&[(1, 0), (3, 15), (4, 18)]);
+    let verdict = |local_start, end, standing| {
+        let (local_start, end_offset) = (Offset(local_start), Offset(end));
+        let log = LocalLog { log_start: Offset(0), local_start, end_offset, epochs: &epochs };
+        judge(&uploaded(), &log, standing)
+    };
+    assert_eq!(verdict(0, 18, careful), Ok(Verdict::AdoptBucket));
+    assert_eq!(verdict(0, 25, careful), Err(Impasse::Contradicted(Offset(18))));
+    for willing in [
+        LeaderStanding { may_overwrite: true, ..careful },
+        LeaderStanding { prefers_availability: true, ..careful },
+    ] {
+        assert_eq!(verdict(0, 25, willing), Ok(Verdict::Cut(Offset(18))));
+        assert_eq!(verdict(19, 25, willing), Err(Impasse::Missing(Offset(18)..Offset(19))));
+    }
+}
