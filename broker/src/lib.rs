@@ -44,6 +44,8 @@ pub mod server {
         make_secure, make_secure_by_token,
     };
     pub use crate::system::environment::{NodeEnvironment, ThreadingMode};
+    #[cfg(feature = "simulation")]
+    pub use crate::tiering::TieringBug;
 }
 
 /// Loading and validating the configuration of a node.

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
+use crate::system::blocking;
 use crate::system::entropy::new_uuid;
 use crate::telemetry::backup::BackupTask;
 
@@ -114,7 +115,7 @@ async fn save(
     let may_adopt =
         is_unused || broker.resolver(&image).broker(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
     let shared = Arc::clone(broker);
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = blocking::spawn(move || {
         let purging = DeletedTopic::all(&image).filter(|deleted| deleted.is_purging);
         let purging: Vec<Uuid> = purging.map(|deleted| deleted.topic.id).collect();
         (SavedMetadata::of(&shared.resolver(&image)), purging)

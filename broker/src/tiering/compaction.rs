@@ -22,6 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::cut::load_producers;
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::reader::aborted_transaction;
 use super::remote_log::RemoteLog;
 use super::state::{COMPACTION_SHARES, Tiering};
@@ -134,6 +135,9 @@ impl Compactor {
         log: &RemoteLog,
         manifest: &Manifest,
     ) -> Result<Offset, TieringError> {
+        if TieringBug::CompactsUndecided.is_planted() {
+            return Ok(manifest.end_offset);
+        }
         let Some(newest) = manifest.newest_with_producers() else { return Ok(manifest.end_offset) };
         if let Some((_, end)) = self.decided.filter(|(id, _)| *id == newest.id) {
             return Ok(end);

@@ -11,6 +11,7 @@ use milena_protocol::record::run::Batches;
 use milena_storage::{ReadError, ReadLimit};
 
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
@@ -35,6 +36,7 @@ pub(super) async fn confirm_uploaded(
     .await?;
     if log.partition.reader().uploaded_end() != Some(end) {
         match has_same_batch(tiering, log, manifest, end.plus(-1)).await {
+            Ok(Some(false)) if TieringBug::EpochsProveRecords.is_planted() => {}
             Ok(Some(false)) => return Err(TieringError::Contradicted(end.plus(-1))),
             Ok(_) => {}
             Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(()),

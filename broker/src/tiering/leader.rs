@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::audit::Auditor;
 use super::compaction::Compactor;
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
@@ -112,7 +113,7 @@ impl TierLeader {
             && let Some(mut writer) = self.writer.take()
         {
             *self = Self::new(self.epoch);
-            if fence == self.fence(tiering) {
+            if fence == self.fence(tiering) && !TieringBug::EpochsProveRecords.is_planted() {
                 // One more claim stops the other writer too, which cannot know that it is the copy.
                 let _ = self.claim(tiering, log).await;
                 (self.writer, self.has_second_writer) = (None, true);
@@ -146,6 +147,7 @@ impl TierLeader {
         let (epoch, partition) = (self.epoch, Arc::clone(&log.partition));
         // An empty log would use the offsets of all uploaded records again.
         let is_empty = partition.is_blank() || partition.reader().offsets().log_end_offset.0 == 0;
+        let is_empty = is_empty && !TieringBug::EmptyLeaderCuts.is_planted();
         if is_empty || tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
             self.adopt_bucket(tiering, log).await?;
         } else {
@@ -337,7 +339,9 @@ impl TierLeader {
         }
         let writer = self.claim(tiering, log).await?;
         // The manifest says nothing about the log with which tiering may resume.
-        writer.commit(&Change::Clear { log_start: Offset::ZERO }).await?;
+        let keeps_start = TieringBug::StaleStartDeletes.is_planted();
+        let log_start = if keeps_start { writer.manifest().log_start } else { Offset::ZERO };
+        writer.commit(&Change::Clear { log_start }).await?;
         writer.sweep(WallClock.now()).await?;
         log.delete_removed(writer).await
     }
@@ -418,6 +422,16 @@ async fn judge(
             return compare::agreed_end(tiering, log, manifest, offset).await.map(Verdict::Cut);
         }
         confirmed => confirmed?,
+    }
+    if TieringBug::EmptyLeaderCuts.is_planted()
+        && let (Reconciliation::Diverged(offset), _) = relate(log, manifest).await?
+    {
+        return Ok(Verdict::Cut(offset));
+    }
+    if TieringBug::StaleStartDeletes.is_planted()
+        && relate(log, manifest).await?.0 == Reconciliation::StaleStart
+    {
+        return Ok(Verdict::Continue);
     }
     let standing = LeaderStanding {
         leadership_start: log.partition.leadership_start(),

@@ -18,6 +18,7 @@
 //! | `cut` | continues a log at the end of the bucket |
 //! | `repair` | reads uploaded batches for the repair of a local segment |
 //! | `error` | why a step has failed |
+//! | `planted` | the bugs that a simulation must find |
 
 mod audit;
 mod compaction;
@@ -28,6 +29,7 @@ mod error;
 mod flush;
 mod follower;
 mod leader;
+mod planted;
 mod quota;
 mod reader;
 mod remote_log;
@@ -37,6 +39,8 @@ mod state;
 mod upload;
 
 pub use driver::drive_partitions;
+#[cfg(feature = "simulation")]
+pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use search::{TimestampSearch, Wanted};
 pub use state::Tiering;

@@ -1,0 +1,36 @@
+//! Bugs that a simulation plants in tiering, to show that its checks find them. Without the feature
+//! `simulation` none can be planted, and the compiler removes their code.
+
+/// A rule of tiering that a simulation can break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TieringBug {
+    /// A leader with an empty log stops waiting for the store, and then cuts the manifest.
+    EmptyLeaderCuts,
+    /// A manifest keeps its start while tiering is off, and later imposes it on the log.
+    StaleStartDeletes,
+    /// Equal leader epochs are taken for equal records.
+    EpochsProveRecords,
+    /// Compaction passes transactions whose marker is not uploaded.
+    CompactsUndecided,
+}
+
+#[cfg(feature = "simulation")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<TieringBug>> = const { std::cell::Cell::new(None) };
+}
+
+impl TieringBug {
+    /// Plants the bug in the simulated nodes of this thread.
+    #[cfg(feature = "simulation")]
+    pub fn plant(self) {
+        PLANTED.set(Some(self));
+    }
+
+    pub(super) fn is_planted(self) -> bool {
+        #[cfg(feature = "simulation")]
+        if PLANTED.get() == Some(self) {
+            return true;
+        }
+        false
+    }
+}
