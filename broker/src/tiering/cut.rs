@@ -22,8 +22,14 @@ pub(super) async fn start_follower(
 ) -> Result<(), TieringError> {
     let cut = match load_cut_at(tiering, log, manifest, leader_start).await {
         Ok(Some(cut)) => cut,
-        Err(error) if !error.is_damage() => return Err(error),
-        _ => match manifest.newest_with_producers() {
+        // The leader's disk may then have the only intact copy, which must not be skipped.
+        Err(error) if error.is_damage() => {
+            LogCut { end: leader_start, ..load_cut(tiering, log, manifest, None).await? }
+        }
+        Err(error) => return Err(error),
+        // Retention has passed that offset meanwhile, and the next fetch brings another.
+        Ok(None) if (Offset::ZERO..manifest.log_start).contains(&leader_start) => return Ok(()),
+        Ok(None) => match manifest.newest_with_producers() {
             Some(object) => load_cut(tiering, log, manifest, Some(object)).await?,
             None => return Ok(()),
         },

@@ -111,6 +111,17 @@ impl TopicTiering {
         })
     }
 
+    /// Whether a topic is tiered, and its local retention is shorter than its retention. Otherwise
+    /// every replica must have all records, which then remain if tiering is switched off.
+    #[must_use]
+    pub fn frees_disks(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
+        let total = |key: ConfigKey<i64>| resolver.topic(topic, key).max(-1);
+        Self::of(resolver, topic).is_some_and(|it| {
+            it.local_retention_bytes != total(keys::RETENTION_BYTES)
+                || it.local_retention_ms != total(keys::RETENTION_MS)
+        })
+    }
+
     /// Returns a topic whose older records a plug-in of Apache Kafka has moved off the disk.
     #[must_use]
     pub fn find_tiered_by_kafka(image: &MetadataImage) -> Option<&str> {

@@ -4,7 +4,7 @@
 //! them. Followers do not copy them, but continue at the leader's local start, so that every
 //! replica has the records that remain if tiering is switched off.
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_storage::{LogOffsets, ReadLimit};
 
 use super::*;
@@ -26,7 +26,7 @@ impl FetchOperation {
         };
         if matches!(self.fetcher, FetcherKind::Follower(..)) {
             // The field is otherwise unused with this error, and saves the follower a request.
-            let last_stable_offset = match self.lets_followers_skip() {
+            let last_stable_offset = match self.lets_followers_skip(partition) {
                 true => Offset::NONE,
                 false => partition.reader().offsets().local_start_offset,
             };
@@ -71,13 +71,16 @@ impl FetchOperation {
                 .tiering
                 .tiered_end(partition)
                 .is_some_and(|it| wanted.fetch_offset < it.0)
-            && self.lets_followers_skip()
+            && self.lets_followers_skip(partition)
             && self.broker.tiering.is_store_reachable(partition)
             && !partition.gates_high_watermark(follower)
     }
 
-    fn lets_followers_skip(&self) -> bool {
-        self.broker.tiering.setting(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
+    fn lets_followers_skip(&self, partition: &Partition) -> bool {
+        let image = self.broker.metadata.image();
+        let resolver = self.broker.resolver(&image);
+        resolver.broker(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
+            && TopicTiering::frees_disks(&resolver, partition.topic())
     }
 
     /// Gives a fetch that has only pending remote reads at least `remote.fetch.max.wait.ms`.

@@ -65,7 +65,7 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
     let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
     let mut tiered = Tiered::start(3, &settings);
     // The leader keeps everything on its disk, so the replica could copy it.
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
     let leader = tiered.elected().id;
     // Elections prefer earlier replicas, so the last one would never lead.
     let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
@@ -259,6 +259,48 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
+}
+
+/// Replaces the log of a follower, and returns its id.
+fn rebuild_follower(tiered: &mut Tiered) -> i32 {
+    let leader = tiered.elected().id;
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    lose_log(tiered, next);
+    until_in_sync(tiered, 2);
+    tiered.cluster.node(next).start();
+    until_in_sync(tiered, 3);
+    next
+}
+
+#[test]
+fn no_replica_skips_the_records_of_a_topic_that_keeps_them_on_its_disks() {
+    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
+    let mut tiered = Tiered::start(3, &settings);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1, 2]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    let (leader, new) = (tiered.elected().id, rebuild_follower(&mut tiered));
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    until("an empty bucket", || tiered.objects().is_empty());
+    tiered.cluster.node(leader).stop();
+    assert_eq!(first_segment(tiered.cluster.node(new)), Some(0));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0]);
+}
+
+#[test]
+fn a_new_replica_copies_the_leaders_part_of_a_lost_object() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    tiered.create(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
+    for _ in 0..5 {
+        tiered.write(large(300_000));
+    }
+    assert_eq!(tiered.alter(&[OFFLOADED[0], ("local.retention.bytes", "500000")]), ErrorCode::NONE);
+    until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
+    tiered.objects().iter().for_each(|object| std::fs::remove_file(object).unwrap());
+    let new = rebuild_follower(&mut tiered);
+    assert_eq!(first_segment(tiered.cluster.node(new)), Some(3));
 }
 
 /// A stopped node whose disk is from before offset 1, which the bucket has.

@@ -39,7 +39,7 @@ keys! { REMOTE_KEYS =>
     MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
         .default("300000").at_least(100).at_run_time().unlisted();
     /// Lets an empty follower start after the last tiered offset, instead of copying what is on
-    /// the leader's disk (KIP-1023).
+    /// the leader's disk (KIP-1023). It applies only if local retention is shorter than retention.
     FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool =
         boolean("follower.fetch.last.tiered.offset.enable").default("false").at_run_time();
     /// How much of a tiered partition stays on local disks; -2 means log.retention.bytes.
