@@ -5,6 +5,7 @@
 //! | `topics/<topic id>/<partition>/manifest` | the partition's manifest |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
 //! | `probes/<node id>` | exists only while a node checks the store |
@@ -20,6 +21,8 @@ pub const METADATA: &str = "cluster/metadata";
 pub(crate) const OFFSETS: &str = "cluster/offsets";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
+/// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
+pub(crate) const KEPT_COPY: &str = ".kept";
 
 pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
     format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)

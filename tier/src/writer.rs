@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::object::ObjectContent;
 use crate::format::{manifest, object};
-use crate::layout;
+use crate::layout::{self, KEPT_COPY};
 use crate::manifests::{load_from, load_versioned};
 use crate::store::{Condition, Listing, Store};
 
@@ -141,7 +141,8 @@ impl TierWriter {
         Ok(())
     }
 
-    /// Commits [`Change::Cut`]. A copy of the manifest keeps its objects until `keep_until`.
+    /// Commits [`Change::Cut`]. A copy of the manifest keeps its objects until `keep_until`. Those
+    /// that it drops are copied too, because a writer of release 9afe7236 would delete them.
     ///
     /// # Errors
     /// As [`Self::commit`].
@@ -155,6 +156,22 @@ impl TierWriter {
         self.store.put(&key, vec![manifest::encode(&self.manifest)], Condition::Always).await?;
         if let Some(kept) = &mut self.kept {
             kept.add(&self.manifest, keep_until);
+        }
+        let objects = self.manifest.objects_from(end_offset).iter().map(|object| object.id);
+        let pages = self.manifest.pages.iter().filter(|page| page.end_offset > end_offset);
+        let dropped: Vec<ObjectId> = objects.chain(pages.map(|page| page.id)).collect();
+        let listing = self.list().await?;
+        let copied: BTreeSet<ObjectId> = kept_copies(&listing).collect();
+        for id in dropped.into_iter().filter(|id| !copied.contains(id)) {
+            let key = self.key(id);
+            match self.store.get(&key).await {
+                Ok((bytes, _)) => {
+                    self.store.put(&(key + KEPT_COPY), vec![bytes], Condition::Always).await?;
+                }
+                // A lost or archived object must not prevent its replacement.
+                Err(error) if error.kind != StoreErrorKind::Unavailable => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         self.commit(&Change::Cut { end_offset }).await
     }
@@ -205,6 +222,8 @@ impl TierWriter {
         }
         let unkept = object_ids(&listing).filter(|id| !kept.ids.contains(id));
         keys.extend(self.manifest.garbage(unkept.collect()).into_iter().map(|id| self.key(id)));
+        let expired = kept_copies(&listing).filter(|id| !kept.ids.contains(id));
+        keys.extend(expired.map(|id| self.key(id) + KEPT_COPY));
         // From here on, a failure must lead to another sweep.
         (self.kept, self.has_predecessor) = (Some(kept), true);
         if !keys.is_empty() {
@@ -313,4 +332,9 @@ impl TierWriter {
 
 fn object_ids(listing: &Listing) -> impl Iterator<Item = ObjectId> {
     listing.objects.iter().filter_map(|(name, _)| layout::parse_object_name(name))
+}
+
+fn kept_copies(listing: &Listing) -> impl Iterator<Item = ObjectId> {
+    let names = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(KEPT_COPY));
+    names.filter_map(layout::parse_object_name)
 }
