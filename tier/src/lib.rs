@@ -8,6 +8,7 @@
 //! | [`layout`] | the keys of objects |
 //! | `format` | the bytes of manifests and objects |
 //! | `manifests` | loads a manifest |
+//! | `presence` | checks that objects exist |
 //! | `writer` | a leader's uploads, commits and deletions |
 //! | `read` | reads records, with read-ahead, within a memory budget |
 //! | [`backup`] | the cluster's metadata and group offsets; restoring, verifying and purging |
@@ -19,6 +20,7 @@ mod error;
 mod format;
 pub mod layout;
 mod manifests;
+mod presence;
 mod read;
 pub mod store;
 #[cfg(test)]
@@ -28,5 +30,6 @@ mod writer;
 pub use error::{StoreError, StoreErrorKind, TierError};
 pub use format::object::{MAX_OBJECT_BYTES, ObjectContent};
 pub use manifests::load_manifest;
+pub use presence::first_lost_object;
 pub use read::{RemoteSlice, TierReader};
 pub use writer::TierWriter;

@@ -25,8 +25,19 @@ pub(super) async fn confirm_uploaded(
     log: &Arc<RemoteLog>,
     manifest: &Arc<Manifest>,
 ) -> Result<(), TieringError> {
+    let Some(end) = confirmed_end(tiering, log, manifest).await? else { return Ok(()) };
+    let (log, start) = (Arc::clone(log), manifest.log_start);
+    on_disk(move || log.set_uploaded(start..end)).await
+}
+
+/// The end of what [`confirm_uploaded`] would let local retention remove.
+pub(super) async fn confirmed_end(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+    manifest: &Arc<Manifest>,
+) -> Result<Option<Offset>, TieringError> {
     if manifest.sequence == 0 {
-        return Ok(());
+        return Ok(None);
     }
     let (shared, stored) = (Arc::clone(log), Arc::clone(manifest));
     let end = on_disk(move || {
@@ -39,12 +50,11 @@ pub(super) async fn confirm_uploaded(
             Ok(Some(false)) if TieringBug::EpochsProveRecords.is_planted() => {}
             Ok(Some(false)) => return Err(TieringError::Contradicted(end.plus(-1))),
             Ok(_) => {}
-            Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(()),
+            Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(None),
             Err(error) => return Err(error),
         }
     }
-    let (log, start) = (Arc::clone(log), manifest.log_start);
-    on_disk(move || log.set_uploaded(start..end)).await
+    Ok(Some(end))
 }
 
 /// Returns an offset up to which the bucket has the log's records, given that it has another one at

@@ -104,6 +104,7 @@ async fn step(
             None => Ok(Duration::MAX),
         };
     };
+    *follower = TierFollower::default();
     leader.take_if(|leader| leader.epoch != epoch);
     leader.get_or_insert_with(|| TierLeader::new(epoch)).step(tiering, log, settings).await
 }

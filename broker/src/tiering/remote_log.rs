@@ -50,7 +50,7 @@ pub(super) struct RemoteLogState {
     pub(super) read_error: Option<TieringError>,
     /// The last failed read that met no damage, with its offset. Other offsets may be readable.
     failed_read: Option<(Offset, Instant, TieringError)>,
-    /// The first lost or unreadable object that the leader's last audit has found.
+    /// The first lost or unreadable object that the last audit or a follower has found.
     pub(super) audit: Option<TieringError>,
     /// Why the leader cannot delete objects.
     pub(super) delete_error: Option<TieringError>,
@@ -231,7 +231,7 @@ impl RemoteLog {
         let lag =
             state.pending_since.filter(|_| is_leader).map_or(Duration::ZERO, |it| it.elapsed());
         state.failed_read.take_if(|(_, at, _)| at.elapsed() > FAILED_READ_MEMORY);
-        let audit = state.audit.as_ref().filter(|_| is_leader);
+        let audit = state.audit.as_ref();
         let lost = state.error.iter().chain(audit).find(|error| error.is_damage());
         let unreadable = state.failed_read.as_ref().map(|it| &it.2);
         let unreadable = unreadable.or(audit.filter(|error| !error.is_damage()));

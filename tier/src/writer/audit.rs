@@ -1,14 +1,13 @@
 //! Checks that the bucket still has what a writer has committed, and puts back what the writer has
 //! in memory.
 
-use std::collections::BTreeMap;
-
-use milena_cluster::tier::{ChangeError, ObjectId, TierObject};
+use milena_cluster::tier::{ChangeError, TierObject};
 
 use super::{TierWriter, object_ids};
-use crate::error::{StoreError, StoreErrorKind, TierError};
+use crate::error::{StoreErrorKind, TierError};
 use crate::format::manifest;
 use crate::layout;
+use crate::presence::{object_sizes, size_fault};
 use crate::store::Condition;
 
 impl TierWriter {
@@ -56,11 +55,7 @@ impl TierWriter {
     /// # Errors
     /// If a request fails.
     pub async fn find_lost_objects(&self) -> Result<Vec<(TierObject, TierError)>, TierError> {
-        let listing = self.list().await?.objects;
-        let sizes: BTreeMap<ObjectId, u64> = listing
-            .iter()
-            .filter_map(|(name, bytes)| Some((layout::parse_object_name(name)?, *bytes)))
-            .collect();
+        let sizes = object_sizes(&self.list().await?);
         let mut start = self.manifest.log_start;
         for page in &self.manifest.pages {
             let later = self.manifest.objects_from(std::mem::replace(&mut start, page.end_offset));
@@ -70,16 +65,8 @@ impl TierWriter {
                 self.store.put(&self.key(page.id), parts, Condition::Always).await?;
             }
         }
-        let check = |object: &TierObject| {
-            let key = self.key(object.id);
-            match sizes.get(&object.id) {
-                None => Some((*object, StoreError::not_found(&key).into())),
-                Some(bytes) if *bytes < object.total_bytes() => {
-                    Some((*object, TierError::damaged(&key, "it is truncated")))
-                }
-                Some(_) => None,
-            }
-        };
+        let partition = self.manifest.partition;
+        let check = |it: &TierObject| Some((*it, size_fault(partition, it, &sizes)?));
         Ok(self.manifest.objects.iter().filter_map(check).collect())
     }
 }

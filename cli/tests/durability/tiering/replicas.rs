@@ -306,6 +306,33 @@ fn a_new_replica_copies_the_leaders_part_of_a_lost_object() {
     assert_eq!(first_segment(tiered.cluster.node(new)), Some(3));
 }
 
+#[test]
+fn a_follower_keeps_and_uploads_again_what_the_bucket_has_lost() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let first = tiered.objects().remove(0);
+    tiered.write(batch(&[2]));
+    let leader = tiered.elected().id;
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    tiered.cluster.node(next).stop();
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    std::fs::remove_file(first).unwrap();
+    tiered.cluster.node(next).start();
+    until("the follower's report", || {
+        assert_eq!(first_segment(tiered.cluster.node(next)), Some(0), "the last copy is gone");
+        metric(tiered.cluster.node(next), "milena_tier_damaged_partitions") > 0.0
+    });
+    until_in_sync(&tiered, 3);
+    tiered.cluster.node(leader).stop();
+    assert_eq!(tiered.elected().id, next);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+}
+
 /// A stopped node whose disk is from before offset 1, which the bucket has.
 fn with_an_old_copy_of_the_disk() -> Tiered {
     let mut tiered = Tiered::start(1, &[]);
