@@ -140,6 +140,9 @@ impl Node {
         if broker.tiering.store().is_some() {
             tasks.spawn("offsets backup", backup::keep_offsets_saved(broker.clone()));
         }
+        if broker.tiering.copied_directory().is_some() {
+            tasks::spawn(backup::accept_copy_when_safe(broker.clone()));
+        }
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }

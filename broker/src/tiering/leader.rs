@@ -281,7 +281,12 @@ impl TierLeader {
             // A leader that could not upload anyway must not fence one that can.
             let stored = log.reload(&*tiering.bucket()?.store).await?;
             if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
-                judge(tiering, log, &stored, epoch).await?;
+                let verdict = judge(tiering, log, &stored, epoch).await?;
+                if verdict == Verdict::AdoptBucket && tiering.copied_directory().is_some() {
+                    // It cannot claim yet, and must not use the bucket's offsets meanwhile.
+                    let (replicas, partition) = (tiering.replicas.clone(), log.partition.clone());
+                    on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await?;
+                }
             }
         }
         let has_skipped_bucket = self.has_skipped_bucket;

@@ -4,6 +4,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `state` | the store, and the tiered partitions of this broker |
+//! | `origin` | keeps a copy of a data directory from writing to the bucket |
 //! | `remote_log` | what this broker knows about one partition in the bucket |
 //! | `quota` | limits the rates of uploads and remote reads |
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
@@ -29,6 +30,7 @@ mod error;
 mod flush;
 mod follower;
 mod leader;
+mod origin;
 mod planted;
 mod quota;
 mod reader;

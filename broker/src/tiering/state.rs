@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::error::TieringError;
+use super::origin::DirectoryOrigin;
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use crate::config::Config;
@@ -35,6 +36,7 @@ pub(super) struct Bucket {
     pub(super) store: Arc<CountedStore>,
     pub(super) reader: TierReader,
     probed: OnceCell<()>,
+    origin: Arc<DirectoryOrigin>,
 }
 
 /// Tiered storage on one node. Without `milena.tier.url` it holds nothing.
@@ -86,13 +88,20 @@ impl Tiering {
     /// Returns the store once it has shown that it honours conditional writes.
     ///
     /// # Errors
-    /// If none is configured, or the probe fails. The next call probes again.
+    /// If none is configured, this node is a copy, or the probe fails. The next call probes again.
     pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
         let unset = || TierError::Configuration(TieringError::NoStore.to_string());
         let bucket = self.bucket.as_ref().ok_or_else(unset)?;
+        bucket.origin.check()?;
         let name = self.node.to_string();
         bucket.probed.get_or_try_init(|| store::probe(&*bucket.store, &name)).await?;
         Ok(bucket.store.clone())
+    }
+
+    /// The origin of this node's data directory, while that keeps it from writing to the bucket.
+    #[must_use]
+    pub fn copied_directory(&self) -> Option<Arc<DirectoryOrigin>> {
+        self.bucket.as_ref().map(|bucket| &bucket.origin).filter(|it| it.is_copy()).cloned()
     }
 
     /// Uses the keys of the current configuration for later requests, if they have changed.
@@ -190,8 +199,10 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
         key_id: config.get(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
         secret: secret.map(|secret| secret.reveal().clone()),
     };
-    let url = StoreUrl::parse(url)?;
+    let (text, url) = (url, StoreUrl::parse(url)?);
     let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
     let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
-    Ok(Bucket { url, credentials: Mutex::new(credentials), store, reader, probed: OnceCell::new() })
+    let origin = Arc::new(DirectoryOrigin::inspect(&config.metadata_log_dir, text));
+    let (credentials, probed) = (Mutex::new(credentials), OnceCell::new());
+    Ok(Bucket { url, credentials, store, reader, probed, origin })
 }

@@ -400,11 +400,40 @@ fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tierin
 
 const FREQUENT_TASKS: [&str; 1] = ["remote.log.manager.task.interval.ms=100"];
 
-/// Starts a copy of a running node, which uploads a fourth record.
+fn copy(site: &Site, from: &str, to: &str) {
+    let paths = [from, to].map(|name| site.path(name));
+    assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+}
+
+#[test]
+fn a_drill_on_a_copy_changes_nothing_for_an_original_that_is_down() {
+    let site = Site::new();
+    site.fill(&site.start_cluster("original", &[]));
+    copy(&site, "original", "copy");
+    let drill = site.start("copy", &FREQUENT_TASKS);
+    succeeded(site.run(Some(&drill), "topic produce orders", "drill\n"));
+    site.out(&drill, "topic trim orders --before 2");
+    until("an upload or its rejection", || {
+        let is_rejected = site.problems(&drill).contains("orders-0: the data directory is a copy");
+        is_rejected || site.saved()["topics"][0]["offsets"] == 2
+    });
+    drill.stop();
+    let original = site.start("original", &[]);
+    site.out(&original, "tier flush");
+    assert_eq!(site.records(&original), "0=a,1=b,2=c,");
+
+    copy(&site, "bucket", "other");
+    let url = format!("milena.tier.url=file://{}", site.path("other").display());
+    original.stop();
+    site.out(&site.start("copy", &[&url]), "tier flush");
+}
+
+/// Starts a copy of a running node that cannot know that it is one, as from a snapshot on another
+/// machine. It uploads a fourth record.
 fn start_copy(site: &Site, original: &Process) -> Process {
     original.pause();
-    let paths = ["original", "copy"].map(|name| site.path(name));
-    assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
+    copy(site, "original", "copy");
+    fs::remove_file(site.path("copy/bucket-writer")).unwrap();
     let copy = site.start("copy", &FREQUENT_TASKS);
     succeeded(site.run(Some(&copy), "topic produce orders", "drill\n"));
     until("the copy's upload", || site.saved()["topics"][0]["offsets"] == 4);

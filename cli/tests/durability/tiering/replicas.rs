@@ -333,6 +333,32 @@ fn a_follower_keeps_and_uploads_again_what_the_bucket_has_lost() {
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
 }
 
+#[test]
+fn a_node_that_has_moved_to_another_disk_of_a_running_cluster_uploads_again() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.create(&OFFLOADED);
+    let (moved, other) = (tiered.elected().id, tempfile::tempdir().unwrap());
+    let (node, copy) = (tiered.cluster.node(moved), other.path().join("copy"));
+    let directory = node.directory().to_owned();
+    node.stop();
+    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::rename(&copy, &directory).unwrap();
+    let identity = || std::fs::read(directory.join("bucket-writer")).unwrap();
+    let before = identity();
+    node.start();
+    until("its new identity", || identity() != before);
+    until_in_sync(&tiered, 3);
+    tiered.cluster.node(moved % 3 + 1).stop();
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+}
+
+/// Says that the original of a copied node will never run again.
+fn confirm_copy(tiered: &mut Tiered) {
+    std::fs::remove_file(tiered.cluster.node(1).directory().join("bucket-writer")).unwrap();
+}
+
 /// A stopped node whose disk is from before offset 1, which the bucket has.
 fn with_an_old_copy_of_the_disk() -> Tiered {
     let mut tiered = Tiered::start(1, &[]);
@@ -357,6 +383,8 @@ fn with_an_old_copy_of_the_disk() -> Tiered {
 fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() {
     let mut tiered = with_an_old_copy_of_the_disk();
     tiered.cluster.node(1).start();
+    until("a report", || tiered.problems().contains("t-0 is unavailable: the data directory is a"));
+    confirm_copy(&mut tiered);
     until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
     assert_eq!(tiered.write(batch(&[3])), 2);
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
@@ -365,6 +393,7 @@ fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() 
 #[test]
 fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_ones() {
     let mut tiered = with_an_old_copy_of_the_disk();
+    confirm_copy(&mut tiered);
     tiered.set_store_away(true);
     tiered.cluster.node(1).start();
     assert_eq!(tiered.write(batch(&[3])), 1);
