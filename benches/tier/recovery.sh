@@ -89,6 +89,9 @@ replace_once() {
     start_tiered milena.tier.upload.interval.ms=2000 follower.fetch.last.tiered.offset.enable=true
     await "the brokers" has_brokers 3
     create_topic milena orders 12 "$1"
+    # A replica skips records only if local retention is the shorter one.
+    "$milena" topic alter orders --bootstrap "$(address milena)" \
+        --set local.retention.ms=86400000 >/dev/null
     fill milena orders $((mib / 2))
     [[ $1 == false ]] || await "the uploads" lags_less_than 1 orders
     kill -KILL "${pids[2]}"

@@ -8,6 +8,8 @@ pub enum TieringBug {
     EmptyLeaderCuts,
     /// A manifest keeps its start while tiering is off, and later imposes it on the log.
     StaleStartDeletes,
+    /// A new replica skips the uploaded records that its leader has on the disk.
+    ReplicaSkipsUploaded,
     /// Equal leader epochs are taken for equal records.
     EpochsProveRecords,
     /// Compaction passes transactions whose marker is not uploaded.
@@ -26,7 +28,7 @@ impl TieringBug {
         PLANTED.set(Some(self));
     }
 
-    pub(super) fn is_planted(self) -> bool {
+    pub(crate) fn is_planted(self) -> bool {
         #[cfg(feature = "simulation")]
         if PLANTED.get() == Some(self) {
             return true;

@@ -9,7 +9,7 @@ use milena_storage::{LogOffsets, ReadLimit};
 
 use super::*;
 use crate::replicas::error_codes::read_code;
-use crate::tiering::{RemoteRead, TieredSlice};
+use crate::tiering::{RemoteRead, TieredSlice, TieringBug};
 
 impl FetchOperation {
     /// Completes `found` from the remote tier, without waiting for it.
@@ -77,6 +77,9 @@ impl FetchOperation {
     }
 
     fn lets_followers_skip(&self, partition: &Partition) -> bool {
+        if TieringBug::ReplicaSkipsUploaded.is_planted() {
+            return true;
+        }
         let image = self.broker.metadata.image();
         let resolver = self.broker.resolver(&image);
         resolver.broker(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
