@@ -125,6 +125,13 @@ const SUITES: &[SimulationSuite] = &[
         prefix: "BROKERS",
         seeds: 20,
     },
+    SimulationSuite {
+        name: "bucket",
+        target: "bucket",
+        test: "no_record_leaves_both_the_disks_and_the_bucket",
+        prefix: "BUCKET",
+        seeds: 200,
+    },
 ];
 
 const USAGE: &str = "usage: cargo xtask sim [--seeds N] [--first S] [--suite NAME] [--release] \

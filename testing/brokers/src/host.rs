@@ -308,7 +308,7 @@ async fn wait_until_set(mut flag: watch::Receiver<bool>) {
 }
 
 /// Formats a data directory with fixed ids, so that the node generates no random one.
-fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> io::Result<()> {
+pub(crate) fn format(disk: &FaultDisk, root: &Path, node: usize, seed: u64) -> io::Result<()> {
     std::fs::create_dir_all(root)?;
     let id = Uuid::from_u128((u128::from(seed) << 64) | 0x8000_0000_0000_0000 | (node as u128 + 1));
     let text =

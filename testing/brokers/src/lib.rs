@@ -13,11 +13,13 @@
 //! | [`planted`] | bugs that must be found |
 //! | [`run`] | the simulation driver |
 //! | [`enumeration`] | instead of a seed: every kind of stop, with every kind of damage to every file |
+//! | [`bucket`] | another simulation: a cluster with a bucket, and an operator's actions as faults |
 //!
 //! A run is reproducible only in the binary `simulate-brokers`, which replaces the clock and the
 //! entropy of its process.
 #![forbid(unsafe_code)]
 
+pub mod bucket;
 pub mod check;
 pub mod clients;
 mod disk;

@@ -3,6 +3,9 @@
 //! `simulate-brokers enumerate [PATTERN [N]]`: runs the cases of the enumeration whose names match,
 //! or one in N of them, and prints those that fail.
 //!
+//! `simulate-brokers bucket SEED|FIRST..END [BUG]`: runs the simulation with a bucket, for one seed
+//! or for a range without its end.
+//!
 //! `mad_turmoil` replaces `getrandom` and `clock_gettime` in this process. The order of hash maps,
 //! tokio's random choices and every `Instant` therefore follow from the seed, in the product and in
 //! its dependencies. A process runs only one seed, because tokio numbers tasks across runtimes, and
@@ -14,15 +17,18 @@ use std::fmt;
 use std::path::Path;
 use std::process::ExitCode;
 
+use milena_brokers::bucket::{self, BucketBug};
 use milena_brokers::enumeration::{self, Selection};
 use milena_brokers::planted::PlantedBug;
-use milena_brokers::run;
+use milena_brokers::run::{self, SimulationOutcome};
+use milena_nemesis::operator::Plan;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
-const USAGE: &str = "usage: simulate-brokers SEED [BUG], or enumerate [PATTERN [N]]";
+const USAGE: &str = "usage: simulate-brokers SEED [BUG], enumerate [PATTERN [N]], or bucket \
+                     SEED|FIRST..END [BUG]";
 const STACK_BYTES: usize = 16 << 20;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -39,6 +45,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     match arguments.next().ok_or(USAGE)?.as_str() {
         "enumerate" => enumerate(arguments, directory.path()),
+        "bucket" => run_bucket(arguments, directory.path()),
         seed => run_seed(seed.parse().map_err(|_| USAGE)?, arguments.next(), directory.path()),
     }
 }
@@ -58,15 +65,35 @@ fn enumerate(
 fn run_seed(seed: u64, bug: Option<String>, directory: &Path) -> Result<ExitCode, Box<dyn Error>> {
     let find_bug = |name: String| PlantedBug::ALL.into_iter().find(|bug| bug.name() == name);
     let bug = bug.map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
-    let outcome = with_seed(seed, || run::simulate(seed, bug, directory))?;
+    Ok(print_outcome(with_seed(seed, || run::simulate(seed, bug, directory))?))
+}
+
+fn run_bucket(
+    mut arguments: impl Iterator<Item = String>,
+    directory: &Path,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let seeds = arguments.next().ok_or(USAGE)?;
+    let find_bug = |name: String| BucketBug::ALL.into_iter().find(|bug| bug.name() == name);
+    let bug = arguments.next().map(|name| find_bug(name).ok_or("no such bug")).transpose()?;
+    let number = |text: &str| text.parse().map_err(|_| USAGE);
+    if let Some((first, end)) = seeds.split_once("..") {
+        let has_passed = bucket::run_range(number(first)?..number(end)?, bug)?;
+        return Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+    }
+    let seed = number(&seeds)?;
+    let plan = Plan::new(seed, std::env::var("BUCKET_ACTIONS").ok().as_deref())?;
+    Ok(print_outcome(with_seed(seed, || bucket::simulate(plan, bug, directory))?))
+}
+
+fn print_outcome(outcome: SimulationOutcome) -> ExitCode {
     outcome.seen.transcript.iter().for_each(|line| println!("{line}"));
     let ended_at = outcome.seen.ended_at.as_millis();
     let Some(violation) = outcome.violation else {
         println!("{ended_at} ms: -");
-        return Ok(ExitCode::SUCCESS);
+        return ExitCode::SUCCESS;
     };
     println!("{ended_at} ms: {}", violation.to_string().replace('\n', " "));
-    Ok(ExitCode::FAILURE)
+    ExitCode::FAILURE
 }
 
 /// Simulates on a new thread, because the main thread has already drawn the keys of its hash

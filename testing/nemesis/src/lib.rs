@@ -12,11 +12,13 @@
 //! | [`runner`] | one round of faults, and the recovery from it |
 //! | `kill9` | the `nemesis kill9` run |
 //! | [`pairs`] | `nemesis pairs`: many short runs with overlapping faults |
+//! | [`operator`], [`bucket`] | `bucket-nemesis`: an operator's actions as the faults of a cluster with a bucket |
 //! | [`namespace`], [`tool`] | kernel namespaces and system tools |
 //!
 //! The workload, and the runs that use it, need the feature `librdkafka`.
 #![forbid(unsafe_code)]
 
+pub mod bucket;
 pub mod cluster;
 pub mod fault;
 pub mod history;
@@ -24,6 +26,7 @@ pub mod history;
 pub mod kill9;
 pub mod namespace;
 pub mod network;
+pub mod operator;
 pub mod pairs;
 pub mod report;
 #[cfg(feature = "librdkafka")]

@@ -118,7 +118,7 @@ pub fn add_gateways(nodes: &mut [ClusterNode]) -> io::Result<()> {
     nodes.iter_mut().try_for_each(|node| free_port().map(|port| node.gateway_port = Some(port)))
 }
 
-pub(super) fn free_port() -> io::Result<u16> {
+pub(crate) fn free_port() -> io::Result<u16> {
     milena_programs::ports::free_port().map_err(|error| io::Error::other(error.to_string()))
 }
 

@@ -3,6 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+
+use milena_tier::TierError;
+use milena_tier::store::{self, Credentials, Store, StoreUrl};
 
 use super::process::ChildProcess;
 use crate::tool;
@@ -58,12 +62,7 @@ impl ObjectStore {
     /// Returns the settings with which nodes use the bucket.
     #[must_use]
     pub fn node_settings(&self) -> Vec<String> {
-        let access = [
-            format!("milena.tier.url={}", self.url()),
-            format!("milena.tier.access.key.id={KEY_ID}"),
-            format!("milena.tier.secret.access.key={SECRET}"),
-        ];
-        access.into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
+        access_settings(self.port).into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
     }
 
     /// Starts the server unless it is running. The calling thread must outlive it.
@@ -103,13 +102,51 @@ impl ObjectStore {
     /// # Errors
     /// When one is damaged or missing, with the command's output.
     pub fn verify(&self, milena: &Path) -> io::Result<()> {
-        let mut command = Command::new(milena);
-        command.args(["tier", "verify", &self.url()]).env_remove("AWS_SESSION_TOKEN");
-        command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
-        tool::run(&mut command, "")
+        tool::run(&mut self.command(milena, &["tier", "verify"]), "")
     }
 
-    fn url(&self) -> String {
-        format!("s3://{BUCKET}/cluster?endpoint=http://127.0.0.1:{}", self.port)
+    /// Prepares an empty data directory with `milena restore`, which fences the old cluster.
+    ///
+    /// # Errors
+    /// When the command fails, with its output.
+    pub fn restore(&self, milena: &Path, directory: &Path) -> io::Result<()> {
+        let mut command = self.command(milena, &["restore", "--fence-old-cluster"]);
+        tool::run(command.arg("--log-dir").arg(directory), "")
     }
+
+    /// Opens the bucket in this process.
+    ///
+    /// # Errors
+    /// When no HTTP client can be created.
+    pub fn open(&self) -> Result<Arc<dyn Store>, TierError> {
+        let keys = Credentials { key_id: Some(KEY_ID.into()), secret: Some(SECRET.into()) };
+        store::open(&StoreUrl::parse(&url(self.port))?, &keys)
+    }
+
+    /// The port of the server on loopback.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
+    fn command(&self, milena: &Path, arguments: &[&str]) -> Command {
+        let mut command = Command::new(milena);
+        command.args(arguments).arg(url(self.port)).env_remove("AWS_SESSION_TOKEN");
+        command.envs([("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]);
+        command
+    }
+}
+
+/// Returns the settings with which a node reaches the bucket through a port on loopback.
+#[must_use]
+pub fn access_settings(port: u16) -> [String; 3] {
+    [
+        format!("milena.tier.url={}", url(port)),
+        format!("milena.tier.access.key.id={KEY_ID}"),
+        format!("milena.tier.secret.access.key={SECRET}"),
+    ]
+}
+
+fn url(port: u16) -> String {
+    format!("s3://{BUCKET}/cluster?endpoint=http://127.0.0.1:{port}")
 }

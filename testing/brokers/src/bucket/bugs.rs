@@ -1,0 +1,86 @@
+//! The known ways to lose tiered records, as bugs that the simulation must find.
+
+use milena_broker::server::TieringBug;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BucketBug {
+    /// A restored leader stops waiting for the store, and cuts the manifest to its empty log.
+    EmptyLeaderCuts,
+    /// The start of a manifest from before tiering was switched off deletes new records.
+    StaleStartDeletes,
+    /// A new replica skips the uploaded records that the leader has on its disk.
+    ReplicaSkipsUploaded,
+    /// A node takes the uploads of its copy for its own.
+    CopyGoesUnnoticed,
+    /// A cluster adopts the empty directory below an unmounted file system.
+    EmptyMountIsAdopted,
+    /// The store accepts a write that was corrupted on the way.
+    PutsLackChecksums,
+    /// Compaction drops a value for a transaction whose marker is not uploaded.
+    CompactsUndecided,
+}
+
+impl BucketBug {
+    pub const ALL: [Self; 7] = [
+        Self::EmptyLeaderCuts,
+        Self::StaleStartDeletes,
+        Self::ReplicaSkipsUploaded,
+        Self::CopyGoesUnnoticed,
+        Self::EmptyMountIsAdopted,
+        Self::PutsLackChecksums,
+        Self::CompactsUndecided,
+    ];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::EmptyLeaderCuts => "empty-leader-cuts",
+            Self::StaleStartDeletes => "stale-start-deletes",
+            Self::ReplicaSkipsUploaded => "replica-skips-uploaded",
+            Self::CopyGoesUnnoticed => "copy-goes-unnoticed",
+            Self::EmptyMountIsAdopted => "empty-mount-is-adopted",
+            Self::PutsLackChecksums => "puts-lack-checksums",
+            Self::CompactsUndecided => "compacts-undecided",
+        }
+    }
+
+    /// Returns actions that reveal the bug, and the number of nodes that they need.
+    #[must_use]
+    pub fn example(self) -> (&'static str, usize) {
+        match self {
+            Self::EmptyLeaderCuts => {
+                ("write,flush,outage,outage,outage,restore,write,write,write,write", 1)
+            }
+            Self::StaleStartDeletes => {
+                ("write,write,flush,trim,pause,off,pause,pause,restore,write,on,pause", 1)
+            }
+            Self::ReplicaSkipsUploaded => ("write,flush,add-replicas,pause,off,elect", 2),
+            Self::CopyGoesUnnoticed => ("write,short-retention,flush,clone,write,pause", 1),
+            Self::EmptyMountIsAdopted => ("write,empty-mount,short-retention,write,flush", 1),
+            Self::PutsLackChecksums => ("short-retention,corrupt-puts,write,flush,write", 1),
+            Self::CompactsUndecided => {
+                ("short-retention,write,write,flush,interleave,pause,pause,pause,pause,restore", 1)
+            }
+        }
+    }
+
+    /// The switch in the broker, for a bug that neither a setting nor the store can imitate.
+    pub(super) fn switch(self) -> Option<TieringBug> {
+        match self {
+            Self::EmptyLeaderCuts => Some(TieringBug::EmptyLeaderCuts),
+            Self::StaleStartDeletes => Some(TieringBug::StaleStartDeletes),
+            Self::ReplicaSkipsUploaded => Some(TieringBug::ReplicaSkipsUploaded),
+            Self::CopyGoesUnnoticed => Some(TieringBug::EpochsProveRecords),
+            Self::CompactsUndecided => Some(TieringBug::CompactsUndecided),
+            _ => None,
+        }
+    }
+
+    /// The settings that turn the rule off.
+    pub(super) fn settings(self) -> &'static [&'static str] {
+        match self {
+            Self::EmptyMountIsAdopted => &["milena.tier.overwrite.bucket=true"],
+            _ => &[],
+        }
+    }
+}

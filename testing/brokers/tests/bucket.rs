@@ -1,0 +1,72 @@
+//! Runs the simulation of a cluster with a bucket and an operator.
+
+use std::process::{Command, Stdio};
+
+use milena_brokers::bucket::BucketBug;
+use milena_seeds::quick_or_long;
+
+/// The number of timings within which the example of a bug must reveal it.
+const EXAMPLE_SEEDS: u64 = 12;
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+fn simulation(seeds: impl ToString) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate-brokers"));
+    command.args(["bucket", &seeds.to_string()]);
+    command
+}
+
+fn transcript(command: &mut Command) -> String {
+    String::from_utf8(command.stderr(Stdio::null()).output().unwrap().stdout).unwrap()
+}
+
+fn violation(command: &mut Command) -> Option<String> {
+    let transcript = transcript(command);
+    let (_, end) = transcript.lines().last().and_then(|line| line.split_once(" ms: ")).unwrap();
+    (end != "-").then(|| end.to_owned())
+}
+
+#[test]
+fn no_record_leaves_both_the_disks_and_the_bucket() {
+    if let Some(seed) = number("BUCKET_SEED") {
+        let filter = std::env::var("BROKERS_LOG").unwrap_or("warn,turmoil=off".to_owned());
+        assert!(simulation(seed).env("BROKERS_LOG", filter).status().unwrap().success());
+        return;
+    }
+    let first = number("BUCKET_FIRST_SEED").unwrap_or(0);
+    let end = first + number("BUCKET_SEEDS").unwrap_or(quick_or_long(4, 100));
+    let printed = transcript(&mut simulation(format!("{first}..{end}")));
+    print!("{printed}");
+    assert!(printed.ends_with(" 0 violations\n"));
+}
+
+/// The replay runs with logging, which must not change the run.
+#[test]
+fn a_seed_replays_exactly() {
+    for seed in 1..=quick_or_long(1, 20) {
+        let first = transcript(&mut simulation(seed));
+        assert!(first.contains("the bucket's checksum"), "{first}");
+        assert_eq!(first, transcript(simulation(seed).env("BROKERS_LOG", "info,turmoil=off")));
+    }
+}
+
+/// The same seed must pass without the bug, so that the violation is the bug's.
+#[test]
+fn each_known_loss_is_found_as_a_planted_bug() {
+    for bug in BucketBug::ALL {
+        let (actions, nodes) = bug.example();
+        let example = |seed| {
+            let mut command = simulation(seed);
+            command.env("BUCKET_ACTIONS", actions);
+            command
+        };
+        // These seeds have the same cluster, but for its number of nodes.
+        let mut seeds = (0..EXAMPLE_SEEDS).map(|round| round * 840 + nodes as u64 - 1);
+        let found = seeds.find_map(|it| Some((it, violation(example(it).arg(bug.name()))?)));
+        let (seed, found) = found.unwrap_or_else(|| panic!("{} is not found", bug.name()));
+        println!("{}, seed {seed}: {found}", bug.name());
+        assert_eq!(violation(&mut example(seed)), None, "{} without the bug", bug.name());
+    }
+}

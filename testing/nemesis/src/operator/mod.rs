@@ -1,0 +1,23 @@
+//! An operator of a cluster with a bucket, whose actions are the faults. It writes records and
+//! takes the actions one at a time, while the brokers work in the background. The same operator
+//! runs real nodes ([`crate::bucket`]) and simulated ones (`testing/brokers`).
+//!
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `plan` | the cluster and the actions of a seed |
+//! | `site` | what the operator needs from machines and a store |
+//! | `session` | requests |
+//! | `model` | the checker: what a topic must still contain |
+//! | `workload` | writes records and transactions |
+//! | `actions` | carries out a plan |
+
+mod actions;
+mod model;
+mod plan;
+mod session;
+mod site;
+mod workload;
+
+pub use actions::operate;
+pub use plan::Plan;
+pub use site::{Failure, Site, StoreFault, Transcript, WRITER_FILE};

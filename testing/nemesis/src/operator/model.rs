@@ -1,0 +1,225 @@
+//! The checker: what clients know about a topic, and so what it must still contain.
+//!
+//! - An offset has one value, until a restore ends the log below it.
+//! - A committed record stays readable, unless retention, compaction or a command removes it.
+//! - An aborted record never becomes readable.
+//! - A restore brings back everything that a flush has confirmed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// `local.retention.ms`, while it is short.
+pub(super) const SHORT_RETENTION_MS: i64 = 400;
+
+/// Every value is written once.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Record {
+    pub(super) key: String,
+    /// `None` in a tombstone.
+    pub(super) value: Option<String>,
+    pub(super) timestamp: i64,
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", self.key, self.value.as_deref().unwrap_or("null"))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// With the offset that has decided it, if that is known: its own, or that of its marker.
+    Committed(Option<i64>),
+    /// In the open transaction of this producer.
+    Open(usize),
+    Aborted,
+    InDoubt,
+}
+
+/// The committed records of a topic, as a consumer has read them.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    pub(super) records: BTreeMap<i64, Record>,
+    /// The last stable offset.
+    pub(super) end: i64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TopicModel {
+    is_compacted: bool,
+    retention_ms: Option<i64>,
+    pub(super) is_tiered: bool,
+    pub(super) has_short_retention: bool,
+    /// The records that were acknowledged or read.
+    known: BTreeMap<i64, (Record, Outcome)>,
+    /// Records that may appear at any other offset.
+    unconfirmed: BTreeSet<Record>,
+    /// A command may have deleted the records below this offset.
+    start: i64,
+    /// The log reaches at least this far.
+    end: i64,
+    flushed_end: i64,
+    /// The records up to this timestamp may be in the bucket only.
+    released_until: i64,
+    /// The bucket may hold another log's records, until a flush has passed this offset.
+    contested_end: Option<i64>,
+}
+
+impl TopicModel {
+    pub(super) fn new(is_compacted: bool, retention_ms: Option<i64>) -> Self {
+        Self { is_compacted, retention_ms, is_tiered: true, ..Self::default() }
+    }
+
+    pub(super) fn offsets(&self) -> std::ops::Range<i64> {
+        self.start..self.end
+    }
+
+    pub(super) fn is_contested(&self) -> bool {
+        self.is_tiered && self.contested_end.is_some()
+    }
+
+    pub(super) fn acknowledge(
+        &mut self,
+        offset: i64,
+        record: Record,
+        outcome: Outcome,
+    ) -> Result<(), String> {
+        if offset < self.end {
+            return Err(format!("offset {offset} is used again, for {record}"));
+        }
+        self.known.insert(offset, (record, outcome));
+        self.end = offset + 1;
+        Ok(())
+    }
+
+    pub(super) fn allow(&mut self, records: impl IntoIterator<Item = Record>) {
+        self.unconfirmed.extend(records);
+    }
+
+    pub(super) fn has_transaction(&self, producer: usize) -> bool {
+        self.known.values().any(|it| it.1 == Outcome::Open(producer))
+    }
+
+    pub(super) fn end_transaction(&mut self, producer: usize, outcome: Outcome) {
+        let open = self.known.values_mut().filter(|it| it.1 == Outcome::Open(producer));
+        open.for_each(|it| it.1 = outcome);
+        if let Outcome::Committed(Some(marker)) = outcome {
+            self.end = self.end.max(marker + 1);
+        }
+    }
+
+    pub(super) fn trim(&mut self, before: i64) {
+        self.start = self.start.max(before);
+    }
+
+    /// Notes what local retention may have removed, before its settings change in the model.
+    pub(super) fn release(&mut self, now: i64) {
+        if self.is_tiered && self.has_short_retention {
+            self.released_until = self.released_until.max(now - SHORT_RETENTION_MS);
+        }
+    }
+
+    /// Gives up the records that may be in the bucket only.
+    pub(super) fn switch_off(&mut self) {
+        let released = self.known.iter().rfind(|(_, it)| it.0.timestamp <= self.released_until);
+        self.trim(released.map_or(0, |(offset, _)| offset + 1));
+        (self.is_tiered, self.flushed_end) = (false, 0);
+    }
+
+    pub(super) fn confirm_flush(&mut self) {
+        if self.is_tiered {
+            self.flushed_end = self.end;
+            self.contested_end.take_if(|end| *end < self.flushed_end);
+        }
+    }
+
+    /// Notes that a copy has used the bucket. A leader that continues at its end empties its disk.
+    pub(super) fn contest(&mut self, now: i64) {
+        (self.contested_end, self.released_until) = (Some(self.end), now);
+    }
+
+    /// Continues with a restored log. `end` is that of its manifest; `None` if it is not tiered.
+    pub(super) fn restore(&mut self, end: Option<i64>, now: i64) -> Result<(), String> {
+        self.is_tiered = end.is_some();
+        let end = end.unwrap_or(0);
+        for (offset, (record, outcome)) in self.known.range(self.start..) {
+            if let Outcome::Committed(Some(decided_at)) = outcome
+                && (end..self.flushed_end).contains(decided_at)
+                && !self.has_expired(record, now)
+            {
+                return Err(format!(
+                    "{record} at offset {offset} was flushed, but the restore ends at {end}"
+                ));
+            }
+        }
+        // The bucket of a topic that returns empty may still have its old records.
+        let is_uncertain = self.contested_end.is_some() || !self.is_tiered;
+        let certain_end = if is_uncertain { end.min(self.flushed_end) } else { end };
+        let later = self.known.split_off(&certain_end).into_values();
+        self.allow(later.filter(|it| is_uncertain && it.1 != Outcome::Aborted).map(|it| it.0));
+        for (_, outcome) in self.known.values_mut() {
+            *outcome = match *outcome {
+                Outcome::Committed(Some(at)) if at < certain_end => continue,
+                Outcome::Committed(Some(at)) if at < end => Outcome::InDoubt,
+                Outcome::Committed(None) | Outcome::InDoubt => Outcome::InDoubt,
+                Outcome::Committed(_) | Outcome::Open(_) | Outcome::Aborted => Outcome::Aborted,
+            };
+        }
+        (self.start, self.end, self.flushed_end) = (self.start.min(end), end, end);
+        (self.contested_end, self.released_until) = ((!self.is_tiered).then_some(0), now);
+        Ok(())
+    }
+
+    pub(super) fn check(&mut self, reading: &Reading, now: i64) -> Result<(), String> {
+        for (offset, record) in &reading.records {
+            self.check_read(*offset, record)?;
+        }
+        let stable = self.known.range(self.start..).take_while(|it| *it.0 < reading.end);
+        for (offset, (record, outcome)) in stable {
+            let is_lost = matches!(outcome, Outcome::Committed(_))
+                && !reading.records.contains_key(offset)
+                && !self.has_expired(record, now)
+                && !self.may_be_compacted(*offset, record, reading);
+            if is_lost {
+                return Err(format!("{record} at offset {offset} was acknowledged, and is lost"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_read(&mut self, offset: i64, record: &Record) -> Result<(), String> {
+        match self.known.get_mut(&offset) {
+            Some((known, _)) if known != record => {
+                return Err(format!("offset {offset} had {known}, and now has {record}"));
+            }
+            Some((_, Outcome::Aborted | Outcome::Open(_))) => {
+                return Err(format!("{record} at offset {offset} is read, but is not committed"));
+            }
+            Some((_, outcome @ Outcome::InDoubt)) => *outcome = Outcome::Committed(None),
+            Some((_, Outcome::Committed(_))) => {}
+            None if self.unconfirmed.contains(record) => {
+                self.known.insert(offset, (record.clone(), Outcome::Committed(None)));
+                self.end = self.end.max(offset + 1);
+            }
+            None => return Err(format!("{record} was never written at offset {offset}")),
+        }
+        Ok(())
+    }
+
+    fn has_expired(&self, record: &Record, now: i64) -> bool {
+        self.retention_ms.is_some_and(|retention_ms| record.timestamp + retention_ms < now)
+    }
+
+    /// Whether a later value of the key was read, or a tombstone may have removed it and expired.
+    fn may_be_compacted(&self, offset: i64, record: &Record, reading: &Reading) -> bool {
+        let deletes = |other: &Record| other.key == record.key && other.value.is_none();
+        let may_count = |outcome| matches!(outcome, Outcome::Committed(_) | Outcome::InDoubt);
+        self.is_compacted
+            && (reading.records.range(offset..).any(|(_, later)| later.key == record.key)
+                || self.known.range(offset..).any(|(_, it)| deletes(&it.0) && may_count(it.1))
+                || self
+                    .unconfirmed
+                    .iter()
+                    .any(|it| deletes(it) && it.timestamp >= record.timestamp))
+    }
+}
