@@ -68,6 +68,12 @@ pub struct TierReport {
     /// Since the broker started.
     pub requests: StoreRequests,
     pub problems: TierProblems,
+    /// A restore brings back everything that was committed to tiered topics before this time;
+    /// `None` if that is unknown, or the bucket is damaged.
+    pub restorable_as_of_ms: Option<i64>,
+    /// The number of tiered partitions in the cluster, and of those that the broker leads.
+    pub tiered_partitions: usize,
+    pub led_partitions: usize,
 }
 
 /// The sum over some partitions of a topic.
@@ -142,8 +148,28 @@ impl TieredTopic {
 }
 
 impl TierReport {
+    /// Sums the reports of all brokers, with `None` for each that has not sent one.
+    pub fn sum(reports: impl Iterator<Item = Option<Self>>) -> Option<Self> {
+        let (mut sum, mut is_complete) = (None::<Self>, true);
+        for report in reports {
+            match (&mut sum, report) {
+                (_, None) => is_complete = false,
+                (Some(sum), Some(report)) => sum.add(report),
+                (None, report) => sum = report,
+            }
+        }
+        let mut sum = sum?;
+        if !is_complete || sum.led_partitions < sum.tiered_partitions {
+            sum.restorable_as_of_ms = None;
+        }
+        Some(sum)
+    }
+
     /// Adds the report of another broker.
     pub fn add(&mut self, other: Self) {
+        self.restorable_as_of_ms = self.restorable_as_of_ms.min(other.restorable_as_of_ms);
+        self.tiered_partitions = self.tiered_partitions.max(other.tiered_partitions);
+        self.led_partitions += other.led_partitions;
         for (name, topic) in other.topics {
             self.topics.entry(name).or_default().add(&topic);
         }

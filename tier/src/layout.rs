@@ -6,8 +6,10 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a rebuild |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
+//! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
@@ -19,10 +21,13 @@ pub const TOPICS: &str = "topics";
 /// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
 pub(crate) const OFFSETS: &str = "cluster/offsets";
+pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
 pub(crate) const KEPT_COPY: &str = ".kept";
+/// Ends the name of a copy that only the deletion of its topic deletes.
+pub(crate) const UNUSED_COPY: &str = ".unused";
 
 pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
     format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)

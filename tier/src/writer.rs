@@ -325,7 +325,8 @@ impl TierWriter {
     }
 
     fn lost_manifest(&self) -> TierError {
-        let reason = "it has been deleted; put it back from the bucket's earlier versions";
+        let reason = "it has been deleted; put it back from the bucket's earlier versions, or run \
+                      `milena tier rebuild`";
         TierError::damaged(&layout::manifest_key(self.manifest.partition), reason)
     }
 }

@@ -1,18 +1,15 @@
 //! Puts everything that a restore needs into the bucket at once: for `milena tier flush`, and when
 //! a broker stops.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_admin::tier::FlushReport;
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::BucketOwner;
-use milena_protocol::codec::Text;
-use milena_protocol::ids::Uuid;
-use milena_tier::backup::load_cluster;
 use tokio::time::{sleep, timeout};
 
+use super::checkpoint::{are_topics_saved, note_state_saved, write_checkpoints};
 use super::offsets::save_changed;
 use crate::broker::Broker;
 
@@ -28,13 +25,20 @@ pub async fn flush_report(broker: &Broker, topic: Option<&str>) -> Option<FlushR
     let saved = timeout(REPORT_TIMEOUT, save_state(broker, &image, topic)).await;
     let unsaved = saved.unwrap_or_else(|_| Err("the store is slow to respond".to_owned())).err();
     let mut report = FlushReport { unsaved, ..FlushReport::default() };
-    for (_, name, partitions) in tiered_topics(broker, &image, topic) {
-        report.topics.entry(name.to_string()).or_default().partitions = partitions;
+    for tiered in TopicTiering::topics(&broker.resolver(&image)) {
+        if topic.is_none_or(|name| tiered.name().as_str() == name) {
+            let partitions = tiered.partitions().count();
+            report.topics.entry(tiered.name().to_string()).or_default().partitions = partitions;
+        }
     }
     for (name, index, progress) in broker.tiering.flush_progress(topic) {
         if let Some(topic) = report.topics.get_mut(name.as_str()) {
             topic.led.insert(index.0, progress);
         }
+    }
+    if report.unsaved.is_none() {
+        // A restore does not need them.
+        let _ = timeout(REPORT_TIMEOUT, write_checkpoints(broker)).await;
     }
     Some(report)
 }
@@ -60,6 +64,9 @@ pub async fn flush_before_stopping(broker: &Broker) {
         while is_reachable && are_topics_saved(broker, &image, None).await == Ok(false) {
             sleep(4 * POLL_PAUSE).await;
         }
+        if is_reachable && save_state(broker, &image, None).await.is_ok() {
+            let _ = write_checkpoints(broker).await;
+        }
     };
     let _ = timeout(limit, flushing).await;
     let partitions = pending().count();
@@ -74,38 +81,15 @@ async fn save_state(
     image: &MetadataImage,
     topic: Option<&str>,
 ) -> Result<(), String> {
+    let started_at = broker.clock.now();
     if !are_topics_saved(broker, image, topic).await? {
         return Err("the active controller has not saved the newest topics".to_owned());
     }
-    match save_changed(broker).await.map_err(|error| error.to_string())? {
-        true => Ok(()),
-        false => Err("a group coordinator is loading".to_owned()),
+    if !save_changed(broker).await.map_err(|error| error.to_string())? {
+        return Err("a group coordinator is loading".to_owned());
     }
-}
-
-async fn are_topics_saved(
-    broker: &Broker,
-    image: &MetadataImage,
-    topic: Option<&str>,
-) -> Result<bool, String> {
-    let Some(store) = broker.tiering.store() else { return Ok(false) };
-    let saved = load_cluster(&*store).await.map_err(|error| error.to_string())?;
-    let Some(saved) = saved.filter(|saved| Some(saved.owner) == BucketOwner::of(image)) else {
-        return Err("the bucket does not have this cluster's metadata".to_owned());
-    };
-    let tiered = saved.metadata.topics.iter().filter(|topic| topic.is_tiered());
-    let ids: BTreeSet<Uuid> = tiered.map(|topic| topic.id).collect();
-    Ok(tiered_topics(broker, image, topic).iter().all(|(id, ..)| ids.contains(id)))
-}
-
-/// The id, name and partition count of one tiered topic or of all.
-fn tiered_topics(
-    broker: &Broker,
-    image: &MetadataImage,
-    name: Option<&str>,
-) -> Vec<(Uuid, Text, usize)> {
-    let resolver = broker.resolver(image);
-    let wanted = image.topics().filter(|it| name.is_none_or(|name| it.name().as_str() == name));
-    let tiered = wanted.filter(|topic| TopicTiering::of(&resolver, topic.name()).is_some());
-    tiered.map(|topic| (topic.id(), topic.name().clone(), topic.partitions().count())).collect()
+    if topic.is_none() {
+        note_state_saved(broker, started_at);
+    }
+    Ok(())
 }

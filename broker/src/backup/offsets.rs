@@ -1,50 +1,25 @@
 //! Saves the offsets of the consumer groups that this broker coordinates.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::Arc;
-use std::time::Duration;
 
 use milena_cluster::group::{GroupRequest, Reply};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets};
-use tokio::time::Instant;
 
-use super::metadata::upload_interval;
 use crate::broker::Broker;
-use crate::telemetry::backup::BackupTask;
 
-/// The longest pause between two saves.
-const MAX_INTERVAL: Duration = Duration::from_secs(60);
-/// The pause between two checks of unchanged offsets, in upload intervals.
-const CHECK_INTERVALS: u32 = 12;
-/// How long the active controller may take to give the cluster its identity.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Saves the offsets periodically, if they have changed.
-pub async fn keep_offsets_saved(broker: Arc<Broker>) {
-    let started_at = Instant::now();
-    let mut checked_at = started_at;
-    loop {
-        if checked_at.elapsed() >= upload_interval(&broker).saturating_mul(CHECK_INTERVALS) {
-            // The next save reads every object, and so finds those that are lost or damaged.
-            broker.tiering.saved_offsets.lock().await.clear();
-            checked_at = Instant::now();
-        }
-        tokio::time::sleep(upload_interval(&broker).min(MAX_INTERVAL)).await;
-        let mut error = save_changed(&broker).await.err().map(|it| it.to_string());
-        if BucketOwner::of(&broker.metadata.image()).is_none()
-            && started_at.elapsed() > OWNER_TIMEOUT
-        {
-            let advice = "the active controller does not use the bucket; set milena.tier.url on \
-                          every controller, and run `milena cluster features upgrade --all`";
-            error = Some(advice.to_owned());
-        }
-        broker.metrics.observed.tier_backup.note(BackupTask::Offsets, error);
-    }
+/// The group coordinators on this broker, with their leader epochs.
+pub(super) fn led_coordinators(
+    broker: &Broker,
+    image: &MetadataImage,
+) -> Vec<(PartitionIndex, LeaderEpoch)> {
+    let all = image.topic(broker.coordinators.groups.topic()).into_iter();
+    let led = all.flat_map(|it| it.partitions()).filter(|(_, it)| it.leader == broker.node_id);
+    led.map(|(index, partition)| (index, partition.leader_epoch)).collect()
 }
 
 /// Returns whether the offsets of every coordinator on this broker are saved now. One that is
@@ -53,11 +28,8 @@ pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
     let mut hashes = broker.tiering.saved_offsets.lock().await;
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
-    let Some(topic) = image.topic(broker.coordinators.groups.topic()) else { return Ok(true) };
     let (mut is_complete, mut is_checked) = (true, false);
-    let led = topic.partitions().filter(|(_, partition)| partition.leader == broker.node_id);
-    let led: Vec<_> = led.map(|(index, partition)| (index, partition.leader_epoch)).collect();
-    for (index, epoch) in led {
+    for (index, epoch) in led_coordinators(broker, &image) {
         let Some(offsets) = committed_offsets(broker, &image, index).await else {
             is_complete = false;
             continue;

@@ -31,9 +31,13 @@ pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
             failed: get.errors + put.errors + delete.errors + list.errors,
         },
         problems: find_problems(broker, &partitions),
+        restorable_as_of_ms: broker.tiering.state_saved_at().map(|at| at.0),
         ..TierReport::default()
     };
     for partition in partitions.iter().filter(|partition| partition.is_leader) {
+        let as_of_ms = partition.restorable_as_of.map(|at| at.0);
+        report.restorable_as_of_ms = report.restorable_as_of_ms.min(as_of_ms);
+        report.led_partitions += 1;
         report.topics.entry(partition.topic.to_string()).or_default().add(&TieredTopic {
             partitions: 1,
             remote_bytes: partition.remote_bytes,
@@ -43,6 +47,9 @@ pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
     }
     let grace_ms = broker.tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
     let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
+    let resolver = broker.resolver(&image);
+    report.tiered_partitions =
+        TopicTiering::topics(&resolver).map(|topic| topic.partitions().count()).sum();
     for deleted in DeletedTopic::all(&image).filter(|deleted| !deleted.is_purging) {
         let remaining_ms = grace_ms.saturating_sub(now.0 - deleted.deleted_at.unwrap_or(now).0);
         let topic = RestorableTopic {
@@ -73,8 +80,8 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
     problems.backup.extend(failure.map(str::to_owned));
     let board = &broker.metrics.observed.tier_backup;
     let undeleted = partitions.iter().find_map(|partition| partition.delete_error.as_ref());
-    let own =
-        [BackupTask::Offsets, BackupTask::Keys].into_iter().filter_map(|it| board.failure(it));
+    let tasks = [BackupTask::Offsets, BackupTask::Keys, BackupTask::Checkpoints];
+    let own = tasks.into_iter().filter_map(|it| board.failure(it));
     let own = own.chain(undeleted.map(|error| format!("cannot delete expired objects: {error}")));
     problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));
     let interval = broker.tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);

@@ -11,6 +11,21 @@ pub enum BackupTask {
     Offsets,
     Purge,
     Keys,
+    Checkpoints,
+}
+
+impl BackupTask {
+    /// What it does, as its failure says.
+    #[must_use]
+    pub fn work(self) -> &'static str {
+        match self {
+            Self::Metadata => "save the cluster's metadata in the bucket",
+            Self::Offsets => "save group offsets in the bucket",
+            Self::Purge => "delete the objects of deleted topics",
+            Self::Keys => "use the new keys for the object store",
+            Self::Checkpoints => "note in the bucket how complete it is",
+        }
+    }
 }
 
 /// The last error of each task that is failing.
@@ -20,12 +35,7 @@ pub struct BackupBoard(Mutex<BTreeMap<BackupTask, String>>);
 impl BackupBoard {
     /// Records the result of a task's attempt, and logs when it starts or stops failing.
     pub fn note(&self, task: BackupTask, error: Option<String>) {
-        let work = match task {
-            BackupTask::Metadata => "save the cluster's metadata in the bucket",
-            BackupTask::Offsets => "save group offsets in the bucket",
-            BackupTask::Purge => "delete the objects of deleted topics",
-            BackupTask::Keys => "use the new keys for the object store",
-        };
+        let work = task.work();
         let mut errors = self.0.lock();
         match error {
             Some(error) => {

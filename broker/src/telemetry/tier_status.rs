@@ -1,7 +1,7 @@
 //! What a broker reports about its tiered partitions.
 
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
 /// A tiered partition on one broker, for health checks and metrics.
 #[derive(Clone, Debug)]
@@ -28,6 +28,9 @@ pub struct PartitionTierStatus {
     pub lag_bytes: u64,
     /// How long the oldest of them has been waiting.
     pub lag_ms: u64,
+    /// The bucket has everything that was committed before this time, and the state that a restore
+    /// needs with it. `None` on a follower, if that is unknown, or if the bucket is damaged.
+    pub restorable_as_of: Option<Timestamp>,
     /// Why the last upload or read of the manifest failed, until one succeeds.
     pub error: Option<String>,
     /// A damaged or missing object that a reader or an audit has met, until it is readable or has

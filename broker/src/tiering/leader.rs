@@ -209,10 +209,9 @@ impl TierLeader {
         log: &Arc<RemoteLog>,
         settings: TopicTiering,
     ) -> Result<Duration, TieringError> {
+        self.uploader.observe(tiering, log);
         if settings.is_copy_disabled {
             log.state.lock().pending_since = None;
-        } else {
-            self.uploader.observe(tiering, log);
         }
         if !self.is_reconciled {
             self.continue_bucket(tiering, log).await?;

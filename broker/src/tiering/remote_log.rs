@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use milena_cluster::tier::{EpochStart, LocalLog, Manifest, TierPartition};
-use milena_protocol::ids::Offset;
+use milena_cluster::tier::{Checkpoint, EpochStart, LocalLog, Manifest, TierPartition};
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_storage::EpochEntry;
 use milena_tier::store::Store;
 use milena_tier::{TierError, TierWriter};
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::error::TieringError;
 use crate::replicas::partition::Partition;
+use crate::system::clock::WallClock;
 use crate::system::log_suppressor::LogSuppressor;
 use crate::telemetry::tier_status::{PartitionTierStatus, TransferCounts};
 
@@ -62,6 +63,8 @@ pub(super) struct RemoteLogState {
     pub(super) loading: BTreeSet<Offset>,
     /// Since when the leader's oldest committed record has been waiting for its upload.
     pub(super) pending_since: Option<Instant>,
+    /// When the leader last had only committed records that are uploaded now.
+    pub(super) complete_at: Option<Instant>,
     read_warning: LogSuppressor,
 }
 
@@ -211,10 +214,35 @@ impl RemoteLog {
         }
     }
 
+    /// A leader's note about the bucket, given when the cluster's state was saved there.
+    pub(super) fn checkpoint(&self, state_saved_at: Option<Timestamp>) -> Checkpoint {
+        let (partition, now) = (&self.partition, WallClock.now());
+        let offsets = partition.reader().offsets();
+        let state = self.state.lock();
+        // Read after the time, so that it covers that.
+        let end_offset = self.manifest().map_or(Offset::ZERO, |manifest| manifest.end_offset);
+        let is_sound = partition.is_leading()
+            && partition.tier().is_reconciled(partition.leader_epoch())
+            && state.audit.is_none()
+            && state.damage.as_ref().is_none_or(|(at, _)| *at < offsets.log_start_offset)
+            && state.error.as_ref().is_none_or(|it| !it.is_damage() && !it.is_conflict());
+        let complete_at = match offsets.high_watermark <= end_offset {
+            true => Some(now),
+            false => state.complete_at.map(|at| Timestamp(now.0 - at.elapsed().as_millis() as i64)),
+        };
+        let complete_at = complete_at.min(state_saved_at).filter(|_| is_sound);
+        Checkpoint {
+            partition: self.id(),
+            log_start: offsets.log_start_offset,
+            end_offset,
+            complete_at: complete_at.unwrap_or(Timestamp::NONE),
+        }
+    }
+
     pub(super) fn status(
         &self,
-        retention_bytes: i64,
-        local_retention_bytes: i64,
+        (retention_bytes, local_retention_bytes): (i64, i64),
+        state_saved_at: Option<Timestamp>,
     ) -> PartitionTierStatus {
         let (partition, manifest) = (&self.partition, self.manifest().unwrap_or_default());
         let (reader, is_leader) = (partition.reader(), partition.is_leading());
@@ -226,6 +254,7 @@ impl RemoteLog {
         };
         let expired =
             manifest.objects.len() - manifest.objects_from(offsets.log_start_offset).len();
+        let complete_at = self.checkpoint(state_saved_at).complete_at;
         let mut state = self.state.lock();
         state.damage.take_if(|(offset, _)| *offset < offsets.log_start_offset);
         let lag =
@@ -250,6 +279,7 @@ impl RemoteLog {
             expired_bytes: manifest.objects[..expired].iter().map(|it| it.records_bytes).sum(),
             lag_bytes,
             lag_ms: lag.as_millis() as u64,
+            restorable_as_of: Some(complete_at).filter(|at| at.0 >= 0),
             error: state.error.as_ref().map(ToString::to_string),
             damage: state.damage.as_ref().map(|it| &it.1).or(lost).map(ToString::to_string),
             unreadable: unreadable.map(ToString::to_string),

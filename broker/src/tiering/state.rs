@@ -6,8 +6,8 @@ use std::sync::Arc;
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys, topic_keys,
 };
-use milena_cluster::tier::BucketOwner;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_cluster::tier::{BucketOwner, Checkpoint};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
 use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
 use milena_tier::{TierError, TierReader};
@@ -52,6 +52,7 @@ pub struct Tiering {
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved.
     pub saved_offsets: tokio::sync::Mutex<BTreeMap<PartitionIndex, u64>>,
+    state_saved_at: Mutex<Option<Timestamp>>,
 }
 
 impl Tiering {
@@ -76,6 +77,7 @@ impl Tiering {
             budget: Semaphore::new(UPLOAD_BUDGET_MIB),
             compaction_shares: Arc::new(Semaphore::new(COMPACTION_SHARES as usize)),
             saved_offsets: tokio::sync::Mutex::default(),
+            state_saved_at: Mutex::default(),
         }))
     }
 
@@ -131,10 +133,33 @@ impl Tiering {
         let tiered = logs.iter().filter(|log| log.partition.reader().uploaded_end().is_some());
         let describe = |log: &Arc<RemoteLog>| {
             let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
-            log.status(self.retention_bytes(&log.partition), local.unwrap_or(-1))
+            let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));
+            log.status(limits, self.state_saved_at())
         };
         let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
         all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
+        all
+    }
+
+    /// When the bucket last had the cluster's topics and this broker's group offsets.
+    #[must_use]
+    pub fn state_saved_at(&self) -> Option<Timestamp> {
+        *self.state_saved_at.lock()
+    }
+
+    /// Sets [`Self::state_saved_at`].
+    pub fn note_state_saved(&self, at: Timestamp) {
+        *self.state_saved_at.lock() = Some(at);
+    }
+
+    /// The notes about the tiered partitions that this broker leads.
+    #[must_use]
+    pub fn checkpoints(&self) -> Vec<Checkpoint> {
+        let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
+        let is_led = |it: &Partition| it.is_leading() && it.reader().uploaded_end().is_some();
+        let led = logs.iter().filter(|log| is_led(&log.partition));
+        let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
+        all.sort_by_key(|checkpoint| checkpoint.partition);
         all
     }
 

@@ -37,7 +37,9 @@ impl Uploader {
         let uploaded = log.manifest().map_or(Offset::ZERO, |manifest| manifest.end_offset);
         let pending = uploaded.max(offsets.local_start_offset)..offsets.high_watermark;
         self.backlog.observe(clock.now(), pending);
-        log.state.lock().pending_since = self.backlog.oldest().map(|since| clock.at(since));
+        let mut state = log.state.lock();
+        state.pending_since = self.backlog.oldest().map(|since| clock.at(since));
+        state.complete_at = self.backlog.complete_at().map(|at| clock.at(at));
     }
 
     /// Uploads and commits one object if one is due, and returns the time until the next step.

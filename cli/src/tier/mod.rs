@@ -2,6 +2,8 @@
 
 mod bucket;
 mod flush;
+mod rebuild;
+mod restorable;
 pub mod restore;
 mod status;
 mod verify;
@@ -30,6 +32,12 @@ Examples:
   milena tier verify s3://backups/prod
   milena tier verify s3://backups/prod --topic orders --quick")]
     Verify(verify::Verify),
+    /// Replace lost or damaged manifests with ones that list the objects in the bucket.
+    #[command(after_help = "\
+Examples:
+  milena tier rebuild s3://backups/prod --dry-run
+  milena tier rebuild s3://backups/prod --topic orders")]
+    Rebuild(rebuild::Rebuild),
 }
 
 /// Runs a `milena tier` command.
@@ -41,5 +49,6 @@ pub fn run(command: TierCommand, out: &mut impl Write) -> Result<(), CliError> {
         TierCommand::Status(arguments) => status::run(&arguments, out),
         TierCommand::Flush(arguments) => flush::run(&arguments, out),
         TierCommand::Verify(arguments) => verify::run(&arguments, out),
+        TierCommand::Rebuild(arguments) => rebuild::run(&arguments, out),
     }
 }

@@ -14,6 +14,7 @@ use milena_tier::backup::{
 use serde_json::json;
 
 use super::bucket::{Bucket, failure};
+use super::restorable::describe_restorable;
 use crate::confirmation;
 use crate::connect::block_on;
 use crate::output::{CliError, counted, format_bytes, format_count, write_json};
@@ -21,10 +22,13 @@ use crate::table::{Table, printable};
 
 const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
-const NEVER_RESTORED: [&str; 8] = [
+const NEVER_RESTORED: [&str; 11] = [
     "records that were not uploaded",
     "the positions of share groups",
+    "transactions that were open at the last upload",
     "the state of transactional ids",
+    "the members of groups",
+    "replica assignments, drains and pins",
     "delegation tokens",
     "the cluster id",
     "the CA",
@@ -147,6 +151,7 @@ fn write_report(
     users.dedup();
     let groups = plan.offsets.chunk_by(|left, right| left.group == right.group).count();
     let time = |at: Timestamp| timestamp::write(at).filter(|_| at.0 >= 0);
+    let as_of_ms = report.restorable_as_of.map(|at| at.0);
     if is_json {
         let topic = |topic: &RestoredTopic| {
             json!({
@@ -161,6 +166,7 @@ fn write_report(
         let json = json!({
             "old_cluster_id": cluster.cluster_id.as_str(),
             "metadata_changed": time(cluster.saved_at),
+            "restorable_as_of_ms": as_of_ms,
             "topics": report.topics.iter().map(topic).collect::<Vec<_>>(),
             "acls": acls,
             "users": users.len(),
@@ -173,6 +179,7 @@ fn write_report(
     }
     writeln!(out, "old cluster  {}", printable(cluster.cluster_id.to_string()))?;
     writeln!(out, "metadata     last changed {}", time(cluster.saved_at).unwrap_or_default())?;
+    writeln!(out, "records      {}", describe_restorable(as_of_ms))?;
     writeln!(out, "access       {}, {}", counted(acls, "ACL"), counted(users.len(), "user"))?;
     let lowered = counted(report.lowered_offset_count, "offset");
     writeln!(out, "groups       {groups}; {lowered} lowered to the end of the restored records\n")?;

@@ -9,6 +9,7 @@ use milena_admin::status;
 use milena_admin::tier::{StoreRequests, TierQuery, TierReport};
 use milena_client::admin::Admin;
 
+use super::restorable::describe_restorable;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, ensure_complete, format_bytes, print_failure, write_json};
 use crate::table::{Table, printable};
@@ -30,12 +31,11 @@ pub fn run(arguments: &Status, out: &mut impl Write) -> Result<(), CliError> {
             .await?)
     })?;
     let whole = ensure_complete(&parts.failures, "the partitions that it leads are missing");
-    let mut reports = parts.responses.into_iter().filter_map(|(_, report)| report);
-    let Some(mut report) = reports.next() else {
+    let reports = parts.responses.into_iter().map(|(_, report)| report);
+    let Some(report) = TierReport::sum(reports.chain(whole.is_err().then_some(None))) else {
         whole?;
         return Err(CliError::Cannot("no broker has a store: set milena.tier.url".to_owned()));
     };
-    reports.for_each(|other| report.add(other));
     if arguments.json {
         write_json(&report, out)?;
     } else {
@@ -61,6 +61,7 @@ fn write_report(report: &TierReport, out: &mut impl Write) -> Result<(), CliErro
         true => writeln!(out, "no topic is tiered")?,
         false => table.write("", out)?,
     }
+    writeln!(out, "\n{}", describe_restorable(report.restorable_as_of_ms))?;
     if !report.deleted_topics.is_empty() {
         let mut table = Table::new(&["DELETED TOPIC", "ID", ">RESTORABLE FOR"]);
         for (id, topic) in &report.deleted_topics {

@@ -6,17 +6,18 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use milena_cluster::tier::TierPartition;
+use milena_cluster::tier::{Checkpoints, TierPartition};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{
-    PartitionCheck, VerifyDepth, load_cluster, missing_manifest, stored_partitions, stored_topics,
-    verify_offsets, verify_partition,
+    PartitionCheck, VerifyDepth, load_checkpoints, load_cluster, missing_manifest,
+    stored_partitions, stored_topics, verify_offsets, verify_partition,
 };
 use milena_tier::store::Store;
 use serde::Serialize;
 
 use super::bucket::{Bucket, failure};
+use super::restorable::describe_restorable;
 use crate::connect::block_on;
 use crate::output::{CliError, format_bytes, format_count, print_failure, write_json};
 use crate::table::{Table, printable};
@@ -44,6 +45,7 @@ pub struct Verify {
 struct Verified {
     topics: Vec<VerifiedTopic>,
     damage: Vec<String>,
+    restorable_as_of_ms: Option<i64>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -82,7 +84,8 @@ pub fn run(arguments: &Verify, out: &mut impl Write) -> Result<(), CliError> {
         table.write("", out)?;
         verified.damage.iter().for_each(|damage| print_failure(printable(damage.clone())));
         if verified.damage.is_empty() {
-            writeln!(out, "\nno damage found")?;
+            let restorable = describe_restorable(verified.restorable_as_of_ms);
+            writeln!(out, "\n{restorable}\nno damage found")?;
         }
     }
     if verified.damage.is_empty() { Ok(()) } else { Err(CliError::PartialFailure) }
@@ -93,9 +96,11 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
     let mut known: BTreeMap<Uuid, (&'static str, String)> = BTreeMap::new();
     // The partition counts of the tiered topics, whose folders may be gone.
     let mut expected: BTreeMap<Uuid, usize> = BTreeMap::new();
+    let (mut checkpoints, mut times) = (Checkpoints::default(), Vec::new());
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
             verified.damage.extend(verify_offsets(&**store, cluster.owner).await?);
+            checkpoints = load_checkpoints(&**store, cluster.owner).await?;
             let saved = cluster.metadata;
             known.extend(saved.topics.iter().map(|it| (it.id, ("live", it.name.to_string()))));
             let tiered = saved.topics.iter().filter(|topic| topic.is_tiered());
@@ -129,6 +134,9 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
             if is_absent && indexes.contains(&partition.index.0) {
                 check.damage.push(missing_manifest(partition));
             }
+            if expected.contains_key(&id) {
+                times.push(check.complete_at(&checkpoints));
+            }
             topic.partitions += 1;
             topic.unlisted_objects += check.unlisted_count;
             if let Some(manifest) = check.manifest {
@@ -140,6 +148,8 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         }
         verified.topics.push(topic);
     }
+    let as_of = checkpoints.restorable_as_of(times.into_iter());
+    verified.restorable_as_of_ms = as_of.filter(|_| verified.damage.is_empty()).map(|at| at.0);
     verified.topics.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(verified)
 }

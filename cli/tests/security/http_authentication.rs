@@ -243,6 +243,7 @@ fn every_route_checks_the_permissions_of_the_user() {
         ("GET", "/brokers/1/can-stop", "", "DESCRIBE on the cluster"),
         ("GET", "/history", "", "DESCRIBE on the cluster"),
         ("GET", "/brokers/1/history", "", "DESCRIBE on the cluster"),
+        ("GET", "/tier", "", "DESCRIBE on the cluster"),
         ("GET", "/storage", "", "DESCRIBE on the cluster"),
         ("GET", "/reassignment-progress", "", "DESCRIBE on the cluster"),
         ("GET", "/balance", "", "DESCRIBE on the cluster"),

@@ -8,7 +8,7 @@ use super::resolve::ConfigResolver;
 use super::topic_keys as keys;
 use super::values::ConfigValue;
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL, TopicImage,
 };
 
 /// The topic in which Apache Kafka lists its remote segments.
@@ -109,6 +109,11 @@ impl TopicTiering {
             copy_lag_ms,
             is_copy_disabled: values.get(keys::REMOTE_LOG_COPY_DISABLE),
         })
+    }
+
+    /// The tiered topics.
+    pub fn topics<'a>(resolver: &'a ConfigResolver<'_>) -> impl Iterator<Item = &'a TopicImage> {
+        resolver.image.topics().filter(|it| Self::of(resolver, it.name()).is_some()).map(|it| &**it)
     }
 
     /// Whether a topic is tiered, and its local retention is shorter than its retention. Otherwise

@@ -8,8 +8,10 @@
 //! The bucket also holds the [`SavedCluster`], from which a lost cluster is restored.
 
 mod change;
+mod checkpoint;
 mod lineage;
 mod manifest;
+mod rebuild;
 mod registry;
 mod saved_cluster;
 mod saved_topic;
@@ -19,10 +21,12 @@ mod tests;
 mod verdict;
 
 pub use change::{Change, ChangeError, Writer};
+pub use checkpoint::{Checkpoint, Checkpoints};
 pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};
 pub use manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
 };
+pub use rebuild::{FoundObject, RebuiltManifest, rebuild_manifest};
 pub use registry::{
     BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, is_bucket_unused,
     missing_replicas,

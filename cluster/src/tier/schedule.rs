@@ -80,6 +80,9 @@ impl UploadBacklog {
             return;
         }
         if self.marks.len() == MAX_MARKS {
+            for kept in (2..MAX_MARKS).step_by(2) {
+                self.marks[kept].unseen_at = self.marks[kept - 1].unseen_at;
+            }
             self.marks = self.marks.iter().copied().step_by(2).collect();
         }
         self.marks.push_back(Mark { end: pending.end, seen_at: now, unseen_at });
@@ -89,6 +92,13 @@ impl UploadBacklog {
     #[must_use]
     pub fn oldest(&self) -> Option<MonotonicTime> {
         self.marks.front().map(|mark| mark.seen_at)
+    }
+
+    /// The last time at which only records that are uploaded now were committed, if it is known.
+    #[must_use]
+    pub fn complete_at(&self) -> Option<MonotonicTime> {
+        let Some(oldest) = self.marks.front() else { return self.observed_at };
+        (Some(oldest.end) > self.inherited_end).then_some(oldest.unseen_at)
     }
 
     /// Plans an upload from `ready`, the stable and synced offsets, whose size is `bytes`.

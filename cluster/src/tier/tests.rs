@@ -1,4 +1,4 @@
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp, Uuid};
 
 use super::*;
 
@@ -158,4 +158,68 @@ fn a_leader_cuts_the_bucket_only_if_a_setting_says_so_and_the_disk_has_the_rest(
         assert_eq!(verdict(0, 25, willing), Ok(Verdict::Cut(Offset(18))));
         assert_eq!(verdict(19, 25, willing), Err(Impasse::Missing(Offset(18)..Offset(19))));
     }
+}
+
+fn found(generation: u64, base: i64, end: i64) -> FoundObject {
+    let (entry, epochs) = (object(generation, base, end), history(&[(1, base)]));
+    FoundObject { entry, epochs, ..FoundObject::default() }
+}
+
+fn rebuilt(objects: Vec<FoundObject>, is_compacted: bool) -> RebuiltManifest {
+    let empty = Manifest { generation: 9, ..Manifest::default() };
+    let rebuilt = rebuild_manifest(empty, objects, is_compacted);
+    assert_eq!(rebuilt.manifest.check_invariants(), Ok(()));
+    rebuilt
+}
+
+#[test]
+fn a_rebuilt_manifest_lists_no_failed_upload_and_nothing_that_was_cut_off() {
+    let cut = |object| FoundObject { was_cut: true, ..object };
+    let objects = vec![
+        found(1, 0, 7),
+        found(2, 0, 10),
+        cut(found(2, 10, 20)),
+        cut(found(2, 20, 30)),
+        found(3, 15, 17),
+    ];
+    let RebuiltManifest { manifest, missing, unused } = rebuilt(objects, false);
+    let ends: Vec<i64> = manifest.objects.iter().map(|object| object.end_offset.0).collect();
+    assert_eq!((ends, missing), (vec![10, 15, 17], vec![]));
+    assert_eq!(unused, [object(1, 0, 7).id, object(2, 20, 30).id]);
+}
+
+#[test]
+fn a_gap_between_found_objects_is_a_loss_unless_the_topic_is_compacted() {
+    let objects = vec![found(1, 5, 10), found(1, 20, 30)];
+    let gaps = [Offset(0)..Offset(5), Offset(10)..Offset(20)];
+    assert_eq!(rebuilt(objects.clone(), false).missing, gaps);
+    assert_eq!(rebuilt(objects, true).manifest.objects.len(), 2);
+}
+
+#[test]
+fn a_rebuilt_manifest_lists_the_transactions_that_a_restore_has_aborted() {
+    let (mut first, mut second) = (found(1, 0, 10), found(2, 10, 20));
+    for (id, aborts) in [(1, true), (2, false)] {
+        first.open.insert(ProducerId(id), Offset(id));
+        second.first_markers.insert(ProducerId(id), (Offset(9 + id), aborts));
+    }
+    let (producer_id, first_offset, last_offset) = (ProducerId(1), Offset(1), Offset(10));
+    let aborted = rebuilt(vec![first, second], false).manifest.aborted;
+    assert_eq!(aborted, [AbortedRange { producer_id, first_offset, last_offset }]);
+}
+
+#[test]
+fn a_checkpoint_does_not_vouch_for_a_shorter_manifest() {
+    let (manifest, mut checkpoints) = (uploaded(), Checkpoints::default());
+    for (end, at) in [(10, 100), (20, 200), (30, 300)] {
+        let (end_offset, complete_at) = (Offset(end), Timestamp(at));
+        let partition = TierPartition { topic_id: Uuid::from_u128(5), ..manifest.partition };
+        checkpoints.add(Checkpoint { partition, log_start: Offset(0), end_offset, complete_at });
+    }
+    let partition = TierPartition { topic_id: Uuid::from_u128(5), ..manifest.partition };
+    let complete_at = checkpoints.complete_at(&Manifest { partition, ..manifest });
+    assert_eq!(checkpoints.restorable_as_of([complete_at].into_iter()), Some(Timestamp(200)));
+    checkpoints.add(Checkpoint::of_coordinator(partition.index, Timestamp(150)));
+    assert_eq!(checkpoints.restorable_as_of([complete_at].into_iter()), Some(Timestamp(150)));
+    assert_eq!(checkpoints.restorable_as_of([Timestamp::NONE].into_iter()), None);
 }

@@ -14,6 +14,7 @@ pub mod position;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
+pub mod tier;
 pub mod topics;
 pub mod trim;
 pub mod users;

@@ -23,7 +23,7 @@ use crate::rest::groups::{alter, assignments, consumers, group, lags, offsets, s
 use crate::rest::monitoring;
 use crate::rest::{
     access, acls, balance, brokers, clients, clusters, partitions, quorum, quotas, reassignments,
-    topics, trim, users,
+    tier, topics, trim, users,
 };
 use crate::server::authentication::{self, Logins};
 use crate::server::host;
@@ -136,6 +136,7 @@ fn resources() -> OpenApiRouter<Arc<Broker>> {
         .routes(routes!(monitoring::topic_history))
         .routes(routes!(monitoring::group_history))
         .routes(routes!(monitoring::storage))
+        .routes(routes!(tier::status))
         .routes(routes!(monitoring::reassignment_progress))
         .routes(routes!(balance::show, balance::alter))
         .routes(routes!(balance::drain, balance::cancel_drain))

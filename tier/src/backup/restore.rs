@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_cluster::configs::topic_keys;
 use milena_cluster::tier::{
     BucketOwner, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -17,7 +18,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Time
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
 use super::verify::{self, PartitionCheck, VerifyDepth};
-use super::{metadata, offsets};
+use super::{checkpoints, metadata, offsets};
 use crate::error::TierError;
 use crate::format::backup;
 use crate::store::Store;
@@ -86,6 +87,9 @@ pub struct RestoreReport {
     pub topics: Vec<RestoredTopic>,
     /// The number of group offsets that were beyond the restored end of their partition.
     pub lowered_offset_count: usize,
+    /// Everything that was committed to tiered topics before this time returns; `None` if that is
+    /// unknown, or something of it is damaged.
+    pub restorable_as_of: Option<Timestamp>,
     /// What the old cluster had and the new one will not, in words.
     pub missing: Vec<String>,
 }
@@ -105,6 +109,8 @@ pub async fn prepare_restore(
         TierError::Configuration(reason.to_owned())
     })?;
     let mut offsets = offsets::load_offsets(&**store, cluster.owner, &mut report.missing).await?;
+    let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
+    let has_offsets = report.missing.is_empty();
     let mut writer = None;
     if let RestoreMode::Fence(id) = mode {
         cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
@@ -118,6 +124,8 @@ pub async fn prepare_restore(
     let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster.metadata.topics, writer).await?;
+    let times = checks.values().map(|check| check.complete_at(&checkpoints));
+    report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
     for topic in &mut cluster.metadata.topics {
         report.add_topic(topic, &checks);
     }
@@ -219,6 +227,11 @@ impl RestoreReport {
         };
         if !restored.is_tiered {
             self.missing.push(format!("the records of {}, which is not tiered", topic.name));
+        }
+        let copy_disable = topic.overrides.get(topic_keys::REMOTE_LOG_COPY_DISABLE.name());
+        if restored.is_tiered && copy_disable.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            let name = &topic.name;
+            self.missing.push(format!("the records of {name} since remote.log.copy.disable=true"));
         }
         for partition in partitions_of(topic) {
             let Some(check) = checks.get(&partition) else { continue };

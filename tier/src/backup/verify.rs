@@ -4,19 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::tier::{Manifest, ObjectId, TierObject, TierPartition};
-use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_cluster::tier::{Checkpoints, Manifest, ObjectId, TierObject, TierPartition};
+use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 
 use crate::error::TierError;
 use crate::layout;
 use crate::manifests::load_manifest;
+use crate::presence::first_lost_object;
 use crate::read::TierReader;
 use crate::store::Store;
 
 /// How much of each object is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerifyDepth {
-    /// That it exists and is large enough. This takes two requests for each partition.
+    /// That it exists and is large enough, and that the oldest is not archived. This takes three
+    /// requests for each partition.
     Sizes,
     /// Also every checksum. This downloads it.
     Checksums,
@@ -32,6 +34,15 @@ pub struct PartitionCheck {
     /// The number of objects that the manifest does not list: running uploads, or garbage that the
     /// leader has yet to delete.
     pub unlisted_count: usize,
+}
+
+impl PartitionCheck {
+    /// The time as of which the partition is complete; −1 if that is unknown or it is damaged.
+    #[must_use]
+    pub fn complete_at(&self, checkpoints: &Checkpoints) -> Timestamp {
+        let intact = self.manifest.as_ref().filter(|_| self.damage.is_empty());
+        intact.map_or(Timestamp::NONE, |manifest| checkpoints.complete_at(manifest))
+    }
 }
 
 /// The ids of the topics that have a folder, in order.
@@ -96,10 +107,18 @@ pub async fn verify_partition(
         let fault = match sizes.remove(&object.id) {
             None => format!("{key} is missing"),
             Some(bytes) if bytes < object.total_bytes() => format!("{key} is truncated"),
-            Some(_) if depth == VerifyDepth::Sizes => continue,
+            Some(_) if depth == VerifyDepth::Sizes => {
+                if object.base_offset > manifest.log_start {
+                    continue;
+                }
+                match first_lost_object(&**store, partition, &[*object]).await? {
+                    Some((_, error)) => error.to_string(),
+                    None => continue,
+                }
+            }
             Some(_) => match reader.verify(partition, object).await {
                 Ok(()) => continue,
-                Err(error) if error.is_damage() => error.to_string(),
+                Err(error) if error.is_damage() || error.is_denied() => error.to_string(),
                 Err(error) => return Err(error),
             },
         };

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use bytes::{BufMut as _, Bytes};
 use milena_cluster::metadata::batch::encode_records_at;
-use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset, SavedTopic};
+use milena_cluster::tier::{
+    BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
+};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
@@ -15,6 +17,7 @@ use crate::error::TierError;
 
 const CLUSTER: Magic = *b"MLTC";
 const OFFSETS: Magic = *b"MLTO";
+const CHECKPOINTS: Magic = *b"MLTK";
 const PLAN: Magic = *b"MLTR";
 
 /// The position of the owner in the saved metadata.
@@ -90,6 +93,38 @@ pub(crate) fn decode_offsets(
             })
         })?;
         Some((epoch, offsets))
+    })
+}
+
+pub(crate) fn encode_checkpoints(owner: BucketOwner, checkpoints: &[Checkpoint]) -> Bytes {
+    envelope::seal(CHECKPOINTS, |out| {
+        out.put_slice(&encode_owner(owner));
+        put_list(out, checkpoints, |out, note| {
+            out.put_slice(&note.partition.topic_id.0);
+            out.put_i32(note.partition.index.0);
+            out.put_i64(note.log_start.0);
+            out.put_i64(note.end_offset.0);
+            out.put_i64(note.complete_at.0);
+        });
+    })
+}
+
+pub(crate) fn decode_checkpoints(
+    key: &str,
+    bytes: &Bytes,
+) -> Result<(BucketOwner, Vec<Checkpoint>), TierError> {
+    envelope::decode(CHECKPOINTS, key, bytes, |fields| {
+        let owner = BucketOwner { incarnation: fields.u32()?, id: Uuid(fields.array()?) };
+        let checkpoints = fields.list(|fields| {
+            let (topic_id, index) = (Uuid(fields.array()?), PartitionIndex(fields.i32()?));
+            Some(Checkpoint {
+                partition: TierPartition { topic_id, index },
+                log_start: fields.offset()?,
+                end_offset: fields.offset()?,
+                complete_at: Timestamp(fields.i64()?),
+            })
+        })?;
+        Some((owner, checkpoints))
     })
 }
 

@@ -10,7 +10,7 @@ use super::envelope::{self, Fields, Magic, put_bytes, put_list};
 use crate::error::TierError;
 
 const MANIFEST: Magic = *b"MLTM";
-const PAGE: Magic = *b"MLTP";
+pub(super) const PAGE: Magic = *b"MLTP";
 
 pub(crate) fn encode(manifest: &Manifest) -> Bytes {
     envelope::seal(MANIFEST, |out| {

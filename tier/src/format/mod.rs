@@ -2,5 +2,6 @@
 
 pub(crate) mod backup;
 pub(crate) mod envelope;
+pub(crate) mod found_object;
 pub(crate) mod manifest;
 pub(crate) mod object;

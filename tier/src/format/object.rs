@@ -25,7 +25,7 @@ pub const MAX_OBJECT_BYTES: usize = 64 << 20;
 /// A fetch with the clients' default limit gets a whole block.
 pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
 
-const INDEX: Magic = *b"MLTI";
+pub(super) const INDEX: Magic = *b"MLTI";
 const PRODUCERS: Magic = *b"MLTS";
 
 /// What an object is made from.

@@ -93,6 +93,13 @@ impl MetricsCollector {
         });
         let help = "How long the oldest committed record has been waiting for its upload";
         page.rows("milena_tier_upload_lag_seconds", help, lags)?;
+        let times = topics().filter_map(|topic| {
+            let led = topic.iter().filter(|it| it.is_leader);
+            let ms = led.map(|it| it.restorable_as_of.map_or(0, |at| at.0)).min()?;
+            Some(([("topic", topic[0].topic.as_str())], ms as f64 / 1000.0))
+        });
+        let help = "The time as of which the led partitions can be restored, or 0";
+        page.rows("milena_tier_restorable_timestamp_seconds", help, times)?;
         let failing = all.iter().filter(|it| it.error.is_some() || it.delete_error.is_some());
         let failing = failing.count();
         page.gauge("milena_tier_failing_partitions", "Partitions whose tiering fails", failing)?;

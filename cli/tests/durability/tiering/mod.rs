@@ -7,5 +7,6 @@ mod flush;
 mod mock_s3;
 mod reads;
 mod replicas;
+mod restorable;
 mod s3;
 mod settings;

@@ -1,0 +1,103 @@
+//! Keeps a broker's part of the cluster's state saved, and notes in the bucket as of when it and
+//! the led partitions can be restored.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::configs::TopicTiering;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::tier::{BucketOwner, Checkpoint, controller_failure};
+use milena_protocol::ids::{Timestamp, Uuid};
+use milena_tier::TierError;
+use milena_tier::backup::{load_cluster, save_checkpoints};
+use tokio::time::{Instant, sleep};
+
+use super::metadata::upload_interval;
+use super::offsets::{led_coordinators, save_changed};
+use crate::broker::Broker;
+use crate::telemetry::backup::BackupTask;
+
+/// The longest pause between two saves, and that until the first has succeeded.
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+const FIRST_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between two checks of unchanged offsets, in upload intervals.
+const CHECK_INTERVALS: u32 = 12;
+/// The most checkpoints in an upload interval.
+const CHECKPOINTS_PER_INTERVAL: u32 = 4;
+/// How long the active controller may take to give the cluster its identity.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Saves the offsets periodically if they have changed, and then the checkpoints.
+pub async fn keep_state_saved(broker: Arc<Broker>) {
+    let (board, started_at) = (&broker.metrics.observed.tier_backup, Instant::now());
+    let (mut checked_at, mut noted_at) = (started_at, None::<Instant>);
+    loop {
+        let interval = upload_interval(&broker);
+        if checked_at.elapsed() >= interval.saturating_mul(CHECK_INTERVALS) {
+            // The next save reads every object, and so finds those that are lost or damaged.
+            broker.tiering.saved_offsets.lock().await.clear();
+            checked_at = Instant::now();
+        }
+        sleep(interval.min(if noted_at.is_some() { MAX_INTERVAL } else { FIRST_INTERVAL })).await;
+        let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
+        let saved = save_changed(&broker).await;
+        let mut error = saved.as_ref().err().map(|it| it.to_string());
+        if BucketOwner::of(&image).is_none() && started_at.elapsed() > OWNER_TIMEOUT {
+            let advice = "the active controller does not use the bucket; set milena.tier.url on \
+                          every controller, and run `milena cluster features upgrade --all`";
+            error = Some(advice.to_owned());
+        }
+        board.note(BackupTask::Offsets, error);
+        // The active controller reports why the metadata is not saved.
+        if saved != Ok(true) || are_topics_saved(&broker, &image, None).await != Ok(true) {
+            continue;
+        }
+        note_state_saved(&broker, now);
+        if noted_at.is_none_or(|at| at.elapsed() >= interval / CHECKPOINTS_PER_INTERVAL) {
+            let result = write_checkpoints(&broker).await;
+            noted_at = Some(Instant::now());
+            board.note(BackupTask::Checkpoints, result.err().map(|it| it.to_string()));
+        }
+    }
+}
+
+/// Notes that the bucket has all topics, and the offsets that this broker had at a time.
+pub(super) fn note_state_saved(broker: &Broker, at: Timestamp) {
+    let image = broker.metadata.image();
+    if controller_failure(&image).is_none_or(|it| !it.contains(BackupTask::Metadata.work())) {
+        broker.tiering.note_state_saved(at);
+    }
+}
+
+/// Writes this broker's checkpoints. The caller has just found its cluster's topics in the bucket.
+pub(super) async fn write_checkpoints(broker: &Broker) -> Result<(), TierError> {
+    let image = broker.metadata.image_owned();
+    let (Some(owner), Some(at)) = (BucketOwner::of(&image), broker.tiering.state_saved_at()) else {
+        return Ok(());
+    };
+    let mut checkpoints = broker.tiering.checkpoints();
+    let coordinators = led_coordinators(broker, &image).into_iter();
+    checkpoints.extend(coordinators.map(|(index, _)| Checkpoint::of_coordinator(index, at)));
+    let store = broker.tiering.probed_store().await?;
+    save_checkpoints(&*store, owner, broker.node_id, &checkpoints).await
+}
+
+/// Whether the saved metadata has one tiered topic of an image, or all.
+pub(super) async fn are_topics_saved(
+    broker: &Broker,
+    image: &MetadataImage,
+    topic: Option<&str>,
+) -> Result<bool, String> {
+    let Some(store) = broker.tiering.store() else { return Ok(false) };
+    let saved = load_cluster(&*store).await.map_err(|error| error.to_string())?;
+    let Some(saved) = saved.filter(|saved| Some(saved.owner) == BucketOwner::of(image)) else {
+        return Err("the bucket does not have this cluster's metadata".to_owned());
+    };
+    let tiered = saved.metadata.topics.iter().filter(|topic| topic.is_tiered());
+    let ids: BTreeSet<Uuid> = tiered.map(|topic| topic.id).collect();
+    let resolver = broker.resolver(image);
+    let mut wanted = TopicTiering::topics(&resolver);
+    Ok(wanted
+        .all(|it| ids.contains(&it.id()) || topic.is_some_and(|name| it.name().as_str() != name)))
+}

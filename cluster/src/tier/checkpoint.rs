@@ -1,0 +1,65 @@
+//! What brokers note in the bucket about how complete it is. A manifest cannot say whether its
+//! partition was idle after the last upload.
+
+use std::collections::BTreeMap;
+
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
+
+use super::manifest::{Manifest, TierPartition};
+
+/// A leader's note about one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    pub partition: TierPartition,
+    pub log_start: Offset,
+    /// The end of the manifest, below which lies everything that was committed at `complete_at`.
+    pub end_offset: Offset,
+    /// −1 if the leader knows no such time.
+    pub complete_at: Timestamp,
+}
+
+impl Checkpoint {
+    /// The note that a coordinator's state was saved at a time.
+    #[must_use]
+    pub fn of_coordinator(index: PartitionIndex, complete_at: Timestamp) -> Self {
+        let partition = TierPartition { topic_id: Uuid::ZERO, index };
+        Self { partition, log_start: Offset::ZERO, end_offset: Offset::ZERO, complete_at }
+    }
+}
+
+/// The notes of all brokers, including those that have stopped leading.
+#[derive(Clone, Debug, Default)]
+pub struct Checkpoints(BTreeMap<TierPartition, Vec<Checkpoint>>);
+
+impl Checkpoints {
+    pub fn add(&mut self, checkpoint: Checkpoint) {
+        self.0.entry(checkpoint.partition).or_default().push(checkpoint);
+    }
+
+    /// An offset below which the records of a partition are known to be deleted.
+    #[must_use]
+    pub fn log_start(&self, partition: TierPartition) -> Offset {
+        let notes = self.0.get(&partition).into_iter().flatten();
+        notes.map(|note| note.log_start).fold(Offset::ZERO, Offset::max)
+    }
+
+    /// The time as of which a manifest is complete; −1 if that is unknown.
+    #[must_use]
+    pub fn complete_at(&self, manifest: &Manifest) -> Timestamp {
+        self.newest(manifest.partition, manifest.end_offset)
+    }
+
+    /// The time as of which the coordinators and the manifests with these [`Self::complete_at`] are
+    /// all complete; `None` if that is unknown.
+    pub fn restorable_as_of(&self, times: impl Iterator<Item = Timestamp>) -> Option<Timestamp> {
+        let coordinators = self.0.keys().filter(|partition| partition.topic_id == Uuid::ZERO);
+        let saved = coordinators.map(|partition| self.newest(*partition, Offset::ZERO));
+        times.chain(saved).min().filter(|at| at.0 >= 0)
+    }
+
+    fn newest(&self, partition: TierPartition, end: Offset) -> Timestamp {
+        let notes = self.0.get(&partition).into_iter().flatten();
+        let times = notes.filter(|note| note.end_offset <= end).map(|note| note.complete_at);
+        times.fold(Timestamp::NONE, Timestamp::max)
+    }
+}

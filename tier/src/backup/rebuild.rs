@@ -1,0 +1,121 @@
+//! Replaces a lost or damaged manifest with one that lists the objects in its folder. It downloads
+//! them, and may run while the cluster does: the leader claims the new manifest as any other.
+
+use std::ops::Range;
+
+use milena_cluster::tier::{
+    BucketOwner, Checkpoints, Fence, Manifest, SavedTopic, TierPartition, rebuild_manifest,
+};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
+
+use crate::error::{StoreErrorKind, TierError};
+use crate::format::{found_object, manifest};
+use crate::layout::{self, KEPT_COPY, UNUSED_COPY};
+use crate::manifests::load_manifest;
+use crate::presence::object_sizes;
+use crate::store::{Condition, Store};
+
+/// Rebuilds the manifests of one bucket.
+#[derive(Debug)]
+pub struct ManifestRebuilder<'a> {
+    pub store: &'a dyn Store,
+    pub owner: BucketOwner,
+    pub checkpoints: &'a Checkpoints,
+    pub now: Timestamp,
+    pub is_dry_run: bool,
+}
+
+/// What a rebuilt manifest has, and what it lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RebuildReport {
+    pub offsets: Range<Offset>,
+    /// Those of them that no object has.
+    pub missing: Vec<Range<Offset>>,
+    /// The keys of copies of the objects that are damaged or have no place in the manifest. The
+    /// leader deletes the originals, but not these.
+    pub unused: Vec<String>,
+}
+
+impl ManifestRebuilder<'_> {
+    /// Rebuilds a partition's manifest; `None` if that is intact, or the partition has nothing.
+    ///
+    /// # Errors
+    /// If a request fails, an object is from a later release, or the manifest changes meanwhile.
+    pub async fn rebuild(
+        &self,
+        topic: &SavedTopic,
+        index: PartitionIndex,
+    ) -> Result<Option<RebuildReport>, TierError> {
+        let partition = TierPartition { topic_id: topic.id, index };
+        let Some(condition) = self.condition_if_lost(partition).await? else { return Ok(None) };
+        let listing = self.store.list(&layout::partition_folder(partition)).await?;
+        let ids: Vec<_> = object_sizes(&listing).into_keys().collect();
+        if ids.is_empty() && condition == Condition::Absent {
+            return Ok(None);
+        }
+        let (mut found, mut unused) = (Vec::new(), Vec::new());
+        let copies = listing.objects.iter().filter_map(|(name, _)| name.strip_suffix(KEPT_COPY));
+        let cut: Vec<_> = copies.filter_map(layout::parse_object_name).collect();
+        for &id in &ids {
+            let key = layout::object_key(partition, id);
+            match found_object::decode(&key, id, &self.store.get(&key).await?.0) {
+                Ok(None) => {}
+                Ok(Some(mut object)) => {
+                    object.was_cut = cut.contains(&id);
+                    if object.entry.max_timestamp.0 < 0 {
+                        object.entry.max_timestamp = self.now;
+                    }
+                    found.push(object);
+                }
+                Err(TierError::Damaged { .. }) => unused.push(id),
+                Err(error) => return Err(error),
+            }
+        }
+        // Brokers remember the lost manifest's sequence and generation, which the time exceeds.
+        let time = self.now.0.unsigned_abs();
+        let log_start = self.checkpoints.log_start(partition);
+        let empty = Manifest {
+            topic: topic.name.to_string(),
+            sequence: time,
+            fence: Fence { incarnation: self.owner.incarnation, leader_epoch: LeaderEpoch::NONE },
+            generation: ids.iter().map(|id| id.generation.saturating_add(1)).fold(time, u64::max),
+            log_start,
+            end_offset: log_start,
+            ..Manifest::empty(partition)
+        };
+        let (rebuilt, key) =
+            (rebuild_manifest(empty, found, topic.is_compacted()), layout::manifest_key(partition));
+        rebuilt.manifest.check_invariants().map_err(|reason| TierError::damaged(&key, reason))?;
+        unused.extend(rebuilt.unused);
+        let unused = unused.into_iter().map(|id| layout::object_key(partition, id));
+        let unused: Vec<String> = unused.collect();
+        if !self.is_dry_run {
+            for key in &unused {
+                let parts = vec![self.store.get(key).await?.0];
+                self.store.put(&format!("{key}{UNUSED_COPY}"), parts, Condition::Always).await?;
+            }
+            self.store.put(&key, vec![manifest::encode(&rebuilt.manifest)], condition).await?;
+        }
+        Ok(Some(RebuildReport {
+            offsets: log_start..rebuilt.manifest.end_offset,
+            missing: rebuilt.missing,
+            unused: unused.into_iter().map(|key| key + UNUSED_COPY).collect(),
+        }))
+    }
+
+    /// The condition that holds while the manifest stays lost or damaged.
+    async fn condition_if_lost(
+        &self,
+        partition: TierPartition,
+    ) -> Result<Option<Condition>, TierError> {
+        let version = match self.store.get(&layout::manifest_key(partition)).await {
+            Ok((_, version)) => version,
+            Err(it) if it.kind == StoreErrorKind::NotFound => return Ok(Some(Condition::Absent)),
+            Err(error) => return Err(error.into()),
+        };
+        match load_manifest(self.store, partition, None).await {
+            Err(error) if error.is_damage() => Ok(Some(Condition::Unchanged(version))),
+            loaded => loaded.map(|_| None),
+        }
+    }
+}
