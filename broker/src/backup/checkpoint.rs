@@ -22,7 +22,7 @@ use crate::telemetry::backup::BackupTask;
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 const FIRST_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two checks of unchanged offsets, in upload intervals.
-const CHECK_INTERVALS: u32 = 12;
+const CHECK_INTERVALS: u32 = 6;
 /// The most checkpoints in an upload interval.
 const CHECKPOINTS_PER_INTERVAL: u32 = 4;
 /// How long the active controller may take to give the cluster its identity.

@@ -19,7 +19,7 @@ use super::upload::read_again;
 use crate::system::entropy;
 
 /// The pause between two audits, in upload intervals.
-pub(super) const AUDIT_INTERVALS: u32 = 12;
+pub(super) const AUDIT_INTERVALS: u32 = 6;
 /// Of a larger object, an audit reads only the end.
 const WHOLE_READ_BYTES: u64 = 4 << 20;
 

@@ -14,11 +14,11 @@ use crate::time::MonotonicTime;
 const MAX_MARKS: usize = 128;
 /// Uploads start this fraction of the interval early: all partitions can be due at the same time.
 const UPLOAD_MARGIN_DIVISOR: u32 = 5;
-/// Local retention hastens the upload of less than this only after [`SMALL_BACKLOG_TASKS`] task
-/// intervals, by default no sooner than the upload interval does. It would free little space, and
-/// multiply the requests.
+/// Local retention hastens an upload only after [`SMALL_BACKLOG_TASKS`] task intervals, by default
+/// no sooner than the upload interval does, unless this much exceeds `local.retention.bytes`. It
+/// would free little space, and multiply the requests.
 const SMALL_BACKLOG_BYTES: u64 = 4 << 20;
-const SMALL_BACKLOG_TASKS: u32 = 8;
+const SMALL_BACKLOG_TASKS: u32 = 16;
 const CHECK_INTERVALS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(2);
 
 /// The settings that decide when records are uploaded.
@@ -116,8 +116,9 @@ impl UploadBacklog {
         let blocks_retention = exceeds(bytes, topic.local_retention_bytes)
             || exceeds(age.as_millis() as u64, topic.local_retention_ms);
         let margin = policy.check_interval() + policy.interval / UPLOAD_MARGIN_DIVISOR;
-        let is_small = bytes < SMALL_BACKLOG_BYTES && !policy.has_compaction_deadline;
-        let retention_wait = policy.task_interval * if is_small { SMALL_BACKLOG_TASKS } else { 1 };
+        let is_urgent = policy.has_compaction_deadline
+            || (bytes >= SMALL_BACKLOG_BYTES && exceeds(bytes, topic.local_retention_bytes));
+        let retention_wait = policy.task_interval * if is_urgent { 1 } else { SMALL_BACKLOG_TASKS };
         let is_due = now.since(oldest.unseen_at) + margin >= policy.interval
             || self.inherited_end > Some(ready.start)
             || (blocks_retention && age >= retention_wait);
@@ -273,8 +274,11 @@ mod tests {
                 backlog.plan(now, policy, Offset(0)..Offset(10), bytes).is_some()
             })
         };
-        assert_eq!(first_upload(&policy, SMALL_BACKLOG_BYTES), Some(31));
-        assert_eq!(first_upload(&policy, 1), first_upload(&POLICY, 1));
+        assert_eq!(first_upload(&policy, SMALL_BACKLOG_BYTES), first_upload(&POLICY, 1));
+        let topic = TopicTiering { local_retention_bytes: 0, ..topic };
+        let by_size = UploadPolicy { topic, ..policy };
+        assert_eq!(first_upload(&by_size, SMALL_BACKLOG_BYTES), Some(31));
+        assert_eq!(first_upload(&by_size, 1), first_upload(&POLICY, 1));
         let compacted = UploadPolicy { has_compaction_deadline: true, ..policy };
         assert_eq!(first_upload(&compacted, 1), Some(31));
     }

@@ -37,7 +37,7 @@ keys! { REMOTE_KEYS =>
         .default("5000").at_least(0).at_run_time().unlisted();
     /// The longest time that committed records of a tiered topic wait for their upload.
     MILENA_TIER_UPLOAD_INTERVAL_MS: Duration = long("milena.tier.upload.interval.ms")
-        .default("300000").at_least(100).at_run_time().unlisted();
+        .default("600000").at_least(100).at_run_time().unlisted();
     /// Lets an empty follower start after the last tiered offset, instead of copying what is on
     /// the leader's disk (KIP-1023). It applies only if local retention is shorter than retention.
     FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE: bool =
