@@ -9,6 +9,7 @@
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a rebuild |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
+//! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
 //! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
@@ -20,7 +21,6 @@ pub const TOPICS: &str = "topics";
 
 /// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
-pub(crate) const OFFSETS: &str = "cluster/offsets";
 pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
@@ -29,8 +29,28 @@ pub(crate) const KEPT_COPY: &str = ".kept";
 /// Ends the name of a copy that only the deletion of its topic deletes.
 pub(crate) const UNUSED_COPY: &str = ".unused";
 
-pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
-    format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)
+/// The groups whose offsets are saved together. Release 9afe7236 would restore anything in the
+/// folder of consumer groups as theirs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupKind {
+    /// Also streams groups.
+    Consumer,
+    Share,
+}
+
+impl GroupKind {
+    pub const ALL: [Self; 2] = [Self::Consumer, Self::Share];
+
+    pub(crate) fn folder(self) -> &'static str {
+        match self {
+            Self::Consumer => "cluster/offsets",
+            Self::Share => "cluster/shares",
+        }
+    }
+}
+
+pub(crate) fn offsets_folder(owner: BucketOwner, kind: GroupKind) -> String {
+    format!("{}/{}-{}", kind.folder(), owner.incarnation, owner.id)
 }
 
 /// The folder of a topic.

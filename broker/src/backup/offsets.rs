@@ -1,4 +1,4 @@
-//! Saves the offsets of the consumer groups that this broker coordinates.
+//! Saves the offsets of the groups that this broker coordinates.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -6,11 +6,14 @@ use milena_cluster::group::{GroupRequest, Reply};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
+use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_tier::TierError;
 use milena_tier::backup::{check_owner, save_offsets};
+use milena_tier::layout::GroupKind;
 
 use crate::broker::Broker;
+use crate::status::share_lag::summaries;
 
 /// The group coordinators on this broker, with their leader epochs.
 pub(super) fn led_coordinators(
@@ -29,20 +32,26 @@ pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
     let image = broker.metadata.image_owned();
     let Some(owner) = BucketOwner::of(&image) else { return Ok(false) };
     let (mut is_complete, mut is_checked) = (true, false);
-    for (index, epoch) in led_coordinators(broker, &image) {
-        let Some(offsets) = committed_offsets(broker, &image, index).await else {
+    let led = led_coordinators(broker, &image).into_iter();
+    let parts: Vec<_> = led.flat_map(|it| GroupKind::ALL.map(|kind| (kind, it))).collect();
+    for (kind, (index, epoch)) in parts {
+        let offsets = match kind {
+            GroupKind::Consumer => committed_offsets(broker, &image, index).await,
+            GroupKind::Share => share_start_offsets(broker, &image, index).await,
+        };
+        let Some(offsets) = offsets else {
             is_complete = false;
             continue;
         };
         let mut hasher = DefaultHasher::new();
         (epoch, &offsets).hash(&mut hasher);
-        if hashes.get(&index) != Some(&hasher.finish()) {
+        if hashes.get(&(kind, index)) != Some(&hasher.finish()) {
             let store = broker.tiering.probed_store().await?;
             if !std::mem::replace(&mut is_checked, true) {
                 check_owner(&*store, owner).await?;
             }
-            save_offsets(&*store, owner, index, epoch, &offsets).await?;
-            hashes.insert(index, hasher.finish());
+            save_offsets(&*store, owner, (kind, index), epoch, &offsets).await?;
+            hashes.insert((kind, index), hasher.finish());
         }
     }
     Ok(is_complete)
@@ -79,6 +88,34 @@ async fn committed_offsets(
             }));
         }
         tokio::task::yield_now().await;
+    }
+    Some(offsets)
+}
+
+/// For each share group, the first offsets whose delivery is not complete.
+async fn share_start_offsets(
+    broker: &Broker,
+    image: &MetadataImage,
+    index: PartitionIndex,
+) -> Option<Vec<SavedOffset>> {
+    let shard = broker.coordinators.groups.of_partition(index).await.ok()?;
+    let list = GroupRequest::List { states: Vec::new(), types: vec![Text::from_static("share")] };
+    let Reply::List(groups) = shard.ask(list).await.ok()? else { return None };
+    let mut offsets = Vec::new();
+    for group in groups {
+        let group = group.group_id;
+        let request = GroupRequest::SharePartitions(group.clone());
+        let Reply::SharePartitions(known) = shard.ask(request).await.ok()? else { return None };
+        for (topic_id, mut partitions) in known.0 {
+            let Some(topic) = image.topic_by_id(topic_id) else { continue };
+            partitions.retain(|index| topic.partition(*index).is_some());
+            let states = summaries(broker, &group, topic, &partitions).await;
+            for (partition, state) in partitions.into_iter().zip(states) {
+                let Some(offset) = state?.start else { continue };
+                let (group, metadata) = (group.clone(), Text::default());
+                offsets.push(SavedOffset { group, topic_id, partition, offset, metadata });
+            }
+        }
     }
     Some(offsets)
 }

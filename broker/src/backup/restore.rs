@@ -10,11 +10,17 @@ use milena_cluster::controller::features::FeatureUpdate;
 use milena_cluster::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
+use milena_protocol::api::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
+};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_tier::backup::{RestorePlan, delete_stale_offsets, load_cluster};
+use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
 
 use super::offsets::save_changed;
@@ -62,10 +68,13 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     }
     let end = controller.committed().await.map_err(describe)?.offset();
     broker.metadata.until(|image| image.offset() >= end).await;
-    let by_group: Vec<_> = plan.offsets.chunk_by(|left, right| left.group == right.group).collect();
-    for of_group in by_group {
-        for offsets in of_group.chunks(BATCH_SIZE) {
-            commit_when_loaded(broker, offsets).await?;
+    let kinds = [(GroupKind::Consumer, &plan.offsets), (GroupKind::Share, &plan.share_offsets)];
+    for (kind, all) in kinds {
+        let by_group: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();
+        for of_group in by_group {
+            for offsets in of_group.chunks(BATCH_SIZE) {
+                commit_when_loaded(broker, kind, offsets).await?;
+            }
         }
     }
     let deadline = Instant::now() + COORDINATOR_TIMEOUT;
@@ -134,8 +143,56 @@ fn batches(topics: &[SavedTopic]) -> Vec<Vec<SavedTopic>> {
     batches
 }
 
-async fn commit_when_loaded(broker: &Broker, offsets: &[SavedOffset]) -> Result<(), String> {
+async fn commit_when_loaded(
+    broker: &Broker,
+    kind: GroupKind,
+    offsets: &[SavedOffset],
+) -> Result<(), String> {
     let Some(first) = offsets.first() else { return Ok(()) };
+    let deadline = Instant::now() + COORDINATOR_TIMEOUT;
+    loop {
+        let committed = match kind {
+            GroupKind::Consumer => commit(broker, &first.group, offsets).await,
+            GroupKind::Share => set_share_starts(broker, &first.group, offsets).await,
+        };
+        match committed {
+            Ok(()) => return Ok(()),
+            Err(code) if code.is_retriable() && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await
+            }
+            Err(code) => return Err(format!("the offsets of group {:?}: {code}", first.group)),
+        }
+    }
+}
+
+async fn set_share_starts(
+    broker: &Broker,
+    group: &Text,
+    offsets: &[SavedOffset],
+) -> Result<(), ErrorCode> {
+    broker.coordinators.groups.ensure_topic().await?;
+    let image = broker.metadata.image_owned();
+    let topic = |saved: &SavedOffset| {
+        Some(AlterShareGroupOffsetsRequestTopic {
+            topic_name: image.topic_by_id(saved.topic_id)?.name().clone(),
+            partitions: vec![AlterShareGroupOffsetsRequestPartition {
+                partition_index: saved.partition,
+                start_offset: saved.offset,
+            }],
+        })
+    };
+    let topics = offsets.iter().filter_map(topic).collect();
+    let request = AlterShareGroupOffsetsRequest { group_id: group.clone(), topics };
+    let request = GroupRequest::AlterShareOffsets(request);
+    let response: AlterShareGroupOffsetsResponse =
+        groups::call_group_coordinator(broker, group, request).await?;
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let mut codes = partitions.map(|it| it.error_code).chain([response.error_code]);
+    codes.find(|code| !code.is_none()).map_or(Ok(()), Err)
+}
+
+async fn commit(broker: &Broker, group: &Text, offsets: &[SavedOffset]) -> Result<(), ErrorCode> {
+    broker.coordinators.groups.ensure_topic().await?;
     let image = broker.metadata.image_owned();
     let topic = |saved: &SavedOffset| {
         Some(OffsetCommitRequestTopic {
@@ -150,27 +207,11 @@ async fn commit_when_loaded(broker: &Broker, offsets: &[SavedOffset]) -> Result<
         })
     };
     let topics = offsets.iter().filter_map(topic).collect();
-    let request =
-        OffsetCommitRequest { group_id: first.group.clone(), topics, ..Default::default() };
-    let deadline = Instant::now() + COORDINATOR_TIMEOUT;
-    loop {
-        match commit(broker, request.clone()).await {
-            Ok(()) => return Ok(()),
-            Err(code) if code.is_retriable() && Instant::now() < deadline => {
-                sleep(RETRY_PAUSE).await
-            }
-            Err(code) => return Err(format!("the offsets of group {:?}: {code}", first.group)),
-        }
-    }
-}
-
-async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Result<(), ErrorCode> {
-    broker.coordinators.groups.ensure_topic().await?;
-    let group = request.group_id.clone();
+    let request = OffsetCommitRequest { group_id: group.clone(), topics, ..Default::default() };
     let context = GroupRequestContext { version: OFFSET_COMMIT_VERSION, ..Default::default() };
     let request = GroupRequest::Commit(context, request);
     let results: OffsetCommitResults =
-        groups::call_group_coordinator(broker, &group, request).await?;
+        groups::call_group_coordinator(broker, group, request).await?;
     let mut codes = results.iter().flat_map(|(_, partitions)| partitions).map(|(_, code)| *code);
     codes.find(|code| !code.is_none()).map_or(Ok(()), Err)
 }

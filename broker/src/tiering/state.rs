@@ -9,6 +9,7 @@ use milena_cluster::configs::{
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
 use milena_tier::{TierError, TierReader};
 use parking_lot::{Mutex, RwLock};
@@ -51,7 +52,7 @@ pub struct Tiering {
     budget: Semaphore,
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved.
-    pub saved_offsets: tokio::sync::Mutex<BTreeMap<PartitionIndex, u64>>,
+    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), u64>>,
     state_saved_at: Mutex<Option<Timestamp>>,
 }
 

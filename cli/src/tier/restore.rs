@@ -24,7 +24,7 @@ const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
 const NEVER_RESTORED: [&str; 11] = [
     "records that were not uploaded",
-    "the positions of share groups",
+    "the acknowledgements and delivery counts of share groups beyond their start offsets",
     "transactions that were open at the last upload",
     "the state of transactional ids",
     "the members of groups",
@@ -150,6 +150,7 @@ fn write_report(
     let mut users: Vec<_> = records.iter().filter_map(user).collect();
     users.dedup();
     let groups = plan.offsets.chunk_by(|left, right| left.group == right.group).count();
+    let share_groups = plan.share_offsets.chunk_by(|left, right| left.group == right.group).count();
     let time = |at: Timestamp| timestamp::write(at).filter(|_| at.0 >= 0);
     let as_of_ms = report.restorable_as_of.map(|at| at.0);
     if is_json {
@@ -171,6 +172,7 @@ fn write_report(
             "acls": acls,
             "users": users.len(),
             "groups": groups,
+            "share_groups": share_groups,
             "lowered_group_offsets": report.lowered_offset_count,
             "missing": report.missing,
             "never_restored": NEVER_RESTORED,
@@ -182,6 +184,7 @@ fn write_report(
     writeln!(out, "records      {}", describe_restorable(as_of_ms))?;
     writeln!(out, "access       {}, {}", counted(acls, "ACL"), counted(users.len(), "user"))?;
     let lowered = counted(report.lowered_offset_count, "offset");
+    let groups = groups + share_groups;
     writeln!(out, "groups       {groups}; {lowered} lowered to the end of the restored records\n")?;
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "NEWEST RECORD"]);
     for topic in &report.topics {

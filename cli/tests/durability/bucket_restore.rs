@@ -134,6 +134,21 @@ fn a_cluster_is_restored_with_records_settings_access_and_group_offsets() {
 }
 
 #[test]
+fn a_share_group_continues_at_its_position_after_a_restore() {
+    let site = Site::new();
+    let settings = ["share.coordinator.state.topic.num.partitions=2"];
+    let old = site.start_cluster("old", &settings);
+    site.fill(&old);
+    site.out(&old, "group seek workers --share --topic orders --to 0");
+    assert_eq!(site.out(&old, "topic consume orders --share workers --count 2"), "a\nb\n");
+    site.out(&old, "tier flush");
+    old.kill();
+    site.restore("new");
+    let new = site.start("new", &settings);
+    assert_eq!(site.out(&new, "topic consume orders --share workers --exit"), "c\n");
+}
+
+#[test]
 fn the_old_cluster_writes_nothing_after_a_restore() {
     let site = Site::new();
     let old = site.start_cluster("old", &[]);

@@ -8,7 +8,7 @@ use milena_cluster::tier::{BucketOwner, SavedCluster};
 use super::verify::{stored_partitions, stored_topics};
 use crate::error::{StoreError, StoreErrorKind, TierError};
 use crate::format::backup;
-use crate::layout::{self, METADATA};
+use crate::layout::{self, GroupKind, METADATA};
 use crate::store::{Condition, Store};
 
 /// A cluster's first leaders start while its controller saves the metadata for the first time.
@@ -74,7 +74,12 @@ pub async fn save_cluster(
 /// Whether the bucket has group offsets or a manifest of this cluster. Both are created only after
 /// [`check_owner`], unlike other objects.
 async fn has_traces_of(store: &dyn Store, cluster: &SavedCluster) -> Result<bool, TierError> {
-    if !store.list(&layout::offsets_folder(cluster.owner)).await?.objects.is_empty() {
+    if !store
+        .list(&layout::offsets_folder(cluster.owner, GroupKind::Consumer))
+        .await?
+        .objects
+        .is_empty()
+    {
         return Ok(true);
     }
     let stored = stored_topics(store).await?;

@@ -1,5 +1,5 @@
-//! Saves and loads the offsets of consumer groups: one object for each group coordinator, in a
-//! folder for each owner of the bucket.
+//! Saves and loads the offsets of groups: one object for each group coordinator, in a folder for
+//! each kind of group and each owner of the bucket.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::backup;
-use crate::layout::{OFFSETS, offsets_folder};
+use crate::layout::{GroupKind, offsets_folder};
 use crate::store::{Condition, Store};
 
 /// The offsets that a restore has taken over, until the new cluster has saved its own.
@@ -21,11 +21,11 @@ const INHERITED: &str = "inherited";
 pub async fn save_offsets(
     store: &dyn Store,
     owner: BucketOwner,
-    coordinator: PartitionIndex,
+    (kind, coordinator): (GroupKind, PartitionIndex),
     epoch: LeaderEpoch,
     offsets: &[SavedOffset],
 ) -> Result<(), TierError> {
-    let key = format!("{}/{coordinator}", offsets_folder(owner));
+    let key = format!("{}/{coordinator}", offsets_folder(owner, kind));
     let condition = match store.get(&key).await {
         Ok((bytes, version)) => match backup::decode_offsets(&key, &bytes) {
             Ok((stored, _)) if stored > epoch => return Ok(()),
@@ -45,13 +45,16 @@ pub async fn save_offsets(
 /// # Errors
 /// If a request fails.
 pub async fn delete_stale_offsets(store: &dyn Store, owner: BucketOwner) -> Result<(), TierError> {
-    let mut keys = vec![format!("{}/{INHERITED}", offsets_folder(owner))];
-    for name in store.list(OFFSETS).await?.folders {
-        let incarnation = name.split_once('-').and_then(|(number, _)| number.parse::<u32>().ok());
-        if incarnation.is_some_and(|incarnation| incarnation < owner.incarnation) {
-            let folder = format!("{OFFSETS}/{name}");
-            let objects = store.list(&folder).await?.objects;
-            keys.extend(objects.iter().map(|(name, _)| format!("{folder}/{name}")));
+    let mut keys = Vec::new();
+    for kind in GroupKind::ALL {
+        keys.push(format!("{}/{INHERITED}", offsets_folder(owner, kind)));
+        for name in store.list(kind.folder()).await?.folders {
+            let incarnation = name.split_once('-').and_then(|(it, _)| it.parse::<u32>().ok());
+            if incarnation.is_some_and(|incarnation| incarnation < owner.incarnation) {
+                let folder = format!("{}/{name}", kind.folder());
+                let objects = store.list(&folder).await?.objects;
+                keys.extend(objects.iter().map(|(name, _)| format!("{folder}/{name}")));
+            }
         }
     }
     Ok(store.delete(&keys).await?)
@@ -60,9 +63,10 @@ pub async fn delete_stale_offsets(store: &dyn Store, owner: BucketOwner) -> Resu
 pub(super) async fn save_inherited(
     store: &dyn Store,
     owner: BucketOwner,
+    kind: GroupKind,
     offsets: &[SavedOffset],
 ) -> Result<(), TierError> {
-    let key = format!("{}/{INHERITED}", offsets_folder(owner));
+    let key = format!("{}/{INHERITED}", offsets_folder(owner, kind));
     let parts = vec![backup::encode_offsets(LeaderEpoch::NONE, offsets)];
     store.put(&key, parts, Condition::Always).await?;
     Ok(())
@@ -77,7 +81,9 @@ pub async fn verify_offsets(
     owner: BucketOwner,
 ) -> Result<Vec<String>, TierError> {
     let mut damage = Vec::new();
-    load_offsets(store, owner, &mut damage).await?;
+    for kind in GroupKind::ALL {
+        load_offsets(store, owner, kind, &mut damage).await?;
+    }
     Ok(damage)
 }
 
@@ -85,9 +91,10 @@ pub async fn verify_offsets(
 pub(super) async fn load_offsets(
     store: &dyn Store,
     owner: BucketOwner,
+    kind: GroupKind,
     missing: &mut Vec<String>,
 ) -> Result<Vec<SavedOffset>, TierError> {
-    let folder = offsets_folder(owner);
+    let folder = offsets_folder(owner, kind);
     let mut objects = store.list(&folder).await?.objects;
     objects.sort_by_key(|(name, _)| name != INHERITED);
     let mut latest = BTreeMap::new();

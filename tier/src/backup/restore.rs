@@ -21,6 +21,7 @@ use super::verify::{self, PartitionCheck, VerifyDepth};
 use super::{checkpoints, metadata, offsets};
 use crate::error::TierError;
 use crate::format::backup;
+use crate::layout::GroupKind;
 use crate::store::Store;
 use crate::writer::TierWriter;
 
@@ -44,6 +45,8 @@ pub struct RestorePlan {
     pub cluster: SavedCluster,
     /// Ordered by group, topic and partition.
     pub offsets: Vec<SavedOffset>,
+    /// The start offsets of share groups, in the same order.
+    pub share_offsets: Vec<SavedOffset>,
 }
 
 impl RestorePlan {
@@ -55,7 +58,7 @@ impl RestorePlan {
     /// # Errors
     /// If a record cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, TierError> {
-        backup::encode_plan(&self.cluster, &self.offsets)
+        backup::encode_plan(&self.cluster, &self.offsets, &self.share_offsets)
     }
 
     /// Reads the content of the file.
@@ -63,8 +66,8 @@ impl RestorePlan {
     /// # Errors
     /// If it is damaged or from a later release.
     pub fn decode(bytes: &Bytes) -> Result<Self, TierError> {
-        let (cluster, offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
-        Ok(Self { cluster, offsets })
+        let (cluster, offsets, share_offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
+        Ok(Self { cluster, offsets, share_offsets })
     }
 }
 
@@ -108,14 +111,17 @@ pub async fn prepare_restore(
         let reason = "no cluster has saved its metadata there; check the URL and its prefix";
         TierError::Configuration(reason.to_owned())
     })?;
-    let mut offsets = offsets::load_offsets(&**store, cluster.owner, &mut report.missing).await?;
+    let (old, missing) = (cluster.owner, &mut report.missing);
+    let mut offsets = offsets::load_offsets(&**store, old, GroupKind::Consumer, missing).await?;
+    let mut share_offsets = offsets::load_offsets(&**store, old, GroupKind::Share, missing).await?;
     let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
     let has_offsets = report.missing.is_empty();
     let mut writer = None;
     if let RestoreMode::Fence(id) = mode {
         cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
         cluster.metadata_offset = Offset::NONE;
-        offsets::save_inherited(&**store, cluster.owner, &offsets).await?;
+        offsets::save_inherited(&**store, cluster.owner, GroupKind::Consumer, &offsets).await?;
+        offsets::save_inherited(&**store, cluster.owner, GroupKind::Share, &share_offsets).await?;
         metadata::replace(&**store, &cluster, condition).await?;
         let incarnation = cluster.owner.incarnation;
         let id = u128::from_be_bytes(id.0) as u64;
@@ -132,7 +138,8 @@ pub async fn prepare_restore(
     report.add_unsaved(&cluster, stored);
     let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
-    for saved in &mut offsets {
+    share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
+    for saved in offsets.iter_mut().chain(&mut share_offsets) {
         let check = checks.get(&TierPartition { topic_id: saved.topic_id, index: saved.partition });
         let end = match check.map(|check| (&check.manifest, check.damage.is_empty())) {
             Some((Some(manifest), _)) => manifest.end_offset,
@@ -144,7 +151,7 @@ pub async fn prepare_restore(
         saved.offset = saved.offset.min(end);
     }
     skip_producer_ids(&mut cluster);
-    Ok((RestorePlan { cluster, offsets }, report))
+    Ok((RestorePlan { cluster, offsets, share_offsets }, report))
 }
 
 /// Counts the partitions that were added after the metadata was saved.

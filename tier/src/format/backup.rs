@@ -131,22 +131,29 @@ pub(crate) fn decode_checkpoints(
 pub(crate) fn encode_plan(
     cluster: &SavedCluster,
     offsets: &[SavedOffset],
+    share_offsets: &[SavedOffset],
 ) -> Result<Bytes, TierError> {
     let cluster = encode_cluster(cluster)?;
     Ok(envelope::seal(PLAN, |out| {
         put_bytes(out, &cluster);
         put_bytes(out, &encode_offsets(LeaderEpoch::NONE, offsets));
+        if !share_offsets.is_empty() {
+            put_bytes(out, &encode_offsets(LeaderEpoch::NONE, share_offsets));
+        }
     }))
 }
 
 pub(crate) fn decode_plan(
     name: &str,
     bytes: &Bytes,
-) -> Result<(SavedCluster, Vec<SavedOffset>), TierError> {
-    let (cluster, offsets) = envelope::decode(PLAN, name, bytes, |fields| {
-        Some((bytes.slice_ref(fields.bytes()?), bytes.slice_ref(fields.bytes()?)))
+) -> Result<(SavedCluster, Vec<SavedOffset>, Vec<SavedOffset>), TierError> {
+    let (cluster, offsets, shares) = envelope::decode(PLAN, name, bytes, |fields| {
+        let mut next = || Some(bytes.slice_ref(fields.bytes()?));
+        Some((next()?, next()?, next()))
     })?;
-    Ok((decode_cluster(name, &cluster)?, decode_offsets(name, &offsets)?.1))
+    let shares = shares.map(|shares| decode_offsets(name, &shares)).transpose()?;
+    let shares = shares.map_or(Vec::new(), |(_, offsets)| offsets);
+    Ok((decode_cluster(name, &cluster)?, decode_offsets(name, &offsets)?.1, shares))
 }
 
 fn put_text(out: &mut Vec<u8>, text: &Text) {

@@ -7,6 +7,7 @@ use super::fixture::{PARTITION, append, claimed, content};
 use crate::backup::{
     EmptyBucket, RestoreMode, RestorePlan, prepare_restore, save_cluster, save_offsets,
 };
+use crate::layout::GroupKind;
 use crate::layout::object_key;
 use crate::store::{MemoryStore, Store};
 use crate::writer::TierWriter;
@@ -40,7 +41,15 @@ async fn saved() -> (Arc<MemoryStore>, TierWriter) {
     let (store, mut writer) = claimed().await;
     append(&mut writer, content(0..10, 10)).await.unwrap();
     save_cluster(&*store, &cluster(), EmptyBucket::Adopt).await.unwrap();
-    save_offsets(&*store, OWNER, PartitionIndex(3), LeaderEpoch(2), &committed(15)).await.unwrap();
+    save_offsets(
+        &*store,
+        OWNER,
+        (GroupKind::Consumer, PartitionIndex(3)),
+        LeaderEpoch(2),
+        &committed(15),
+    )
+    .await
+    .unwrap();
     (store, writer)
 }
 
@@ -83,7 +92,15 @@ async fn a_dry_run_changes_nothing_and_reports_a_missing_object() {
 #[tokio::test]
 async fn a_deposed_coordinator_does_not_replace_later_offsets() {
     let (store, _) = saved().await;
-    save_offsets(&*store, OWNER, PartitionIndex(3), LeaderEpoch(1), &committed(4)).await.unwrap();
+    save_offsets(
+        &*store,
+        OWNER,
+        (GroupKind::Consumer, PartitionIndex(3)),
+        LeaderEpoch(1),
+        &committed(4),
+    )
+    .await
+    .unwrap();
     assert_eq!(restore(&store, RestoreMode::DryRun).await.0.offsets, committed(10));
 }
 
