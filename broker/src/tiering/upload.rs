@@ -120,6 +120,8 @@ impl Uploader {
         let is_leading = log.partition.is_leading()
             && log.partition.leader_epoch() == writer.manifest().fence.leader_epoch;
         if !is_leading {
+            // If another writer has the manifest, the next step would only repeat this one.
+            writer.check_claim().await?;
             return Ok(0);
         }
         let mut object = writer.upload(content).await?;
