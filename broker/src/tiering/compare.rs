@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use milena_cluster::tier::{Manifest, uploaded_end};
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, ProducerId, Sequence};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ReadError, ReadLimit};
 
@@ -77,7 +77,7 @@ pub(super) async fn agreed_end(
 }
 
 /// Compares the batches that hold an offset. `None` if a tier lacks it, if it is damaged on the
-/// disk, or if compaction has changed it.
+/// disk, or if compaction has changed a batch whose header agrees.
 async fn has_same_batch(
     tiering: &Tiering,
     log: &RemoteLog,
@@ -98,15 +98,28 @@ async fn has_same_batch(
     });
     let Some(local) = local.await? else { return Ok(None) };
     let stored = tiering.bucket()?.reader.read(manifest, offset, 0).await?;
-    Ok(stored.and_then(|slice| fingerprint(&slice.records, offset)).map(|stored| stored == local))
+    let stored = stored.and_then(|slice| fingerprint(&slice.records, offset));
+    Ok(stored.and_then(|stored| match stored.header == local.header {
+        true => Some(stored.crc? == local.crc?),
+        false => Some(false),
+    }))
 }
 
-/// The base offset and checksum of the first batch, if it holds `offset` and is as it was written.
-fn fingerprint(batches: &[u8], offset: Offset) -> Option<(Offset, u32)> {
+struct Fingerprint {
+    /// What compaction keeps: the base and last offset, the producer and its sequence.
+    header: (Offset, Offset, ProducerId, Sequence),
+    /// `None` unless the batch is as it was written.
+    crc: Option<u32>,
+}
+
+/// Describes the first batch, if it is intact and holds `offset`.
+fn fingerprint(batches: &[u8], offset: Offset) -> Option<Fingerprint> {
     let batch = Batches::new(batches).next()?;
-    let is_original = (batch.base_offset()..batch.next_offset()).contains(&offset)
-        && batch.record_count().checked_sub(1) == Some(batch.last_offset_delta())
-        && !batch.attributes().has_delete_horizon()
-        && batch.verify_crc().is_ok();
-    is_original.then(|| (batch.base_offset(), batch.crc()))
+    let (base, last) = (batch.base_offset(), batch.last_offset());
+    let is_original = batch.record_count().checked_sub(1) == Some(batch.last_offset_delta())
+        && !batch.attributes().has_delete_horizon();
+    ((base..=last).contains(&offset) && batch.verify_crc().is_ok()).then(|| Fingerprint {
+        header: (base, last, batch.producer_id(), batch.base_sequence()),
+        crc: is_original.then(|| batch.crc()),
+    })
 }
