@@ -5,8 +5,12 @@
 //! | `topics/<topic id>/<partition>/manifest` | the partition's manifest |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a rebuild |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
+//! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
+//! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
@@ -17,12 +21,36 @@ pub const TOPICS: &str = "topics";
 
 /// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
-pub(crate) const OFFSETS: &str = "cluster/offsets";
+pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
+/// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
+pub(crate) const KEPT_COPY: &str = ".kept";
+/// Ends the name of a copy that only the deletion of its topic deletes.
+pub(crate) const UNUSED_COPY: &str = ".unused";
 
-pub(crate) fn offsets_folder(owner: BucketOwner) -> String {
-    format!("{OFFSETS}/{}-{}", owner.incarnation, owner.id)
+/// The groups whose offsets are saved together. Release 9afe7236 would restore anything in the
+/// folder of consumer groups as theirs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupKind {
+    /// Also streams groups.
+    Consumer,
+    Share,
+}
+
+impl GroupKind {
+    pub const ALL: [Self; 2] = [Self::Consumer, Self::Share];
+
+    pub(crate) fn folder(self) -> &'static str {
+        match self {
+            Self::Consumer => "cluster/offsets",
+            Self::Share => "cluster/shares",
+        }
+    }
+}
+
+pub(crate) fn offsets_folder(owner: BucketOwner, kind: GroupKind) -> String {
+    format!("{}/{}-{}", kind.folder(), owner.incarnation, owner.id)
 }
 
 /// The folder of a topic.

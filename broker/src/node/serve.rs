@@ -137,7 +137,10 @@ impl Node {
         broker.readiness.declare();
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
         if broker.tiering.store().is_some() {
-            tasks.spawn("offsets backup", backup::keep_offsets_saved(broker.clone()));
+            tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));
+        }
+        if broker.tiering.copied_directory().is_some() {
+            tasks::spawn(backup::accept_copy_when_safe(broker.clone()));
         }
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use milena_cluster::tier::{Manifest, uploaded_end};
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{Offset, ProducerId, Sequence};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ReadError, ReadLimit};
 
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
@@ -24,8 +25,19 @@ pub(super) async fn confirm_uploaded(
     log: &Arc<RemoteLog>,
     manifest: &Arc<Manifest>,
 ) -> Result<(), TieringError> {
+    let Some(end) = confirmed_end(tiering, log, manifest).await? else { return Ok(()) };
+    let (log, start) = (Arc::clone(log), manifest.log_start);
+    on_disk(move || log.set_uploaded(start..end)).await
+}
+
+/// The end of what [`confirm_uploaded`] would let local retention remove.
+pub(super) async fn confirmed_end(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+    manifest: &Arc<Manifest>,
+) -> Result<Option<Offset>, TieringError> {
     if manifest.sequence == 0 {
-        return Ok(());
+        return Ok(None);
     }
     let (shared, stored) = (Arc::clone(log), Arc::clone(manifest));
     let end = on_disk(move || {
@@ -35,14 +47,14 @@ pub(super) async fn confirm_uploaded(
     .await?;
     if log.partition.reader().uploaded_end() != Some(end) {
         match has_same_batch(tiering, log, manifest, end.plus(-1)).await {
+            Ok(Some(false)) if TieringBug::EpochsProveRecords.is_planted() => {}
             Ok(Some(false)) => return Err(TieringError::Contradicted(end.plus(-1))),
             Ok(_) => {}
-            Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(()),
+            Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(None),
             Err(error) => return Err(error),
         }
     }
-    let (log, start) = (Arc::clone(log), manifest.log_start);
-    on_disk(move || log.set_uploaded(start..end)).await
+    Ok(Some(end))
 }
 
 /// Returns an offset up to which the bucket has the log's records, given that it has another one at
@@ -65,7 +77,7 @@ pub(super) async fn agreed_end(
 }
 
 /// Compares the batches that hold an offset. `None` if a tier lacks it, if it is damaged on the
-/// disk, or if compaction has changed it.
+/// disk, or if compaction has changed a batch whose header agrees.
 async fn has_same_batch(
     tiering: &Tiering,
     log: &RemoteLog,
@@ -86,15 +98,28 @@ async fn has_same_batch(
     });
     let Some(local) = local.await? else { return Ok(None) };
     let stored = tiering.bucket()?.reader.read(manifest, offset, 0).await?;
-    Ok(stored.and_then(|slice| fingerprint(&slice.records, offset)).map(|stored| stored == local))
+    let stored = stored.and_then(|slice| fingerprint(&slice.records, offset));
+    Ok(stored.and_then(|stored| match stored.header == local.header {
+        true => Some(stored.crc? == local.crc?),
+        false => Some(false),
+    }))
 }
 
-/// The base offset and checksum of the first batch, if it holds `offset` and is as it was written.
-fn fingerprint(batches: &[u8], offset: Offset) -> Option<(Offset, u32)> {
+struct Fingerprint {
+    /// What compaction keeps: the base and last offset, the producer and its sequence.
+    header: (Offset, Offset, ProducerId, Sequence),
+    /// `None` unless the batch is as it was written.
+    crc: Option<u32>,
+}
+
+/// Describes the first batch, if it is intact and holds `offset`.
+fn fingerprint(batches: &[u8], offset: Offset) -> Option<Fingerprint> {
     let batch = Batches::new(batches).next()?;
-    let is_original = (batch.base_offset()..batch.next_offset()).contains(&offset)
-        && batch.record_count().checked_sub(1) == Some(batch.last_offset_delta())
-        && !batch.attributes().has_delete_horizon()
-        && batch.verify_crc().is_ok();
-    is_original.then(|| (batch.base_offset(), batch.crc()))
+    let (base, last) = (batch.base_offset(), batch.last_offset());
+    let is_original = batch.record_count().checked_sub(1) == Some(batch.last_offset_delta())
+        && !batch.attributes().has_delete_horizon();
+    ((base..=last).contains(&offset) && batch.verify_crc().is_ok()).then(|| Fingerprint {
+        header: (base, last, batch.producer_id(), batch.base_sequence()),
+        crc: is_original.then(|| batch.crc()),
+    })
 }

@@ -1,8 +1,5 @@
 //! A leader's part in tiering, for one leader epoch: it claims the manifest, compares its log with
 //! it, and then uploads, applies retention and deletes objects.
-//!
-//! If the log and the bucket contradict each other, both may hold the only copy of acknowledged
-//! records. The leader then changes neither, unless a setting says that its log wins.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,8 +7,8 @@ use std::time::Duration;
 
 use milena_cluster::configs::{TopicTiering, broker_keys, topic_keys};
 use milena_cluster::tier::{
-    Change, ChangeError, Fence, Manifest, Reconciliation, RemoteRetention, Writer, has_later_epoch,
-    reconcile,
+    self, Change, ChangeError, Fence, LeaderStanding, Manifest, Reconciliation, RemoteRetention,
+    Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_tier::backup::check_owner;
@@ -21,6 +18,7 @@ use tokio::time::Instant;
 use super::audit::Auditor;
 use super::compaction::Compactor;
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use super::upload::Uploader;
@@ -54,17 +52,6 @@ pub(super) struct TierLeader {
     retained_at: Option<Instant>,
     swept_at: Instant,
     delete_failed_at: Option<Instant>,
-}
-
-/// What a serving leader does before its first upload.
-#[derive(Clone, Copy, Debug)]
-enum Verdict {
-    Continue,
-    /// The bucket continues the log, which has yet to accept a record.
-    AdoptBucket,
-    /// Starts the empty manifest again at the local start.
-    Clear,
-    Cut(Offset),
 }
 
 impl TierLeader {
@@ -126,7 +113,7 @@ impl TierLeader {
             && let Some(mut writer) = self.writer.take()
         {
             *self = Self::new(self.epoch);
-            if fence == self.fence(tiering) {
+            if fence == self.fence(tiering) && !TieringBug::EpochsProveRecords.is_planted() {
                 // One more claim stops the other writer too, which cannot know that it is the copy.
                 let _ = self.claim(tiering, log).await;
                 (self.writer, self.has_second_writer) = (None, true);
@@ -160,6 +147,7 @@ impl TierLeader {
         let (epoch, partition) = (self.epoch, Arc::clone(&log.partition));
         // An empty log would use the offsets of all uploaded records again.
         let is_empty = partition.is_blank() || partition.reader().offsets().log_end_offset.0 == 0;
+        let is_empty = is_empty && !TieringBug::EmptyLeaderCuts.is_planted();
         if is_empty || tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
             self.adopt_bucket(tiering, log).await?;
         } else {
@@ -221,10 +209,9 @@ impl TierLeader {
         log: &Arc<RemoteLog>,
         settings: TopicTiering,
     ) -> Result<Duration, TieringError> {
+        self.uploader.observe(tiering, log);
         if settings.is_copy_disabled {
             log.state.lock().pending_since = None;
-        } else {
-            self.uploader.observe(tiering, log);
         }
         if !self.is_reconciled {
             self.continue_bucket(tiering, log).await?;
@@ -293,7 +280,12 @@ impl TierLeader {
             // A leader that could not upload anyway must not fence one that can.
             let stored = log.reload(&*tiering.bucket()?.store).await?;
             if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
-                judge(tiering, log, &stored, epoch).await?;
+                let verdict = judge(tiering, log, &stored, epoch).await?;
+                if verdict == Verdict::AdoptBucket && tiering.copied_directory().is_some() {
+                    // It cannot claim yet, and must not use the bucket's offsets meanwhile.
+                    let (replicas, partition) = (tiering.replicas.clone(), log.partition.clone());
+                    on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await?;
+                }
             }
         }
         let has_skipped_bucket = self.has_skipped_bucket;
@@ -351,7 +343,9 @@ impl TierLeader {
         }
         let writer = self.claim(tiering, log).await?;
         // The manifest says nothing about the log with which tiering may resume.
-        writer.commit(&Change::Clear { log_start: Offset::ZERO }).await?;
+        let keeps_start = TieringBug::StaleStartDeletes.is_planted();
+        let log_start = if keeps_start { writer.manifest().log_start } else { Offset::ZERO };
+        writer.commit(&Change::Clear { log_start }).await?;
         writer.sweep(WallClock.now()).await?;
         log.delete_removed(writer).await
     }
@@ -433,37 +427,24 @@ async fn judge(
         }
         confirmed => confirmed?,
     }
-    let ((found, is_later), partition) = (relate(log, manifest).await?, &log.partition);
-    let (offsets, start) = (partition.reader().offsets(), partition.leadership_start());
-    // A single node keeps its leader epoch over a restart. But before its first upload, no record
-    // of this leadership can be in the bucket, whether or not its batches could be compared.
-    let is_starting = !partition.tier().is_reconciled(epoch);
-    let is_ahead = is_starting
-        && start.max(offsets.log_start_offset) < manifest.end_offset
-        && !manifest.objects.is_empty();
-    let offset = match found {
-        Reconciliation::Diverged(offset) if is_ahead => offset.min(start),
-        Reconciliation::Diverged(offset) => offset,
-        Reconciliation::Continue if is_ahead => start,
-        Reconciliation::Continue => return Ok(Verdict::Continue),
-        Reconciliation::StaleStart => return Ok(Verdict::Clear),
-        Reconciliation::Missing { base_offset, end_offset } => {
-            return Err(TieringError::Missing(base_offset..end_offset));
-        }
-    };
-    let prefers_availability = !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE);
-    if is_starting && offset >= offsets.log_end_offset && start == offsets.log_end_offset {
-        Ok(Verdict::AdoptBucket)
-    } else if manifest.objects.is_empty() {
-        Ok(Verdict::Clear)
-    } else if partition.is_only_remote(offset) {
-        // Cutting there would delete records that only the bucket has.
-        Err(TieringError::Missing(offset..offsets.local_start_offset))
-    } else if may_overwrite || (prefers_availability && is_later && offset > manifest.log_start) {
-        Ok(Verdict::Cut(offset))
-    } else {
-        Err(TieringError::Contradicted(offset))
+    if TieringBug::EmptyLeaderCuts.is_planted()
+        && let (Reconciliation::Diverged(offset), _) = relate(log, manifest).await?
+    {
+        return Ok(Verdict::Cut(offset));
     }
+    if TieringBug::StaleStartDeletes.is_planted()
+        && relate(log, manifest).await?.0 == Reconciliation::StaleStart
+    {
+        return Ok(Verdict::Continue);
+    }
+    let standing = LeaderStanding {
+        leadership_start: log.partition.leadership_start(),
+        is_starting: !log.partition.tier().is_reconciled(epoch),
+        may_overwrite,
+        prefers_availability: !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE),
+    };
+    let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
+    on_disk(move || Ok(log.with_local_log(|it| tier::judge(&manifest, it, standing))?)).await
 }
 
 /// Deletes the objects that have left the manifest, and from time to time all unlisted ones.

@@ -4,6 +4,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `state` | the store, and the tiered partitions of this broker |
+//! | `origin` | keeps a copy of a data directory from writing to the bucket |
 //! | `remote_log` | what this broker knows about one partition in the bucket |
 //! | `quota` | limits the rates of uploads and remote reads |
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
@@ -18,6 +19,7 @@
 //! | `cut` | continues a log at the end of the bucket |
 //! | `repair` | reads uploaded batches for the repair of a local segment |
 //! | `error` | why a step has failed |
+//! | `planted` | the bugs that a simulation must find |
 
 mod audit;
 mod compaction;
@@ -28,6 +30,8 @@ mod error;
 mod flush;
 mod follower;
 mod leader;
+mod origin;
+mod planted;
 mod quota;
 mod reader;
 mod remote_log;
@@ -37,6 +41,7 @@ mod state;
 mod upload;
 
 pub use driver::drive_partitions;
+pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use search::{TimestampSearch, Wanted};
 pub use state::Tiering;

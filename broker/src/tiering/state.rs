@@ -6,15 +6,17 @@ use std::sync::Arc;
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys, topic_keys,
 };
-use milena_cluster::tier::BucketOwner;
-use milena_protocol::ids::{NodeId, PartitionIndex};
+use milena_cluster::tier::{BucketOwner, Checkpoint};
+use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
+use milena_tier::layout::GroupKind;
 use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
 use milena_tier::{TierError, TierReader};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::error::TieringError;
+use super::origin::DirectoryOrigin;
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use crate::config::Config;
@@ -35,6 +37,7 @@ pub(super) struct Bucket {
     pub(super) store: Arc<CountedStore>,
     pub(super) reader: TierReader,
     probed: OnceCell<()>,
+    origin: Arc<DirectoryOrigin>,
 }
 
 /// Tiered storage on one node. Without `milena.tier.url` it holds nothing.
@@ -49,7 +52,8 @@ pub struct Tiering {
     budget: Semaphore,
     pub(super) compaction_shares: Arc<Semaphore>,
     /// For each group coordinator, a hash of the offsets that it has last saved.
-    pub saved_offsets: tokio::sync::Mutex<BTreeMap<PartitionIndex, u64>>,
+    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), u64>>,
+    state_saved_at: Mutex<Option<Timestamp>>,
 }
 
 impl Tiering {
@@ -74,6 +78,7 @@ impl Tiering {
             budget: Semaphore::new(UPLOAD_BUDGET_MIB),
             compaction_shares: Arc::new(Semaphore::new(COMPACTION_SHARES as usize)),
             saved_offsets: tokio::sync::Mutex::default(),
+            state_saved_at: Mutex::default(),
         }))
     }
 
@@ -86,13 +91,20 @@ impl Tiering {
     /// Returns the store once it has shown that it honours conditional writes.
     ///
     /// # Errors
-    /// If none is configured, or the probe fails. The next call probes again.
+    /// If none is configured, this node is a copy, or the probe fails. The next call probes again.
     pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
         let unset = || TierError::Configuration(TieringError::NoStore.to_string());
         let bucket = self.bucket.as_ref().ok_or_else(unset)?;
+        bucket.origin.check()?;
         let name = self.node.to_string();
         bucket.probed.get_or_try_init(|| store::probe(&*bucket.store, &name)).await?;
         Ok(bucket.store.clone())
+    }
+
+    /// The origin of this node's data directory, while that keeps it from writing to the bucket.
+    #[must_use]
+    pub fn copied_directory(&self) -> Option<Arc<DirectoryOrigin>> {
+        self.bucket.as_ref().map(|bucket| &bucket.origin).filter(|it| it.is_copy()).cloned()
     }
 
     /// Uses the keys of the current configuration for later requests, if they have changed.
@@ -122,10 +134,33 @@ impl Tiering {
         let tiered = logs.iter().filter(|log| log.partition.reader().uploaded_end().is_some());
         let describe = |log: &Arc<RemoteLog>| {
             let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
-            log.status(self.retention_bytes(&log.partition), local.unwrap_or(-1))
+            let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));
+            log.status(limits, self.state_saved_at())
         };
         let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
         all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
+        all
+    }
+
+    /// When the bucket last had the cluster's topics and this broker's group offsets.
+    #[must_use]
+    pub fn state_saved_at(&self) -> Option<Timestamp> {
+        *self.state_saved_at.lock()
+    }
+
+    /// Sets [`Self::state_saved_at`].
+    pub fn note_state_saved(&self, at: Timestamp) {
+        *self.state_saved_at.lock() = Some(at);
+    }
+
+    /// The notes about the tiered partitions that this broker leads.
+    #[must_use]
+    pub fn checkpoints(&self) -> Vec<Checkpoint> {
+        let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
+        let is_led = |it: &Partition| it.is_leading() && it.reader().uploaded_end().is_some();
+        let led = logs.iter().filter(|log| is_led(&log.partition));
+        let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
+        all.sort_by_key(|checkpoint| checkpoint.partition);
         all
     }
 
@@ -190,8 +225,10 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
         key_id: config.get(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
         secret: secret.map(|secret| secret.reveal().clone()),
     };
-    let url = StoreUrl::parse(url)?;
+    let (text, url) = (url, StoreUrl::parse(url)?);
     let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
     let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
-    Ok(Bucket { url, credentials: Mutex::new(credentials), store, reader, probed: OnceCell::new() })
+    let origin = Arc::new(DirectoryOrigin::inspect(&config.metadata_log_dir, text));
+    let (credentials, probed) = (Mutex::new(credentials), OnceCell::new());
+    Ok(Bucket { url, credentials, store, reader, probed, origin })
 }

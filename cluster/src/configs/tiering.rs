@@ -8,7 +8,7 @@ use super::resolve::ConfigResolver;
 use super::topic_keys as keys;
 use super::values::ConfigValue;
 use crate::metadata::image::{
-    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL,
+    ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL, TopicImage,
 };
 
 /// The topic in which Apache Kafka lists its remote segments.
@@ -108,6 +108,22 @@ impl TopicTiering {
             copy_lag_bytes,
             copy_lag_ms,
             is_copy_disabled: values.get(keys::REMOTE_LOG_COPY_DISABLE),
+        })
+    }
+
+    /// The tiered topics.
+    pub fn topics<'a>(resolver: &'a ConfigResolver<'_>) -> impl Iterator<Item = &'a TopicImage> {
+        resolver.image.topics().filter(|it| Self::of(resolver, it.name()).is_some()).map(|it| &**it)
+    }
+
+    /// Whether a topic is tiered, and its local retention is shorter than its retention. Otherwise
+    /// every replica must have all records, which then remain if tiering is switched off.
+    #[must_use]
+    pub fn frees_disks(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
+        let total = |key: ConfigKey<i64>| resolver.topic(topic, key).max(-1);
+        Self::of(resolver, topic).is_some_and(|it| {
+            it.local_retention_bytes != total(keys::RETENTION_BYTES)
+                || it.local_retention_ms != total(keys::RETENTION_MS)
         })
     }
 

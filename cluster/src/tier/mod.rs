@@ -8,20 +8,25 @@
 //! The bucket also holds the [`SavedCluster`], from which a lost cluster is restored.
 
 mod change;
+mod checkpoint;
 mod lineage;
 mod manifest;
+mod rebuild;
 mod registry;
 mod saved_cluster;
 mod saved_topic;
 mod schedule;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use change::{Change, ChangeError, Writer};
+pub use checkpoint::{Checkpoint, Checkpoints};
 pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};
 pub use manifest::{
     AbortedRange, EpochStart, Fence, Manifest, ManifestPage, ObjectId, TierObject, TierPartition,
 };
+pub use rebuild::{FoundObject, RebuiltManifest, rebuild_manifest};
 pub use registry::{
     BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, is_bucket_unused,
     missing_replicas,
@@ -30,3 +35,4 @@ pub(crate) use registry::{failure_record, replicas_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};
+pub use verdict::{Impasse, LeaderStanding, Verdict, judge};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_cluster::configs::topic_keys;
 use milena_cluster::tier::{
     BucketOwner, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -17,9 +18,10 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Time
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
 use super::verify::{self, PartitionCheck, VerifyDepth};
-use super::{metadata, offsets};
+use super::{checkpoints, metadata, offsets};
 use crate::error::TierError;
 use crate::format::backup;
+use crate::layout::GroupKind;
 use crate::store::Store;
 use crate::writer::TierWriter;
 
@@ -43,6 +45,8 @@ pub struct RestorePlan {
     pub cluster: SavedCluster,
     /// Ordered by group, topic and partition.
     pub offsets: Vec<SavedOffset>,
+    /// The start offsets of share groups, in the same order.
+    pub share_offsets: Vec<SavedOffset>,
 }
 
 impl RestorePlan {
@@ -54,7 +58,7 @@ impl RestorePlan {
     /// # Errors
     /// If a record cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, TierError> {
-        backup::encode_plan(&self.cluster, &self.offsets)
+        backup::encode_plan(&self.cluster, &self.offsets, &self.share_offsets)
     }
 
     /// Reads the content of the file.
@@ -62,8 +66,8 @@ impl RestorePlan {
     /// # Errors
     /// If it is damaged or from a later release.
     pub fn decode(bytes: &Bytes) -> Result<Self, TierError> {
-        let (cluster, offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
-        Ok(Self { cluster, offsets })
+        let (cluster, offsets, share_offsets) = backup::decode_plan(Self::FILE_NAME, bytes)?;
+        Ok(Self { cluster, offsets, share_offsets })
     }
 }
 
@@ -86,6 +90,9 @@ pub struct RestoreReport {
     pub topics: Vec<RestoredTopic>,
     /// The number of group offsets that were beyond the restored end of their partition.
     pub lowered_offset_count: usize,
+    /// Everything that was committed to tiered topics before this time returns; `None` if that is
+    /// unknown, or something of it is damaged.
+    pub restorable_as_of: Option<Timestamp>,
     /// What the old cluster had and the new one will not, in words.
     pub missing: Vec<String>,
 }
@@ -104,12 +111,17 @@ pub async fn prepare_restore(
         let reason = "no cluster has saved its metadata there; check the URL and its prefix";
         TierError::Configuration(reason.to_owned())
     })?;
-    let mut offsets = offsets::load_offsets(&**store, cluster.owner, &mut report.missing).await?;
+    let (old, missing) = (cluster.owner, &mut report.missing);
+    let mut offsets = offsets::load_offsets(&**store, old, GroupKind::Consumer, missing).await?;
+    let mut share_offsets = offsets::load_offsets(&**store, old, GroupKind::Share, missing).await?;
+    let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
+    let has_offsets = report.missing.is_empty();
     let mut writer = None;
     if let RestoreMode::Fence(id) = mode {
         cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
         cluster.metadata_offset = Offset::NONE;
-        offsets::save_inherited(&**store, cluster.owner, &offsets).await?;
+        offsets::save_inherited(&**store, cluster.owner, GroupKind::Consumer, &offsets).await?;
+        offsets::save_inherited(&**store, cluster.owner, GroupKind::Share, &share_offsets).await?;
         metadata::replace(&**store, &cluster, condition).await?;
         let incarnation = cluster.owner.incarnation;
         let id = u128::from_be_bytes(id.0) as u64;
@@ -118,13 +130,16 @@ pub async fn prepare_restore(
     let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster.metadata.topics, writer).await?;
+    let times = checks.values().map(|check| check.complete_at(&checkpoints));
+    report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
     for topic in &mut cluster.metadata.topics {
         report.add_topic(topic, &checks);
     }
     report.add_unsaved(&cluster, stored);
     let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
-    for saved in &mut offsets {
+    share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
+    for saved in offsets.iter_mut().chain(&mut share_offsets) {
         let check = checks.get(&TierPartition { topic_id: saved.topic_id, index: saved.partition });
         let end = match check.map(|check| (&check.manifest, check.damage.is_empty())) {
             Some((Some(manifest), _)) => manifest.end_offset,
@@ -136,7 +151,7 @@ pub async fn prepare_restore(
         saved.offset = saved.offset.min(end);
     }
     skip_producer_ids(&mut cluster);
-    Ok((RestorePlan { cluster, offsets }, report))
+    Ok((RestorePlan { cluster, offsets, share_offsets }, report))
 }
 
 /// Counts the partitions that were added after the metadata was saved.
@@ -219,6 +234,11 @@ impl RestoreReport {
         };
         if !restored.is_tiered {
             self.missing.push(format!("the records of {}, which is not tiered", topic.name));
+        }
+        let copy_disable = topic.overrides.get(topic_keys::REMOTE_LOG_COPY_DISABLE.name());
+        if restored.is_tiered && copy_disable.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            let name = &topic.name;
+            self.missing.push(format!("the records of {name} since remote.log.copy.disable=true"));
         }
         for partition in partitions_of(topic) {
             let Some(check) = checks.get(&partition) else { continue };

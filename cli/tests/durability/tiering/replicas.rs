@@ -65,7 +65,7 @@ fn an_empty_replica_copies_only_what_is_not_uploaded_and_knows_the_producers() {
     let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
     let mut tiered = Tiered::start(3, &settings);
     // The leader keeps everything on its disk, so the replica could copy it.
-    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
     let leader = tiered.elected().id;
     // Elections prefer earlier replicas, so the last one would never lead.
     let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
@@ -209,6 +209,9 @@ fn the_objects_that_a_leader_replaces_stay_for_the_grace_period() {
     tiered.set_store_away(false);
     tiered.until_offloaded();
     assert_eq!(tiered.objects().len(), 3);
+    // Release 9afe7236 deletes every unlisted object whose name it can parse.
+    let copies = tiered.objects().into_iter().map(|object| object.with_extension("kept"));
+    assert_eq!(copies.filter(|copy| copy.exists()).count(), 1);
 }
 
 #[test]
@@ -261,6 +264,102 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
     assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
 }
 
+/// Replaces the log of a follower, and returns its id.
+fn rebuild_follower(tiered: &mut Tiered) -> i32 {
+    let leader = tiered.elected().id;
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    lose_log(tiered, next);
+    until_in_sync(tiered, 2);
+    tiered.cluster.node(next).start();
+    until_in_sync(tiered, 3);
+    next
+}
+
+#[test]
+fn no_replica_skips_the_records_of_a_topic_that_keeps_them_on_its_disks() {
+    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
+    let mut tiered = Tiered::start(3, &settings);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1, 2]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    let (leader, new) = (tiered.elected().id, rebuild_follower(&mut tiered));
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    until("an empty bucket", || tiered.objects().is_empty());
+    tiered.cluster.node(leader).stop();
+    assert_eq!(first_segment(tiered.cluster.node(new)), Some(0));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0]);
+}
+
+#[test]
+fn a_new_replica_copies_the_leaders_part_of_a_lost_object() {
+    let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+    tiered.create(&[("retention.ms", "-1"), ("segment.bytes", "1048576")]);
+    for _ in 0..5 {
+        tiered.write(large(300_000));
+    }
+    assert_eq!(tiered.alter(&[OFFLOADED[0], ("local.retention.bytes", "500000")]), ErrorCode::NONE);
+    until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
+    tiered.objects().iter().for_each(|object| std::fs::remove_file(object).unwrap());
+    let new = rebuild_follower(&mut tiered);
+    assert_eq!(first_segment(tiered.cluster.node(new)), Some(3));
+}
+
+#[test]
+fn a_follower_keeps_and_uploads_again_what_the_bucket_has_lost() {
+    let settings = ["min.insync.replicas=1", "log.retention.check.interval.ms=100"];
+    let mut tiered = Tiered::start(3, &settings);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let first = tiered.objects().remove(0);
+    tiered.write(batch(&[2]));
+    let leader = tiered.elected().id;
+    let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+    let next = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+    tiered.cluster.node(next).stop();
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    tiered.until_offloaded();
+    std::fs::remove_file(first).unwrap();
+    tiered.cluster.node(next).start();
+    until("the follower's report", || {
+        assert_eq!(first_segment(tiered.cluster.node(next)), Some(0), "the last copy is gone");
+        metric(tiered.cluster.node(next), "milena_tier_damaged_partitions") > 0.0
+    });
+    until_in_sync(&tiered, 3);
+    tiered.cluster.node(leader).stop();
+    assert_eq!(tiered.elected().id, next);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+}
+
+#[test]
+fn a_node_that_has_moved_to_another_disk_of_a_running_cluster_uploads_again() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.create(&OFFLOADED);
+    let (moved, other) = (tiered.elected().id, tempfile::tempdir().unwrap());
+    let (node, copy) = (tiered.cluster.node(moved), other.path().join("copy"));
+    let directory = node.directory().to_owned();
+    node.stop();
+    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::rename(&copy, &directory).unwrap();
+    let identity = || std::fs::read(directory.join("bucket-writer")).unwrap();
+    let before = identity();
+    node.start();
+    until("its new identity", || identity() != before);
+    until_in_sync(&tiered, 3);
+    tiered.cluster.node(moved % 3 + 1).stop();
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+}
+
+/// Says that the original of a copied node will never run again.
+fn confirm_copy(tiered: &mut Tiered) {
+    std::fs::remove_file(tiered.cluster.node(1).directory().join("bucket-writer")).unwrap();
+}
+
 /// A stopped node whose disk is from before offset 1, which the bucket has.
 fn with_an_old_copy_of_the_disk() -> Tiered {
     let mut tiered = Tiered::start(1, &[]);
@@ -285,6 +384,8 @@ fn with_an_old_copy_of_the_disk() -> Tiered {
 fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() {
     let mut tiered = with_an_old_copy_of_the_disk();
     tiered.cluster.node(1).start();
+    until("a report", || tiered.problems().contains("t-0 is unavailable: the data directory is a"));
+    confirm_copy(&mut tiered);
     until("the bucket's end", || list(&mut tiered.connect(), "t", -1, 11).offset.0 == 2);
     assert_eq!(tiered.write(batch(&[3])), 2);
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
@@ -293,6 +394,7 @@ fn a_start_from_an_old_copy_of_the_disk_keeps_the_newer_records_in_the_bucket() 
 #[test]
 fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_ones() {
     let mut tiered = with_an_old_copy_of_the_disk();
+    confirm_copy(&mut tiered);
     tiered.set_store_away(true);
     tiered.cluster.node(1).start();
     assert_eq!(tiered.write(batch(&[3])), 1);
