@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::{Cluster, FindBy};
@@ -70,4 +71,27 @@ fn a_restart_does_not_hide_the_power_cut_before_it() {
     cluster.node(3).start();
     cluster.node(2).start();
     until_all_have(&cluster, "orders", RECORDS);
+}
+
+#[test]
+fn a_directory_from_a_backup_does_not_overrule_an_intact_replica() {
+    let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    let (directory, backup) =
+        (cluster.node(3).directory().to_owned(), tempfile::tempdir().unwrap());
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+    };
+    assert!(cluster.node(3).stop().success());
+    copy(&directory, backup.path());
+    cluster.node(3).start();
+    until_in_sync(&cluster, "orders", 2);
+    write(&cluster, "orders", 5);
+    stop_brokers(&mut cluster, 3);
+    fs::remove_dir_all(&directory).unwrap();
+    copy(backup.path(), &directory);
+    cluster.node(3).start();
+    until_reported(&cluster, "orders-0 on node 3: waits for broker 2");
+    cluster.node(2).start();
+    until_all_have(&cluster, "orders", RECORDS + 5);
 }
