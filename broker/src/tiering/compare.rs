@@ -15,22 +15,11 @@ use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
-/// Lets local retention remove what the bucket shares with the log. Does nothing if the object that
-/// would show this is damaged or archived, which the leader's audit reports.
+/// Returns the end of what the bucket shares with the log; `None` if the object that would show
+/// this is damaged or archived. Local retention must still wait until the objects have been checked.
 ///
 /// # Errors
 /// [`TieringError::Contradicted`] if the records differ.
-pub(super) async fn confirm_uploaded(
-    tiering: &Tiering,
-    log: &Arc<RemoteLog>,
-    manifest: &Arc<Manifest>,
-) -> Result<(), TieringError> {
-    let Some(end) = confirmed_end(tiering, log, manifest).await? else { return Ok(()) };
-    let (log, start) = (Arc::clone(log), manifest.log_start);
-    on_disk(move || log.set_uploaded(start..end)).await
-}
-
-/// The end of what [`confirm_uploaded`] would let local retention remove.
 pub(super) async fn confirmed_end(
     tiering: &Tiering,
     log: &Arc<RemoteLog>,

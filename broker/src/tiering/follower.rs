@@ -94,8 +94,8 @@ impl TierFollower {
         if let Some(error) = finding.filter(|error| before.as_ref() != Some(error)) {
             tracing::error!(
                 partition = %log.partition, %error,
-                "this follower keeps records that the bucket has lost; make it the leader to upload \
-                 them again"
+                "this follower keeps records that the bucket has lost; make it the leader to \
+                 upload them again"
             );
         }
         self.seen = Some((end, since));

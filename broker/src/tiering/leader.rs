@@ -188,9 +188,9 @@ impl TierLeader {
         if log.partition.is_blank() && manifest.end_offset > Offset::ZERO {
             return cut::restart_leader(tiering, log, writer, (epoch, Offset::ZERO)).await;
         }
-        let is_contradicted = match compare::confirm_uploaded(tiering, log, &manifest).await {
+        let is_contradicted = match compare::confirmed_end(tiering, log, &manifest).await {
             Err(error) if error.is_conflict() => true,
-            confirmed => confirmed.map(|()| false)?,
+            confirmed => confirmed.map(|_| false)?,
         };
         let (found, is_later) = relate(log, &manifest).await?;
         let end = log.partition.reader().offsets().log_end_offset;
@@ -421,11 +421,11 @@ async fn judge(
     epoch: LeaderEpoch,
 ) -> Result<Verdict, TieringError> {
     let may_overwrite = tiering.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
-    match compare::confirm_uploaded(tiering, log, manifest).await {
+    match compare::confirmed_end(tiering, log, manifest).await {
         Err(TieringError::Contradicted(offset)) if may_overwrite => {
             return compare::agreed_end(tiering, log, manifest, offset).await.map(Verdict::Cut);
         }
-        confirmed => confirmed?,
+        confirmed => _ = confirmed?,
     }
     if TieringBug::EmptyLeaderCuts.is_planted()
         && let (Reconciliation::Diverged(offset), _) = relate(log, manifest).await?

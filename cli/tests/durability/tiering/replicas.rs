@@ -308,7 +308,11 @@ fn a_new_replica_copies_the_leaders_part_of_a_lost_object() {
 
 #[test]
 fn a_follower_keeps_and_uploads_again_what_the_bucket_has_lost() {
-    let settings = ["min.insync.replicas=1", "log.retention.check.interval.ms=100"];
+    let settings = [
+        "min.insync.replicas=1",
+        "log.retention.check.interval.ms=100",
+        "log.initial.task.delay.ms=0",
+    ];
     let mut tiered = Tiered::start(3, &settings);
     tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
     tiered.write(batch(&[1]));
