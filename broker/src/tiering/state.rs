@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use milena_cluster::configs::{
-    ConfigKey, ConfigResolver, ConfigValue, StaticValues, TopicTiering, broker_keys, topic_keys,
+    ConfigKey, ConfigResolver, ConfigValue, HIDDEN, StaticValues, TopicTiering, broker_keys,
+    topic_keys,
 };
 use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
@@ -34,6 +35,8 @@ pub(super) const COMPACTION_SHARES: u32 = 16;
 pub(super) struct Bucket {
     url: StoreUrl,
     credentials: Mutex<Credentials>,
+    /// The secret in the node's own settings, which a resolver shows only as [`HIDDEN`].
+    static_secret: Option<String>,
     pub(super) store: Arc<CountedStore>,
     pub(super) reader: TierReader,
     probed: OnceCell<()>,
@@ -116,7 +119,10 @@ impl Tiering {
         let secret = resolver.broker(broker_keys::MILENA_TIER_SECRET_ACCESS_KEY);
         let credentials = Credentials {
             key_id: resolver.broker(broker_keys::MILENA_TIER_ACCESS_KEY_ID),
-            secret: secret.map(|secret| secret.reveal().clone()),
+            secret: secret.and_then(|secret| match secret.reveal().as_str() {
+                HIDDEN => bucket.static_secret.clone(),
+                changed => Some(changed.to_owned()),
+            }),
         };
         let mut current = bucket.credentials.lock();
         if *current != credentials {
@@ -229,6 +235,7 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
     let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
     let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
     let origin = Arc::new(DirectoryOrigin::inspect(&config.metadata_log_dir, text));
+    let static_secret = credentials.secret.clone();
     let (credentials, probed) = (Mutex::new(credentials), OnceCell::new());
-    Ok(Bucket { url, credentials, store, reader, probed, origin })
+    Ok(Bucket { url, credentials, static_secret, store, reader, probed, origin })
 }

@@ -36,7 +36,7 @@ pub struct ReplicaMove {
 /// The current stage of a move.
 enum MoveStage {
     Waiting,
-    Copying(LogRelocation),
+    Copying(Box<LogRelocation>),
     /// It has completed or was cancelled.
     Ended,
 }
@@ -105,7 +105,7 @@ impl ReplicaMove {
         if matches!(*stage, MoveStage::Waiting) {
             let (source, target) = (Arc::clone(&self.source), Arc::clone(&self.target));
             let reader = self.partition.reader();
-            *stage = MoveStage::Copying(LogRelocation::begin(reader, source, target)?);
+            *stage = MoveStage::Copying(Box::new(LogRelocation::begin(reader, source, target)?));
         }
         let MoveStage::Copying(relocation) = &mut *stage else { return Ok(0) };
         let copied = relocation.copy(max_bytes, now);
