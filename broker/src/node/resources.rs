@@ -268,12 +268,16 @@ fn unconfirmed_incarnation(directories: &[Arc<LogDirectory>]) -> Option<Uuid> {
     known.all(|other| other == Some(first)).then_some(first)
 }
 
-/// The broker epoch of the run before this one, if no record of that run is lost. One directory
-/// that lost records, or comes from another node, is enough to return none.
+/// The broker epoch of the run before this one. It is marked as lossy if one directory has lost
+/// records or was not part of that run, and unknown if a later registration may exist.
 fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
-    let witnessed = directories.iter().map(|directory| {
-        let witness = directory.previous_witness().filter(|_| directory.has_kept_records())?;
-        Some(witness.broker_epoch)
-    });
-    witnessed.min().flatten()
+    let witnesses = || directories.iter().filter_map(|directory| directory.previous_witness());
+    let latest = witnesses().map(|witness| witness.broker_epoch).max()?;
+    let is_lossless = directories.iter().all(|directory| directory.has_kept_records())
+        && witnesses().all(|witness| witness.broker_epoch == latest);
+    if is_lossless {
+        return Some(latest);
+    }
+    let is_registering = witnesses().any(|witness| witness.incarnation_id.is_some());
+    (!is_registering).then(|| BrokerRegistration::lossy_epoch(latest))
 }

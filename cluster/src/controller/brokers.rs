@@ -35,12 +35,28 @@ pub struct BrokerRegistration {
     /// The incarnation id, which is new at every start of the process.
     pub incarnation_id: Uuid,
     /// The epoch of the previous registration if the logs have lost nothing since, as shown by the
-    /// loss witness or, for Apache Kafka's brokers, by a clean shutdown (KIP-966).
+    /// loss witness or, for Apache Kafka's brokers, by a clean shutdown (KIP-966). Otherwise it may
+    /// be the result of [`BrokerRegistration::lossy_epoch`].
     pub previous_epoch: Option<BrokerEpoch>,
     pub endpoints: Vec<EndpointImage>,
     pub rack: Option<Text>,
     /// The ids of its log directories.
     pub log_dirs: Vec<Uuid>,
+}
+
+impl BrokerRegistration {
+    /// Encodes the last epoch of a broker that may have lost unsynced records. The result is below
+    /// −1, so Apache Kafka and earlier releases take it for an unclean shutdown.
+    #[must_use]
+    pub fn lossy_epoch(epoch: BrokerEpoch) -> BrokerEpoch {
+        BrokerEpoch((-2_i64).saturating_sub(epoch.0))
+    }
+
+    /// Whether its directories are from before the registration `latest`, as after a restore.
+    fn is_older_than(&self, latest: BrokerEpoch) -> bool {
+        let decode = |it: BrokerEpoch| if it.0 < 0 { Self::lossy_epoch(it) } else { it };
+        self.previous_epoch.map(decode).is_some_and(|epoch| (0..latest.0).contains(&epoch.0))
+    }
 }
 
 /// A registration received over the network that has not been validated yet.
@@ -234,7 +250,8 @@ impl Controller {
         if known.is_some() && known == registration.previous_epoch {
             self.after_lossless_restart(registration.id)
         } else {
-            self.after_lossy_restart(registration.id)
+            let is_outdated = known.is_some_and(|latest| registration.is_older_than(latest));
+            self.after_lossy_restart(registration.id, is_outdated)
         }
     }
 

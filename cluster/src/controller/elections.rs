@@ -233,8 +233,13 @@ impl Controller {
     /// (KIP-966). It leaves each ISR and is not eligible until it has caught up. There are two
     /// exceptions. Topics that sync every record (`flush.messages` is 1) have lost nothing;
     /// otherwise a power failure on all brokers would leave no eligible leader. Partitions with a
-    /// single replica continue in a new leader epoch.
-    pub(super) fn after_lossy_restart(&self, broker: NodeId) -> Vec<MetadataRecord> {
+    /// single replica continue in a new leader epoch. With `is_outdated`, its directories are an
+    /// older copy, which may lack synced records too.
+    pub(super) fn after_lossy_restart(
+        &self,
+        broker: NodeId,
+        is_outdated: bool,
+    ) -> Vec<MetadataRecord> {
         let involves = |partition: &PartitionImage| {
             partition.leader == broker
                 || partition.isr.contains(&broker)
@@ -246,7 +251,7 @@ impl Controller {
             if partition.replicas.len() == 1 {
                 return (partition.leader == broker).then(|| PartitionTarget::renewed(partition));
             }
-            Some(election.without(!self.is_durable(topic)))
+            Some(election.without(is_outdated || !self.is_durable(topic)))
         })
     }
 

@@ -154,7 +154,7 @@ impl LogDirectory {
         let mut log = Log::new(recovery::recover::<R>(environment, target)?);
         log.assess(marks, stored)?;
         let before_reboot = self.marks_before_reboot.lock().remove(&id).filter(|_| !is_new);
-        log.committed_before_reboot = before_reboot.map(|mark| mark.committed);
+        log.before_reboot = before_reboot.map(|mark| mark.committed..mark.end);
         log.rejected_files = self.files_rejected_by(log.path());
         self.known.lock().insert(TopicPartition::new(&*topic, partition), Some(topic_id));
         self.registry.add(&log.state);

@@ -122,8 +122,8 @@ impl Log {
     /// # Errors
     /// Fails if the mark cannot be written. It still applies to this process.
     pub fn expect_end_before_reboot(&mut self) -> Result<(), StorageError> {
-        let end = self.committed_before_reboot.take().filter(|end| *end > self.log_end_offset());
-        end.map_or(Ok(()), |end| self.expect_end(end))
+        let lost = self.before_reboot.take().filter(|it| it.start > self.log_end_offset());
+        lost.map_or(Ok(()), |offsets| self.expect_end(offsets.end))
     }
 
     fn expect_end(&mut self, end: Offset) -> Result<(), StorageError> {

@@ -4,6 +4,7 @@
 //! needs is published through [`LogState`](crate::log::state::LogState), in the order its head
 //! gives.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -68,8 +69,8 @@ pub struct Log {
     pub(crate) recovered_end: Offset,
     /// The records from this offset on are quarantined and not truncated yet.
     pub(crate) quarantined_from: Option<Offset>,
-    /// A high watermark that the log had before the machine restarted.
-    pub(crate) committed_before_reboot: Option<Offset>,
+    /// A high watermark and an end offset that the log had before the machine restarted.
+    pub(crate) before_reboot: Option<Range<Offset>>,
     /// The files with records from the write buffer or sync journal that do not continue the log.
     pub(crate) rejected_files: Vec<PathBuf>,
 }
@@ -86,7 +87,7 @@ impl Log {
             opened_start,
             recovered_end,
             quarantined_from: None,
-            committed_before_reboot: None,
+            before_reboot: None,
             rejected_files: Vec::new(),
         }
     }

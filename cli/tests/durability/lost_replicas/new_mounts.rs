@@ -76,7 +76,8 @@ fn a_restart_does_not_hide_the_power_cut_before_it() {
 #[test]
 fn a_directory_from_a_backup_does_not_overrule_an_intact_replica() {
     let mut cluster = Cluster::split(1, 2, FindBy::Voters, &["min.insync.replicas=1"]);
-    fill(&cluster, "orders", &[]);
+    // The controller trusts such a topic's replicas after a power cut.
+    fill(&cluster, "orders", &[("flush.messages", "1")]);
     let (directory, backup) =
         (cluster.node(3).directory().to_owned(), tempfile::tempdir().unwrap());
     let copy = |from: &Path, to: &Path| {
