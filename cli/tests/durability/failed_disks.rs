@@ -393,7 +393,7 @@ fn a_node_starts_without_one_of_its_directories() {
 fn a_node_starts_although_a_segment_cannot_be_read() {
     let node = TwoDisks::new();
     let path = segment(&node.path("second"), node.topics[1]);
-    node.check_start_without(&path, "offline data directories");
+    node.check_start_without(&path, "offline logs");
 }
 
 #[test]

@@ -277,12 +277,12 @@ fn a_partition_that_is_unreadable_after_a_kill_is_whole_as_soon_as_it_is_readabl
 #[test]
 fn an_unreadable_segment_keeps_only_its_partition_offline() {
     let Some(node) = Node::killed_with_buffer() else { return };
-    let files = fs::read_dir(node.holder_and_other()[0].join("orders-0")).unwrap();
-    let paths = files.map(|entry| entry.unwrap().path());
+    let log = node.holder_and_other()[0].join("orders-0");
+    let paths = fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path());
     let segment = paths.filter(|it| it.extension().is_some_and(|it| it == "log")).max().unwrap();
     set_mode(&segment, 0);
     let process = node.start();
-    until_health_names(&process, "offline logs", &[segment.to_str().unwrap(), "Permission denied"]);
+    until_health_names(&process, "offline logs", &[log.to_str().unwrap(), "Permission denied"]);
     set_mode(&segment, 0o600);
     node.assert_whole(&mut process.connect());
 }

@@ -41,6 +41,8 @@ fn lose_write_buffer(cluster: &mut Cluster, node: i32) {
     cluster.node(node).kill();
     let witness = cluster.node(node).directory().join("loss-witness-writes");
     fs::write(witness, "0123456789abcdef\n").unwrap();
+    // They would show that the buffer held nothing.
+    fs::remove_file(cluster.node(node).directory().join("milena-written-marks")).unwrap();
     cluster.node(node).start();
 }
 
