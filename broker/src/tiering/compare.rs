@@ -16,7 +16,8 @@ use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
 /// Returns the end of what the bucket shares with the log; `None` if the object that would show
-/// this is damaged or archived. Local retention must still wait until the objects have been checked.
+/// this is damaged or archived. Local retention must still wait until the objects have been
+/// checked.
 ///
 /// # Errors
 /// [`TieringError::Contradicted`] if the records differ.
