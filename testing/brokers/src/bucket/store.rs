@@ -87,7 +87,7 @@ impl Bucket {
         let is_due = |write: &mut LateWrite| write.due_at <= elapsed();
         let due: Vec<LateWrite> = self.faults.lock().late.extract_if(.., is_due).collect();
         for LateWrite { key, parts, condition, .. } in due {
-            // Nobody waits for the result any more.
+            // The caller has dropped the request.
             let _ = self.objects.put(&key, parts, condition).await;
         }
     }
