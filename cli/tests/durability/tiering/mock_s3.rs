@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use parking_lot::{Mutex, MutexGuard};
+use ring::{digest, hmac};
 
 const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
@@ -16,6 +17,8 @@ pub struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
     /// The only access key id that is accepted.
     pub key_id: String,
+    /// The secret with which requests must be signed.
+    pub secret: String,
     /// Flips a bit in the next object with records, before its checksum is verified.
     pub corrupts_next_upload: bool,
     pub ignores_checksums: bool,
@@ -32,6 +35,8 @@ pub struct MockS3 {
 
 struct Request {
     method: String,
+    /// The path and the query, as they were sent.
+    target: String,
     key: String,
     query: String,
     headers: BTreeMap<String, String>,
@@ -49,7 +54,8 @@ impl MockS3 {
             "milena.tier.access.key.id=first".to_owned(),
             "milena.tier.secret.access.key=secret".to_owned(),
         ];
-        let bucket = Bucket { key_id: "first".to_owned(), ..Bucket::default() };
+        let bucket =
+            Bucket { key_id: "first".to_owned(), secret: "secret".to_owned(), ..Bucket::default() };
         let bucket = Arc::new(Mutex::new(bucket));
         let shared = Arc::clone(&bucket);
         std::thread::spawn(move || {
@@ -97,13 +103,57 @@ fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
     let mut body = vec![0; headers.get("content-length").map_or(0, |it| it.parse().unwrap())];
     reader.read_exact(&mut body).ok()?;
     let (key, query) = (path.trim_start_matches('/').to_owned(), query.replace("%2F", "/"));
-    Some(Request { method: method.to_owned(), key, query, headers, body })
+    Some(Request {
+        method: method.to_owned(),
+        target: format!("/b{target}"),
+        key,
+        query,
+        headers,
+        body,
+    })
+}
+
+impl Request {
+    /// Checks its AWS Signature Version 4; `None` if that is malformed.
+    fn is_signed_with(&self, secret: &str) -> Option<bool> {
+        let field =
+            |name: &str| self.headers["authorization"].split_once(name)?.1.split(',').next();
+        let (scope, names) = (field("Credential=")?.split_once('/')?.1, field("SignedHeaders=")?);
+        let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
+        let pair = |it: &str| if it.contains('=') { it.to_owned() } else { format!("{it}=") };
+        let mut query: Vec<_> = query.split('&').filter(|it| !it.is_empty()).map(pair).collect();
+        query.sort();
+        let headers = names.split(';').map(|name| format!("{name}:{}\n", self.headers[name]));
+        let canonical = [
+            self.method.as_str(),
+            path,
+            &query.join("&"),
+            &headers.collect::<String>(),
+            names,
+            &self.headers["x-amz-content-sha256"],
+        ]
+        .join("\n");
+        let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+        let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{hash}", self.headers["x-amz-date"]);
+        let sign = |key: Vec<u8>, part: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
+        };
+        let key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), sign);
+        Some(hex(&sign(key, &text)) == field("Signature=")?)
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
 impl Bucket {
     fn respond(&mut self, request: Request) -> Response {
         if !request.headers["authorization"].contains(&format!("={}/", self.key_id)) {
             return error(403, "InvalidAccessKeyId");
+        }
+        if request.is_signed_with(&self.secret) != Some(true) {
+            return error(403, "SignatureDoesNotMatch");
         }
         match request.method.as_str() {
             "GET" if request.key.is_empty() => self.list(&request),

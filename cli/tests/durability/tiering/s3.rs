@@ -65,8 +65,22 @@ fn keys_are_rotated_without_a_restart() {
     let store = MockS3::start();
     let tiered = start(&store);
     store.bucket().key_id = "second".to_owned();
+    store.bucket().secret = "new".to_owned();
     let keys = [("milena.tier.access.key.id", "second"), ("milena.tier.secret.access.key", "new")];
     assert_eq!(alter(&mut tiered.connect(), BROKER, "", &keys), ErrorCode::NONE);
     tiered.write(batch(&[1]));
     tiered.until_offloaded();
+}
+
+/// A node reads its keys again before each save of the metadata, and sees this secret masked then.
+#[test]
+fn requests_are_signed_with_the_secret_of_the_static_settings() {
+    let store = MockS3::start();
+    let tiered = start(&store);
+    until("the metadata is saved", || store.bucket().objects.contains_key("cluster/metadata"));
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    store.bucket().secret = "other".to_owned();
+    tiered.write(batch(&[2]));
+    until("a rejected signature", || tiered.problems().contains("SignatureDoesNotMatch"));
 }
