@@ -20,7 +20,7 @@ pub mod wire;
 mod zxids;
 
 pub use acl::digest_id;
-pub use log::{LEASE_MS, Recovered, Replay, ReplayError};
+pub use log::{LEASE_MS, Recovered, Replay, ReplayError, TreeBackup};
 pub use outboxes::{Output, SENT_REPORT_BYTES};
 pub use server::{
     Client, Now, Round, Server, ServerCounters, ServerSettings, SessionSummary, TICK_MS,

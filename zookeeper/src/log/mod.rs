@@ -1,9 +1,11 @@
-//! The replicated log: its entries, how they are collected for appending, and their replay.
+//! The replicated log: its entries, how they are collected and replayed, and backups.
 
+mod backup;
 mod entry;
 mod journal;
 mod replay;
 
+pub use backup::TreeBackup;
 pub(crate) use entry::Entry;
 pub(crate) use journal::Journal;
 pub use journal::LEASE_MS;

@@ -5,16 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use super::backup::TreeBackup;
 use super::entry::{Entry, FORMAT_VERSION};
 use super::journal::RECORD_OVERHEAD_BYTES;
 use crate::path;
 use crate::sessions::SessionTerms;
 use crate::tree::{ChildCounters, Tree};
 use crate::wire::{DecodeError, Reader};
-use crate::zxids::Zxids;
-
-/// Leaves enough epochs for the future.
-const MAX_FIRST_EPOCH: i64 = 1 << 30;
+use crate::zxids::{MAX_FIRST_EPOCH, Zxids};
 
 /// Why the log does not yield a tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -157,18 +155,32 @@ impl Replay {
     /// # Errors
     /// When records are missing, or the tree is inconsistent.
     pub fn finish(self, end_offset: i64) -> Result<Recovered, ReplayError> {
+        self.check_complete(end_offset)?;
+        Ok(self.state)
+    }
+
+    /// Returns a backup of the tree as of `end_offset`. The replay can continue.
+    ///
+    /// # Errors
+    /// As [`Self::finish`].
+    pub fn backup(&self, end_offset: i64) -> Result<TreeBackup, ReplayError> {
+        self.check_complete(end_offset)?;
+        Ok(TreeBackup::of(&self.state.tree, self.state.zxids.latest))
+    }
+
+    fn check_complete(&self, end_offset: i64) -> Result<(), ReplayError> {
         let missing_tail = (self.next_offset != end_offset).then_some(end_offset);
         if let Some(offset) = missing_tail.or(self.missing_before) {
             return Err(ReplayError::MissingRecords(offset));
         }
-        if let Some(path) = self.orphan {
-            return Err(ReplayError::Orphan(path));
+        if let Some(path) = &self.orphan {
+            return Err(ReplayError::Orphan(path.clone()));
         }
         let Recovered { tree, sessions, .. } = &self.state;
         let ended = tree.owners().find(|owner| !sessions.contains_key(owner));
         if let Some(path) = ended.and_then(|owner| tree.ephemerals(owner).next()) {
             return Err(ReplayError::Orphan(path.to_string()));
         }
-        Ok(self.state)
+        Ok(())
     }
 }

@@ -20,7 +20,7 @@ use crate::zxids::Zxids;
 pub struct Now {
     /// A monotonic clock, for the lease and for sessions.
     pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch, for stats and TTLs.
+    /// Milliseconds since the Unix epoch, for stats, TTLs and a leader's first zxid.
     pub wall_ms: i64,
 }
 
@@ -160,7 +160,7 @@ impl Server {
         let mut sessions = Sessions::default();
         stored.into_iter().for_each(|(id, terms)| sessions.insert(id, terms, None, LEASE_MS));
         let mut journal = Journal::new(log_bytes);
-        zxids.begin_epoch(leader_epoch);
+        zxids.begin_epoch(leader_epoch, now.wall_ms);
         let epoch = Entry::Epoch { leader_epoch, gaps: zxids.gaps.clone() };
         epoch.write(journal.begin_operation(zxids.latest));
         Self {

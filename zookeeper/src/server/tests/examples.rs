@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::super::state::{Client, Now, Server, ServerSettings};
 use crate::acl::digest_id;
-use crate::log::{Recovered, Replay, ReplayError};
+use crate::log::{Recovered, Replay, ReplayError, TreeBackup};
 use crate::transaction::MAX_EPHEMERAL_BYTES;
 use crate::wire::{
     Acl, ConnectRequest, ConnectResponse, Create, CreateMode, EVENT_XID, ErrorCode, EventType,
@@ -425,4 +425,29 @@ fn a_log_with_missing_or_unknown_records_is_rejected() {
     assert_eq!(fixture.replay(0..2).err(), missing(3));
     fixture.log[2] = Bytes::from_static(&[1]);
     assert!(matches!(fixture.replay(0..3), Err(ReplayError::Unreadable { offset: 2, .. })));
+}
+
+#[test]
+fn a_restored_backup_has_no_sessions_and_repeats_no_zxid_without_a_clock() {
+    let mut fixture = Fixture::new(settings());
+    fixture.create(1, "/a", CreateMode::Container).unwrap();
+    fixture.create(1, "/a/kept", CreateMode::Persistent).unwrap();
+    fixture.create(1, "/a/lock", CreateMode::Ephemeral).unwrap();
+    let mut replay = Replay::default();
+    (0..).zip(&fixture.log).for_each(|(offset, value)| replay.apply(offset, value).unwrap());
+    let (backup, kept) =
+        (replay.backup(fixture.log.len() as i64).unwrap(), fixture.stat("/a/kept"));
+    assert_eq!(backup.node_count, 6);
+    fixture.fail_over(500);
+    for restore_count in 1..=2 {
+        let last_zxid = fixture.server.zxids.latest;
+        let records = [TreeBackup::preamble(restore_count), backup.records.clone()].concat();
+        // A restore that was interrupted appends everything again.
+        fixture.log = [records.clone(), records].concat();
+        fixture.fail_over(0);
+        assert!(fixture.server.zxids.latest > last_zxid);
+        assert_eq!((fixture.stat("/a/kept"), fixture.stat("/a/lock")), (kept, None));
+        assert_eq!(fixture.stat("/a").unwrap().num_children, 1);
+        assert_eq!(fixture.server.counters().sessions, 0);
+    }
 }
