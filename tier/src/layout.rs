@@ -10,6 +10,7 @@
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
 //! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
+//! | `cluster/zookeeper/<owner>` | the ZooKeeper tree |
 //! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
@@ -22,6 +23,7 @@ pub const TOPICS: &str = "topics";
 /// The key of the saved metadata.
 pub const METADATA: &str = "cluster/metadata";
 pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
+pub(crate) const TREES: &str = "cluster/zookeeper";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
@@ -51,6 +53,10 @@ impl GroupKind {
 
 pub(crate) fn offsets_folder(owner: BucketOwner, kind: GroupKind) -> String {
     format!("{}/{}-{}", kind.folder(), owner.incarnation, owner.id)
+}
+
+pub(crate) fn tree_key(owner: BucketOwner) -> String {
+    format!("{TREES}/{}-{}", owner.incarnation, owner.id)
 }
 
 /// The folder of a topic.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::TopicTiering;
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{BucketOwner, Checkpoint, controller_failure};
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_tier::TierError;
@@ -79,11 +79,13 @@ pub(super) async fn write_checkpoints(broker: &Broker) -> Result<(), TierError> 
     let mut checkpoints = broker.tiering.checkpoints();
     let coordinators = led_coordinators(broker, &image).into_iter();
     checkpoints.extend(coordinators.map(|(index, _)| Checkpoint::of_coordinator(index, at)));
+    let tree = broker.zookeeper.backup_progress().and_then(|progress| progress.checkpoint);
+    checkpoints.extend(tree.map(|it| Checkpoint { complete_at: it.complete_at.min(at), ..it }));
     let store = broker.tiering.probed_store().await?;
     save_checkpoints(&*store, owner, broker.node_id, &checkpoints).await
 }
 
-/// Whether the saved metadata has one tiered topic of an image, or all.
+/// Whether the saved metadata has one tiered topic of an image, or all and the ZooKeeper topic.
 pub(super) async fn are_topics_saved(
     broker: &Broker,
     image: &MetadataImage,
@@ -94,6 +96,10 @@ pub(super) async fn are_topics_saved(
     let Some(saved) = saved.filter(|saved| Some(saved.owner) == BucketOwner::of(image)) else {
         return Err("the bucket does not have this cluster's metadata".to_owned());
     };
+    let has_tree = saved.metadata.omitted_topics.iter().any(|it| it.as_str() == ZOOKEEPER_TOPIC);
+    if topic.is_none() && !has_tree && image.topic(ZOOKEEPER_TOPIC).is_some() {
+        return Ok(false);
+    }
     let tiered = saved.metadata.topics.iter().filter(|topic| topic.is_tiered());
     let ids: BTreeSet<Uuid> = tiered.map(|topic| topic.id).collect();
     let resolver = broker.resolver(image);

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use milena_admin::tier::FlushReport;
 use milena_cluster::configs::{TopicTiering, broker_keys};
-use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
 use tokio::time::{sleep, timeout};
 
 use super::checkpoint::{are_topics_saved, note_state_saved, write_checkpoints};
 use super::offsets::save_changed;
+use super::zookeeper::{begin_tree_flush, tree_flush_progress};
 use crate::broker::Broker;
 
 /// How long a report waits for the store. The command asks again.
@@ -22,6 +23,7 @@ pub async fn flush_report(broker: &Broker, topic: Option<&str>) -> Option<FlushR
     broker.tiering.store()?;
     let image = broker.metadata.image_owned();
     broker.tiering.begin_flush(topic);
+    let tree_end = topic.is_none().then(|| begin_tree_flush(broker)).flatten();
     let saved = timeout(REPORT_TIMEOUT, save_state(broker, &image, topic)).await;
     let unsaved = saved.unwrap_or_else(|_| Err("the store is slow to respond".to_owned())).err();
     let mut report = FlushReport { unsaved, ..FlushReport::default() };
@@ -35,6 +37,12 @@ pub async fn flush_report(broker: &Broker, topic: Option<&str>) -> Option<FlushR
         if let Some(topic) = report.topics.get_mut(name.as_str()) {
             topic.led.insert(index.0, progress);
         }
+    }
+    if topic.is_none() && image.topic(ZOOKEEPER_TOPIC).is_some() {
+        let tree = report.topics.entry(ZOOKEEPER_TOPIC.to_owned()).or_default();
+        tree.partitions = 1;
+        tree.led
+            .extend(tree_end.and_then(|end| tree_flush_progress(broker, end)).map(|it| (0, it)));
     }
     if report.unsaved.is_none() {
         // A restore does not need them.
@@ -51,8 +59,10 @@ pub async fn flush_before_stopping(broker: &Broker) {
         return;
     }
     broker.tiering.begin_flush(None);
+    let tree_end = begin_tree_flush(broker);
     let pending = || {
         let progress = broker.tiering.flush_progress(None).into_iter().map(|(.., it)| it);
+        let progress = progress.chain(tree_end.and_then(|end| tree_flush_progress(broker, end)));
         progress.filter(|it| it.uploaded_end < it.committed_end)
     };
     let flushing = async {

@@ -1,5 +1,6 @@
-//! The cluster's own state in the bucket: saves the metadata and the group offsets, deletes the
-//! objects of deleted topics, flushes everything on request, and starts a restored cluster.
+//! The cluster's own state in the bucket: saves the metadata, the group offsets and the ZooKeeper
+//! tree, deletes the objects of deleted topics, flushes everything on request, and starts a
+//! restored cluster.
 
 mod checkpoint;
 mod copied_node;
@@ -7,9 +8,11 @@ mod flush;
 mod metadata;
 mod offsets;
 mod restore;
+mod zookeeper;
 
 pub use checkpoint::keep_state_saved;
 pub use copied_node::accept_copy_when_safe;
 pub use flush::{flush_before_stopping, flush_report};
 pub use metadata::keep_metadata_saved;
 pub use restore::finish_restore;
+pub use zookeeper::keep_tree_saved;

@@ -24,6 +24,7 @@ use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
 
 use super::offsets::save_changed;
+use super::zookeeper::restore_tree;
 use crate::broker::{Broker, groups};
 use crate::system::private_file;
 
@@ -68,6 +69,7 @@ pub async fn finish_restore(broker: &Broker) -> Result<(), String> {
     }
     let end = controller.committed().await.map_err(describe)?.offset();
     broker.metadata.until(|image| image.offset() >= end).await;
+    restore_tree(broker, &*store, owner).await?;
     let kinds = [(GroupKind::Consumer, &plan.offsets), (GroupKind::Share, &plan.share_offsets)];
     for (kind, all) in kinds {
         let by_group: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();

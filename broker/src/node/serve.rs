@@ -138,6 +138,7 @@ impl Node {
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
         if broker.tiering.store().is_some() {
             tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));
+            tasks::spawn(backup::keep_tree_saved(broker.clone()));
         }
         if broker.tiering.copied_directory().is_some() {
             tasks::spawn(backup::accept_copy_when_safe(broker.clone()));

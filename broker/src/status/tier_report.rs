@@ -5,6 +5,7 @@ use std::time::Duration;
 use milena_admin::format::duration::format_seconds;
 use milena_admin::tier::{RestorableTopic, StoreRequests, TierProblems, TierReport, TieredTopic};
 use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{DeletedTopic, controller_failure};
 use milena_tier::store::StoreCounts;
 
@@ -50,6 +51,12 @@ pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
     let resolver = broker.resolver(&image);
     report.tiered_partitions =
         TopicTiering::topics(&resolver).map(|topic| topic.partitions().count()).sum();
+    report.tiered_partitions += usize::from(image.topic(ZOOKEEPER_TOPIC).is_some());
+    if let Some(progress) = broker.zookeeper.backup_progress() {
+        let as_of_ms = progress.checkpoint.map(|it| it.complete_at.0).filter(|at| *at >= 0);
+        report.restorable_as_of_ms = report.restorable_as_of_ms.min(as_of_ms);
+        report.led_partitions += 1;
+    }
     for deleted in DeletedTopic::all(&image).filter(|deleted| !deleted.is_purging) {
         let remaining_ms = grace_ms.saturating_sub(now.0 - deleted.deleted_at.unwrap_or(now).0);
         let topic = RestorableTopic {
@@ -80,7 +87,8 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
     problems.backup.extend(failure.map(str::to_owned));
     let board = &broker.metrics.observed.tier_backup;
     let undeleted = partitions.iter().find_map(|partition| partition.delete_error.as_ref());
-    let tasks = [BackupTask::Offsets, BackupTask::Keys, BackupTask::Checkpoints];
+    let tasks =
+        [BackupTask::Offsets, BackupTask::Keys, BackupTask::Checkpoints, BackupTask::ZooKeeper];
     let own = tasks.into_iter().filter_map(|it| board.failure(it));
     let own = own.chain(undeleted.map(|error| format!("cannot delete expired objects: {error}")));
     problems.backup.extend(own.map(|failure| format!("node {} {failure}", broker.node_id)));

@@ -12,6 +12,7 @@ pub enum BackupTask {
     Purge,
     Keys,
     Checkpoints,
+    ZooKeeper,
 }
 
 impl BackupTask {
@@ -24,6 +25,7 @@ impl BackupTask {
             Self::Purge => "delete the objects of deleted topics",
             Self::Keys => "use the new keys for the object store",
             Self::Checkpoints => "note in the bucket how complete it is",
+            Self::ZooKeeper => "save the ZooKeeper tree in the bucket",
         }
     }
 }

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::{BatchBuilder, BatchOptions};
@@ -36,23 +37,31 @@ pub(super) async fn commit_rounds(
         if round.starts_snapshot {
             snapshot_start = partition.reader().offsets().log_end_offset;
         }
-        let mut requirement = None;
-        for record in &round.records {
-            requirement = Some(append(partition, since, record).await?.acknowledgement);
-        }
-        if let Some(requirement) = requirement {
-            match partition.acknowledged(requirement).await {
-                Ok(()) => {}
-                // The ISR has shrunk only after the high watermark passed the records.
-                Err(_) if partition.counts(&requirement) => {}
-                Err(NotAcknowledged::Refused(_)) => return Err(CommitError::Deposed),
-                Err(error) => return Err(CommitError::Failed(error.to_string())),
-            }
-        }
+        commit(partition, since, &round.records).await?;
         leader.commit_round();
         if round.ends_snapshot {
             delete_records_before(partition.clone(), snapshot_start);
         }
+    }
+}
+
+/// Appends records, and waits until they are committed.
+pub(super) async fn commit(
+    partition: &Arc<Partition>,
+    since: LeaderEpoch,
+    records: &[Bytes],
+) -> Result<(), CommitError> {
+    let mut requirement = None;
+    for record in records {
+        requirement = Some(append(partition, since, record).await?.acknowledgement);
+    }
+    let Some(requirement) = requirement else { return Ok(()) };
+    match partition.acknowledged(requirement).await {
+        Ok(()) => Ok(()),
+        // The ISR has shrunk only after the high watermark passed the records.
+        Err(_) if partition.counts(&requirement) => Ok(()),
+        Err(NotAcknowledged::Refused(_)) => Err(CommitError::Deposed),
+        Err(error) => Err(CommitError::Failed(error.to_string())),
     }
 }
 

@@ -9,10 +9,12 @@
 //! | `leader` | the server behind its lock, and the routes to its clients |
 //! | `log` | commits rounds to the partition |
 //! | `standby` | replays the partition on a follower, and for a new leader |
+//! | `backup` | reads the tree for the bucket, tracks how much of it is there, and restores it |
 //! | `relay` | a broker's connections to the leader |
 //! | `messages` | what those connections carry |
 //! | `traffic` | counters of this node's client connections |
 
+mod backup;
 mod leader;
 mod log;
 mod messages;
@@ -22,5 +24,7 @@ mod service;
 mod standby;
 mod traffic;
 
+pub use backup::TreeSave;
 pub use messages::{ClientInput, RelayZooKeeperRequest, RelayZooKeeperResponse};
 pub use service::{ClientLink, ZooKeeperService};
+pub use standby::Standby;

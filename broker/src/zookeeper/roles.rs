@@ -23,7 +23,7 @@ use crate::replicas::partition::Partition;
 use crate::system::blocking;
 use crate::system::named_task::TaskBoard;
 
-const PARTITION: PartitionIndex = PartitionIndex(0);
+pub(super) const PARTITION: PartitionIndex = PartitionIndex(0);
 /// The bounds of the backoff after a role has failed.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -166,7 +166,11 @@ impl ZooKeeperService {
                 "the feature level is too low: run `milena cluster features upgrade \
                  milena.version={OWN_FORMATS_LEVEL}`"
             )),
-            Placement::NoTopic => self.create_topic().await,
+            // By the time of the first client, a new cluster has its other brokers.
+            Placement::NoTopic => {
+                self.has_client.notified().await;
+                self.create_topic().await
+            }
             Placement::Topic { leader: NodeId::NONE, .. } => {
                 Err(format!("the topic {ZOOKEEPER_TOPIC} has no leader"))
             }
@@ -180,9 +184,8 @@ impl ZooKeeperService {
         }
     }
 
-    /// Creates the topic for the first client. By then, a new cluster has its other brokers.
-    async fn create_topic(&self) -> Result<(), String> {
-        self.has_client.notified().await;
+    /// Creates the topic, unless it exists.
+    pub(super) async fn create_topic(&self) -> Result<(), String> {
         let configs = [
             ("cleanup.policy", "delete"),
             ("flush.messages", "1"),

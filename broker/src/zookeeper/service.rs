@@ -5,6 +5,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_cluster::tier::Checkpoint;
+use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_zookeeper::{Client, Output, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -50,9 +52,23 @@ impl Backend {
     }
 }
 
+/// What the bucket has of the tree, as far as one leadership of this broker knows.
+pub(super) struct BackupState {
+    /// The topic, and the epoch in which the leadership began.
+    pub leadership: (Uuid, LeaderEpoch),
+    /// Earlier leaders have acknowledged nothing beyond this offset.
+    pub inherited_end: Offset,
+    /// The log yields the saved tree at this offset. The object may name an earlier one.
+    pub saved_end: Offset,
+    pub checkpoint: Option<Checkpoint>,
+}
+
 /// The ZooKeeper service of one broker. It runs no task until it is started.
 pub struct ZooKeeperService {
     pub traffic: Traffic,
+    /// Notified when a flush waits for the tree.
+    pub wants_backup: Notify,
+    pub(super) backup: Mutex<Option<BackupState>>,
     pub(super) resources: CoordinatorResources,
     pub(super) connector: BrokerConnector,
     pub(super) settings: ServerSettings,
@@ -76,6 +92,8 @@ impl ZooKeeperService {
         let metadata = resources.metadata.clone();
         Arc::new(Self {
             traffic: Traffic::default(),
+            wants_backup: Notify::new(),
+            backup: Mutex::new(None),
             resources,
             connector: BrokerConnector::new(PeerPurpose::ZooKeeperRelay, config, metadata),
             settings: config.zookeeper_settings(),

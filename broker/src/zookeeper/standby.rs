@@ -4,7 +4,7 @@
 use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
 use milena_protocol::record::record::Records;
 use milena_storage::LogReader;
-use milena_zookeeper::{Recovered, Replay};
+use milena_zookeeper::{Recovered, Replay, TreeBackup};
 
 use crate::replicas::partition::Partition;
 use crate::replicas::replay::each_batch_below;
@@ -29,7 +29,7 @@ impl Position {
 
 /// The state that a prefix of the log yields.
 #[derive(Default)]
-pub(super) struct Standby {
+pub struct Standby {
     replay: Replay,
     position: Option<Position>,
 }
@@ -53,6 +53,18 @@ impl Standby {
         let end = log.offsets().log_end_offset;
         self.advance(partition.topic_id(), log, end)?;
         self.replay.finish(end.0).map_err(|error| error.to_string())
+    }
+
+    /// Replays a leader's committed records, and returns their end and the tree. It must be
+    /// discarded after an error. Blocks.
+    pub fn back_up(&mut self, partition: &Partition) -> Result<(Offset, TreeBackup), String> {
+        if partition.unacknowledged_loss().is_some() {
+            return Err(format!("{partition} has lost records, which the bucket may still have"));
+        }
+        let log = partition.reader();
+        let end = log.offsets().high_watermark;
+        self.advance(partition.topic_id(), log, end)?;
+        Ok((end, self.replay.backup(end.0).map_err(|error| error.to_string())?))
     }
 
     fn advance(&mut self, topic_id: Uuid, log: &LogReader, end: Offset) -> Result<(), String> {

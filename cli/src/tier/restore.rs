@@ -22,12 +22,13 @@ use crate::table::{Table, printable};
 
 const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
-const NEVER_RESTORED: [&str; 11] = [
+const NEVER_RESTORED: [&str; 12] = [
     "records that were not uploaded",
     "the acknowledgements and delivery counts of share groups beyond their start offsets",
     "transactions that were open at the last upload",
     "the state of transactional ids",
     "the members of groups",
+    "ZooKeeper sessions with their ephemeral znodes",
     "replica assignments, drains and pins",
     "delegation tokens",
     "the cluster id",
@@ -173,6 +174,7 @@ fn write_report(
             "users": users.len(),
             "groups": groups,
             "share_groups": share_groups,
+            "znodes": report.znodes.map(|(count, _)| count),
             "lowered_group_offsets": report.lowered_offset_count,
             "missing": report.missing,
             "never_restored": NEVER_RESTORED,
@@ -183,6 +185,10 @@ fn write_report(
     writeln!(out, "metadata     last changed {}", time(cluster.saved_at).unwrap_or_default())?;
     writeln!(out, "records      {}", describe_restorable(as_of_ms))?;
     writeln!(out, "access       {}, {}", counted(acls, "ACL"), counted(users.len(), "user"))?;
+    if let Some((count, saved_at)) = report.znodes {
+        let saved_at = time(saved_at).unwrap_or_default();
+        writeln!(out, "ZooKeeper    {}, saved {saved_at}", counted(count as usize, "znode"))?;
+    }
     let lowered = counted(report.lowered_offset_count, "offset");
     let groups = groups + share_groups;
     writeln!(out, "groups       {groups}; {lowered} lowered to the end of the restored records\n")?;

@@ -10,8 +10,8 @@ use milena_cluster::tier::{Checkpoints, TierPartition};
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{
-    PartitionCheck, VerifyDepth, load_checkpoints, load_cluster, missing_manifest,
-    stored_partitions, stored_topics, verify_offsets, verify_partition,
+    PartitionCheck, TreeCheck, VerifyDepth, check_tree, load_checkpoints, load_cluster,
+    missing_manifest, stored_partitions, stored_topics, verify_offsets, verify_partition,
 };
 use milena_tier::store::Store;
 use serde::Serialize;
@@ -101,6 +101,13 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
         Ok(Some(cluster)) => {
             verified.damage.extend(verify_offsets(&**store, cluster.owner).await?);
             checkpoints = load_checkpoints(&**store, cluster.owner).await?;
+            if arguments.topic.is_none() {
+                let tree = check_tree(&**store, &cluster).await?;
+                times.extend(tree.complete_at(&checkpoints));
+                if let TreeCheck::Lost(fault) = tree {
+                    verified.damage.push(fault);
+                }
+            }
             let saved = cluster.metadata;
             known.extend(saved.topics.iter().map(|it| (it.id, ("live", it.name.to_string()))));
             let tiered = saved.topics.iter().filter(|topic| topic.is_tiered());

@@ -9,19 +9,19 @@ use milena_harness::process::broker::until;
 use milena_harness::process::{Process, cluster};
 use serde_json::Value;
 
-struct Site {
+pub struct Site {
     root: tempfile::TempDir,
-    url: String,
+    pub url: String,
 }
 
 impl Site {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("bucket")).unwrap();
         Self { url: format!("file://{}/bucket", root.path().display()), root }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
     }
 
@@ -32,11 +32,11 @@ impl Site {
         node
     }
 
-    fn start(&self, name: &str, more: &[&str]) -> Process {
+    pub fn start(&self, name: &str, more: &[&str]) -> Process {
         self.launch(Command::new(milena()), name, more)
     }
 
-    fn join(&self, name: &str, first: &Process) -> Process {
+    pub fn join(&self, name: &str, first: &Process) -> Process {
         let mut command = Command::new(milena());
         command.env("MILENA_JOIN", &first.address);
         self.launch(command, name, &[])
@@ -55,7 +55,7 @@ impl Site {
         Process::launch(command, &self.path(name), &[&settings[..], more].concat())
     }
 
-    fn run(&self, node: Option<&Process>, line: &str, input: &str) -> Output {
+    pub fn run(&self, node: Option<&Process>, line: &str, input: &str) -> Output {
         fs::write(self.path("input"), input).unwrap();
         let mut command = Command::new(milena());
         command.args(line.split(' ')).stdin(File::open(self.path("input")).unwrap());
@@ -63,7 +63,7 @@ impl Site {
     }
 
     #[track_caller]
-    fn out(&self, node: &Process, line: &str) -> String {
+    pub fn out(&self, node: &Process, line: &str) -> String {
         succeeded(self.run(Some(node), line, ""))
     }
 
@@ -78,12 +78,12 @@ impl Site {
     }
 
     /// What a restore would find.
-    fn saved(&self) -> Value {
+    pub fn saved(&self) -> Value {
         let output = self.run(None, &format!("restore {} --dry-run --json", self.url), "");
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
-    fn restore(&self, name: &str) -> Value {
+    pub fn restore(&self, name: &str) -> Value {
         let directory = self.path(name).display().to_string();
         let line = format!("restore {} --log-dir {directory} --fence-old-cluster --json", self.url);
         serde_json::from_str(&succeeded(self.run(None, &line, ""))).unwrap()
@@ -94,7 +94,7 @@ impl Site {
     }
 
     /// The standard error of `milena tier status`, which lists what is failing.
-    fn problems(&self, node: &Process) -> String {
+    pub fn problems(&self, node: &Process) -> String {
         String::from_utf8(self.run(Some(node), "tier status", "").stderr).unwrap()
     }
 }
@@ -308,16 +308,11 @@ fn a_partition_is_restored_although_its_newest_object_is_missing() {
 }
 
 #[test]
-fn a_restore_warns_that_znodes_are_missing_and_that_acls_need_security_settings() {
+fn a_restore_warns_that_acls_need_security_settings() {
     let site = Site::new();
-    let address = format!("127.0.0.1:{}", cluster::free_ports(1)[0]);
-    let old = site.start("old", &[&format!("milena.zookeeper.listeners={address}")]);
-    site.out(&old, &format!("zookeeper list / --server {address}"));
+    let old = site.start_cluster("old", &[]);
     site.out(&old, "acl add alice --consumer --topic orders --group billing");
-    until("both are saved", || {
-        let saved = site.saved();
-        saved["acls"] != 0 && saved["missing"].to_string().contains("__milena_zookeeper")
-    });
+    until("it is saved", || site.saved()["acls"].as_u64() > Some(0));
     let directory = site.path("new").display().to_string();
     let line = format!("restore {} --log-dir {directory} --fence-old-cluster", site.url);
     let printed = succeeded(site.run(None, &line, ""));
@@ -415,7 +410,7 @@ fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tierin
 
 const FREQUENT_TASKS: [&str; 1] = ["remote.log.manager.task.interval.ms=100"];
 
-fn copy(site: &Site, from: &str, to: &str) {
+pub fn copy(site: &Site, from: &str, to: &str) {
     let paths = [from, to].map(|name| site.path(name));
     assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
 }

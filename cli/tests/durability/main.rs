@@ -13,3 +13,4 @@ mod resurrection;
 mod tiering;
 mod upgrade;
 mod upgrade_support;
+mod zookeeper_restore;

@@ -23,7 +23,8 @@ pub struct SavedMetadata {
     pub records: Vec<MetadataRecord>,
     /// The names of the settings that are left out because they are secret or belong to one broker.
     pub omitted_settings: Vec<Text>,
-    /// The internal topics whose content users would miss.
+    /// The internal topics whose content users would miss. The ZooKeeper tree is in an object of
+    /// its own, which release 9afe7236 does not read.
     pub omitted_topics: Vec<Text>,
 }
 

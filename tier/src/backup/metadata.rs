@@ -142,7 +142,7 @@ pub(super) async fn load_for_update(
     })
 }
 
-fn unless_missing<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+pub(super) fn unless_missing<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match result {
         Err(error) if error.kind == StoreErrorKind::NotFound => Ok(None),
         result => result.map(Some),

@@ -1,4 +1,5 @@
-//! The cluster in the bucket: its metadata and group offsets, restoring it, and checking it.
+//! The cluster in the bucket: its metadata, group offsets and ZooKeeper tree, restoring it, and
+//! checking it.
 
 mod checkpoints;
 mod metadata;
@@ -7,6 +8,7 @@ mod purge;
 mod rebuild;
 mod restore;
 mod verify;
+mod zookeeper;
 
 pub use checkpoints::{load_checkpoints, save_checkpoints};
 pub use metadata::{EmptyBucket, check_owner, load_cluster, save_cluster};
@@ -18,3 +20,6 @@ pub use verify::{
     PartitionCheck, VerifyDepth, missing_manifest, stored_partitions, stored_topics,
     verify_partition,
 };
+pub use zookeeper::{TreeCheck, check_tree, delete_stale_trees, load_tree, save_tree};
+
+pub use crate::format::backup::SavedTree;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::topic_keys;
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{
     BucketOwner, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
@@ -18,6 +19,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Time
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
 use super::verify::{self, PartitionCheck, VerifyDepth};
+use super::zookeeper::{self, TreeCheck};
 use super::{checkpoints, metadata, offsets};
 use crate::error::TierError;
 use crate::format::backup;
@@ -88,6 +90,8 @@ pub struct RestoredTopic {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreReport {
     pub topics: Vec<RestoredTopic>,
+    /// The number of znodes, and when they were saved; `None` if no ZooKeeper tree returns.
+    pub znodes: Option<(u64, Timestamp)>,
     /// The number of group offsets that were beyond the restored end of their partition.
     pub lowered_offset_count: usize,
     /// Everything that was committed to tiered topics before this time returns; `None` if that is
@@ -116,12 +120,16 @@ pub async fn prepare_restore(
     let mut share_offsets = offsets::load_offsets(&**store, old, GroupKind::Share, missing).await?;
     let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
     let has_offsets = report.missing.is_empty();
+    let tree = zookeeper::check_tree(&**store, &cluster).await?;
     let mut writer = None;
     if let RestoreMode::Fence(id) = mode {
         cluster.owner = BucketOwner { incarnation: cluster.owner.incarnation + 1, id };
         cluster.metadata_offset = Offset::NONE;
         offsets::save_inherited(&**store, cluster.owner, GroupKind::Consumer, &offsets).await?;
         offsets::save_inherited(&**store, cluster.owner, GroupKind::Share, &share_offsets).await?;
+        if let TreeCheck::Intact(tree) = &tree {
+            zookeeper::save_inherited(&**store, cluster.owner, tree).await?;
+        }
         metadata::replace(&**store, &cluster, condition).await?;
         let incarnation = cluster.owner.incarnation;
         let id = u128::from_be_bytes(id.0) as u64;
@@ -131,11 +139,17 @@ pub async fn prepare_restore(
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
     let checks = check_partitions(store, &cluster.metadata.topics, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
+    let times = times.chain(tree.complete_at(&checkpoints));
     report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
     for topic in &mut cluster.metadata.topics {
         report.add_topic(topic, &checks);
     }
     report.add_unsaved(&cluster, stored);
+    match tree {
+        TreeCheck::Unused => {}
+        TreeCheck::Intact(tree) => report.znodes = Some((tree.node_count, tree.saved_at)),
+        TreeCheck::Lost(fault) => report.missing.push(fault),
+    }
     let topic_ids: BTreeSet<Uuid> = cluster.metadata.topics.iter().map(|topic| topic.id).collect();
     offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
     share_offsets.retain(|saved| topic_ids.contains(&saved.topic_id));
@@ -267,6 +281,7 @@ impl RestoreReport {
             |name| format!("the setting {name}, which is secret or belongs to one broker");
         self.missing.extend(cluster.metadata.omitted_settings.iter().map(omitted));
         let internal = |name| format!("the content of {name}, which is internal and not tiered");
-        self.missing.extend(cluster.metadata.omitted_topics.iter().map(internal));
+        let topics = cluster.metadata.omitted_topics.iter();
+        self.missing.extend(topics.filter(|name| name.as_str() != ZOOKEEPER_TOPIC).map(internal));
     }
 }

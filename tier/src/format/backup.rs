@@ -1,5 +1,5 @@
-//! The bytes of the saved metadata and group offsets. The fields are in the order in which they are
-//! written.
+//! The bytes of the saved metadata, group offsets and ZooKeeper tree. The fields are in the order
+//! in which they are written.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use milena_cluster::tier::{
     BucketOwner, Checkpoint, SavedCluster, SavedMetadata, SavedOffset, SavedTopic, TierPartition,
 };
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
 use super::envelope::{self, Fields, HEAD_BYTES, Magic, put_bytes, put_list};
@@ -19,6 +19,22 @@ const CLUSTER: Magic = *b"MLTC";
 const OFFSETS: Magic = *b"MLTO";
 const CHECKPOINTS: Magic = *b"MLTK";
 const PLAN: Magic = *b"MLTR";
+const TREE: Magic = *b"MLTZ";
+
+/// The ZooKeeper tree in the bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SavedTree {
+    /// The topic whose log has yielded it.
+    pub topic_id: Uuid,
+    /// The end of the records that it reflects.
+    pub end_offset: Offset,
+    /// The offset of an image in which its writer led that topic. A later leader's is higher.
+    pub metadata_offset: Offset,
+    pub saved_at: Timestamp,
+    pub node_count: u64,
+    /// The values of the records with which a new log starts.
+    pub records: Vec<Bytes>,
+}
 
 /// The position of the owner in the saved metadata.
 pub(crate) const OWNER_RANGE: Range<u64> = HEAD_BYTES as u64..HEAD_BYTES as u64 + 20;
@@ -125,6 +141,32 @@ pub(crate) fn decode_checkpoints(
             })
         })?;
         Some((owner, checkpoints))
+    })
+}
+
+pub(crate) fn encode_tree(tree: &SavedTree) -> Bytes {
+    envelope::seal(TREE, |out| {
+        out.put_slice(&tree.topic_id.0);
+        out.put_i64(tree.end_offset.0);
+        out.put_i64(tree.metadata_offset.0);
+        out.put_i64(tree.saved_at.0);
+        out.put_u64(tree.node_count);
+        put_list(out, &tree.records, |out, record| put_bytes(out, record));
+    })
+}
+
+pub(crate) fn decode_tree(key: &str, bytes: &Bytes) -> Result<SavedTree, TierError> {
+    envelope::decode(TREE, key, bytes, |fields| {
+        Some(SavedTree {
+            topic_id: Uuid(fields.array()?),
+            end_offset: fields.offset()?,
+            metadata_offset: fields.offset()?,
+            saved_at: Timestamp(fields.i64()?),
+            node_count: fields.u64()?,
+            records: (0..fields.u32()?)
+                .map(|_| Some(bytes.slice_ref(fields.bytes()?)))
+                .collect::<Option<_>>()?,
+        })
     })
 }
 

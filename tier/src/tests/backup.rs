@@ -5,7 +5,8 @@ use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::fixture::{PARTITION, append, claimed, content};
 use crate::backup::{
-    EmptyBucket, RestoreMode, RestorePlan, prepare_restore, save_cluster, save_offsets,
+    EmptyBucket, RestoreMode, RestorePlan, SavedTree, load_tree, prepare_restore, save_cluster,
+    save_offsets, save_tree,
 };
 use crate::layout::GroupKind;
 use crate::layout::object_key;
@@ -112,4 +113,20 @@ async fn an_upload_that_has_strayed_into_an_empty_bucket_does_not_make_it_the_cl
     assert!(error.to_string().contains("has nothing of what"), "{error}");
     used.overwrite(crate::layout::METADATA, None);
     save_cluster(&*used, &cluster(), EmptyBucket::Reject).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_does_not_replace_the_tree_of_its_successor() {
+    let (store, _) = saved().await;
+    let tree = |offset| SavedTree {
+        metadata_offset: Offset(offset),
+        records: vec!["first".into(), "second".into()],
+        ..SavedTree::default()
+    };
+    let version = save_tree(&*store, OWNER, &tree(1), None).await.unwrap();
+    save_tree(&*store, OWNER, &tree(2), None).await.unwrap();
+    for previous in [Some(version), None] {
+        save_tree(&*store, OWNER, &tree(1), previous).await.unwrap_err();
+    }
+    assert_eq!(load_tree(&*store, OWNER).await.unwrap(), Some(tree(2)));
 }
