@@ -188,11 +188,16 @@ class Pod:
         return "Succeeded"
 
     def watch_container(self) -> None:
+        startup = Probe(self.container, "startupProbe", self.sandbox.address)
         liveness = Probe(self.container, "livenessProbe", self.sandbox.address)
         readiness = Probe(self.container, "readinessProbe", self.sandbox.address)
         while self.deadline is None and self.sandbox.is_running():
-            assert not liveness.has_failed(), f"the liveness probe would restart {self.name}"
-            self.report("Running", not readiness.has_failed() and readiness.has_succeeded)
+            if startup.has_succeeded:
+                assert not liveness.has_failed(), f"the liveness probe would restart {self.name}"
+                self.report("Running", not readiness.has_failed() and readiness.has_succeeded)
+            else:
+                assert not startup.has_failed(), f"the startup probe would restart {self.name}"
+                self.report("Running", False)
             time.sleep(TICK)
 
     def stop(self) -> None:

@@ -1,17 +1,25 @@
 """Runs one suite of the Helm chart or the Compose file. `run` starts it in its namespaces."""
 
+import json
+import re
 import shutil
 import sys
 from pathlib import Path
 
 from compose import compose
 from control_plane import CHART, Helm
-from machine import Json, Machine, run
+from machine import REPOSITORY, Json, Machine, run
 from operations import outages, rolls, scaling, single
 from release import NAME, Release
+from restore import restore
 from secure import VALUES, secure
 
-INSTALLATIONS = {suite.__name__: suite for suite in [rolls, outages, scaling, single, secure]}
+INSTALLATIONS = {
+    suite.__name__: suite for suite in [rolls, outages, scaling, single, secure, restore]
+}
+RESTORE: Json = {"tieredStorage": {"url": "file:///tier"}, "restore": {"clusterId": "old"}}
+# These have the type of a password, but are public.
+CERTIFICATES = {"ssl.keystore.certificate.chain", "ssl.truststore.certificates"}
 SECURE = {"tls": {"secretName": "tls"}, "auth": {"nodeSecret": "node"}}
 INVALID_VALUES: list[tuple[Json, str]] = [
     ({"replica": 3}, "'replica' not allowed"),
@@ -20,6 +28,10 @@ INVALID_VALUES: list[tuple[Json, str]] = [
     ({"balancer": {"mode": False}}, "/balancer/mode"),
     ({"config": {"node.id": 1}}, "the chart sets node.id itself"),
     ({"config": {"ssl.key.password": "a"}}, "ssl.key.password is a secret"),
+    ({"config": {"milena.otlp.endpoint": "https://a:b@c"}}, "milena.otlp.endpoint is a secret"),
+    ({"restore": {"clusterId": "old"}}, "needs tieredStorage.url"),
+    (RESTORE | {"controllers": {"replicas": 3}}, "set controllers.replicas to 0"),
+    (RESTORE | {"config": {"cluster.id": "old"}}, "remove cluster.id from config"),
     ({"config": {"log.retention.ms": 2**63 - 1}}, "Helm rounds a number"),
     ({"auth": {"nodeSecret": "node"}}, "auth needs tls.secretName"),
     ({"auth": {"usersSecret": "users"}}, "users need auth.nodeSecret"),
@@ -30,15 +42,36 @@ INVALID_VALUES: list[tuple[Json, str]] = [
 
 
 def values(helm: Helm) -> None:
-    for valid in [{}, VALUES]:
+    reference = {"config": {"milena.zookeeper.super.digest": "${env:DIGEST}"}}
+    for valid in [{}, VALUES, RESTORE, reference]:
         helm.run("lint", "--strict", CHART, values=valid)
         first, second = (helm.run("template", NAME, CHART, values=valid) for _ in range(2))
         assert first == second, "the chart renders random values"
         assert "podAntiAffinity" in first, "pods on machines without a zone are not spread"
-    for invalid, message in INVALID_VALUES:
+    manual = (REPOSITORY / "docs/configuration.md").read_text()
+    secrets = set(re.findall(r"^\| `(\S+)` \| password \|", manual, re.MULTILINE)) - CERTIFICATES
+    assert secrets, "the manual lists no passwords"
+    in_config = [({"config": {key: "a"}}, f"{key} is a secret") for key in sorted(secrets)]
+    for invalid, message in in_config + INVALID_VALUES:
         status, output = helm.attempt("template", NAME, CHART, values=invalid)
         assert status != 0 and message in output, f"{invalid}: {output[:500]}"
     print("ok: valid values render the same each time, and invalid ones are rejected")
+    check_job_pods(helm)
+
+
+def check_job_pods(helm: Helm) -> None:
+    on_machines: Json = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
+    apart: Json = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": []}}
+    pod = {"podLabels": {"a": "b"}, "podAnnotations": {"c": "d"}, "affinity": on_machines | apart}
+    jobs = helm.run("template", NAME, CHART, "--show-only", "templates/jobs.yaml", values=pod)
+
+    def each(field: str) -> list[Json]:
+        return [json.loads(it) for it in re.findall(rf"^ {{6}}{field}: (.+)$", jobs, re.MULTILINE)]
+
+    assert [labels["a"] for labels in each("labels")] == ["b"] * 3
+    assert each("annotations") == [{"c": "d"}] * 3
+    assert each("affinity") == [on_machines] * 3
+    print("ok: the pods of jobs have the labels, annotations and affinity of the values")
 
 
 def main(suite: str, work: Path, binary: Path) -> None:

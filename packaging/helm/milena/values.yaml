@@ -75,6 +75,11 @@ tieredStorage:
   # A Secret with the cloud's environment variables, such as AWS_ACCESS_KEY_ID.
   credentialsSecret: ""
 
+restore:
+  # The id of the cluster in tieredStorage.url that a new installation restores. That cluster can
+  # never write to the bucket again. `milena restore URL --dry-run` prints the id.
+  clusterId: ""
+
 # Topics, ACLs and quotas in the TOML of `milena apply`, which runs after each installation and
 # upgrade: --set-file manifest=cluster.toml.
 manifest: ""
@@ -105,6 +110,7 @@ podSecurityContext:
   fsGroup: 1000
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+# These five also apply to the pods of jobs, except for a podAntiAffinity.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

@@ -61,6 +61,11 @@ limit_memory log.cleaner.dedupe.buffer.size 128 16
 limit_memory milena.zookeeper.max.tree.bytes 1024 8
 limit_memory milena.zookeeper.max.watch.bytes 256 32
 
+if [[ -v RESTORE_CLUSTER_ID ]]; then
+  # shellcheck source=packaging/helm/milena/files/restore.sh
+  . /etc/milena/chart/restore.sh
+fi
+
 # The node reloads its keystore, which must be one file, when that file changes.
 update_keystore() (
   umask 077

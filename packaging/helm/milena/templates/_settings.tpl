@@ -42,11 +42,16 @@
 {{- $perPod := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners"
   "log.dir" "log.dirs" "metadata.log.dir" "controller.quorum.voters"
   "controller.quorum.auto.join.enable" }}
+{{- $secretKeys := list "password" "passphrase" "secret" "secret.key" "secret.access.key"
+  "keystore.key" "jaas.config" "user.info" "auth.token" "super.digest"
+  | join "|" | replace "." "[.]" | printf "[.](%s)$" }}
 {{- range $key, $value := .Values.config }}
 {{- if or (hasKey $own $key) (has $key $perPod) }}
 {{- fail (printf "the chart sets %s itself; remove it from config" $key) }}
 {{- end }}
-{{- if regexMatch "[.](password|passphrase|secret|secret[.]key|secret[.]access[.]key|keystore[.]key|jaas[.]config)$" $key }}
+{{- $isSecret := or (regexMatch $secretKeys $key) (regexMatch "://[^/]*@" (toString $value)) }}
+{{- /* A config provider's reference only names a secret. */}}
+{{- if and $isSecret (not (regexMatch "^[$][{][^}]+[}]$" (toString $value))) }}
 {{- fail (printf "%s is a secret, and config goes into a ConfigMap; pass it from a Secret as a KAFKA_ variable in extraEnv" $key) }}
 {{- end }}
 {{- /* Helm reads numbers as floats, which turns the largest long into one that no node accepts. */}}
@@ -69,5 +74,5 @@
 {{- define "milena.files" -}}
 server.properties: |
   {{- include "milena.settings" . | trim | nindent 2 }}
-{{ (.Files.Glob "files/{client,start,stop}.sh").AsConfig }}
+{{ (.Files.Glob "files/{client,restore,start,stop}.sh").AsConfig }}
 {{- end }}

@@ -23,11 +23,18 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels:
-        {{- include "milena.selector" $ | nindent 8 }}
-        app.kubernetes.io/component: {{ $job.name }}
+      {{- $labels := include "milena.selector" $ | fromYaml }}
+      {{- $_ := set $labels "app.kubernetes.io/component" $job.name }}
+      labels: {{ merge $labels $.Values.podLabels | toJson }}
+      {{- with $.Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- include "milena.podSettings" $ | nindent 6 }}
+      {{- /* A rule that keeps the nodes apart could leave no machine for a job. */}}
+      {{- with omit ($.Values.affinity | default dict) "podAntiAffinity" }}
+      affinity: {{ toJson . }}
+      {{- end }}
       restartPolicy: Never
       # A shell that is the first process ignores SIGTERM, and every step can be repeated.
       terminationGracePeriodSeconds: 1

@@ -63,6 +63,10 @@ spec:
             - {name: FIRST_NODE_PORT, value: "{{ int $values.external.firstNodePort }}"}
             {{- end }}
             {{- end }}
+            {{- with ($values.restore).clusterId }}
+            - {name: RESTORE_CLUSTER_ID, value: {{ quote . }}}
+            - {name: RESTORE_URL, value: {{ quote $values.tieredStorage.url }}}
+            {{- end }}
             {{- range $values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
@@ -81,6 +85,14 @@ spec:
             {{- if and $isBroker $values.external.type }}
             - {name: external, containerPort: 9094}
             {{- end }}
+          {{- if ($values.restore).clusterId }}
+          # No node runs while a pod restores the cluster or waits for that.
+          startupProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1800
+          {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
             periodSeconds: 10

@@ -24,6 +24,17 @@
 {{- fail "each load balancer needs its own name; put {id} into external.host" }}
 {{- end }}
 {{- end }}
+{{- with ($values.restore).clusterId }}
+{{- if not $values.tieredStorage.url }}
+{{- fail "restore.clusterId needs tieredStorage.url, the bucket to restore" }}
+{{- end }}
+{{- if $values.controllers.replicas }}
+{{- fail "a restore starts on a node that is both broker and controller; set controllers.replicas to 0" }}
+{{- end }}
+{{- if eq . (get $values.config "cluster.id" | toString) }}
+{{- fail "the restored cluster needs another id than restore.clusterId, or a lost volume would restore it again; remove cluster.id from config" }}
+{{- end }}
+{{- end }}
 {{- if and $values.serviceMonitor.enabled $values.auth.nodeSecret (not $values.serviceMonitor.basicAuthSecret) }}
 {{- fail "with auth, Prometheus needs serviceMonitor.basicAuthSecret" }}
 {{- end }}
