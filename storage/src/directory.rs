@@ -189,7 +189,8 @@ impl LogDirectory {
         let last = previous.clone();
         let before_reboot = last.as_ref().filter(|it| it.is_of_other_boot(&witness));
         let marks_before_reboot = marks::previous_written_marks(path, before_reboot, &ledger);
-        let replayed = replay::replay(&*disk, path, (last.as_ref(), &witness), &ledger, || {
+        let (witnesses, chunk_bytes) = ((last.as_ref(), &witness), options.writes.chunk_bytes);
+        let replayed = replay::replay(&*disk, path, witnesses, &ledger, chunk_bytes, || {
             assume_power_loss(&*disk, path, previous.as_mut())
         })
         .map_err(at(path))?;

@@ -13,6 +13,7 @@ use std::path::Path;
 use milena_protocol::ids::Uuid;
 use milena_protocol::partition::TopicIdPartition;
 
+use self::damaged_chunks::deliver_damaged;
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
 use self::undelivered::LogEntries;
 use super::marks::previous_written_marks;
@@ -30,6 +31,7 @@ use crate::environment::write_buffer::files::{self as buffer, BufferDamage};
 use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
 
+mod damaged_chunks;
 mod delivery;
 pub(crate) mod salvage;
 pub(crate) mod undelivered;
@@ -57,6 +59,7 @@ pub(super) fn replay(
     root: &Path,
     (previous, own): (Option<&LossWitness>, &LossWitness),
     checkpoints: &CheckpointStore,
+    chunk_bytes: usize,
     distrust_page_cache: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<Replayed> {
     let (mut replayed, mut logs) = (Replayed::default(), EntriesByLog::new());
@@ -68,9 +71,14 @@ pub(super) fn replay(
         collect_journal(&content, &mut logs);
         replayed.has_damaged_journal = content.is_damaged;
     }
+    let mut damaged_chunks = Vec::new();
     if has_buffer {
         let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
-        replayed.has_lost_buffer = collect_buffer(root, was_rebooted, &mut logs)?;
+        let damage = collect_buffer(root, was_rebooted, &mut logs)?;
+        replayed.has_lost_buffer = damage.is_some();
+        if damage == Some(BufferDamage::Chunk) {
+            damaged_chunks = buffer::read_damaged(root, chunk_bytes)?;
+        }
     }
     // The directory was copied without them. A guard that is only left over has marks beside it.
     replayed.has_lost_buffer |= !replayed.had_fast_writes
@@ -81,9 +89,9 @@ pub(super) fn replay(
     let has_lost_journal =
         replayed.has_damaged_journal && !previous.is_some_and(|it| it.is_of(kernel));
     let may_have_lost = has_lost_journal || replayed.has_lost_buffer;
+    let with_marks = previous.filter(|it| may_have_lost && it.is_of(kernel));
+    let marks = previous_written_marks(root, with_marks, checkpoints);
     if may_have_lost {
-        let previous = previous.filter(|it| it.is_of(kernel));
-        let marks = previous_written_marks(root, previous, checkpoints);
         // The address of a damaged entry may be damaged too.
         for name in topic_logs(disk, root, checkpoints)? {
             let log = root.join(&name);
@@ -111,6 +119,7 @@ pub(super) fn replay(
         let repairs = delivery.map(|it| it.repairs).filter(|it| !it.is_empty());
         replayed.repairs.extend(repairs.map(|repairs| (name, repairs)));
     }
+    deliver_damaged(disk, root, damaged_chunks, &marks);
     if replayed.has_damaged_journal || replayed.has_lost_buffer {
         disk.sync_all(root).or_else(|it| if is_unsupported(&it) { Ok(()) } else { Err(it) })?;
     }
@@ -151,8 +160,12 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
     }
 }
 
-/// Returns whether records may be lost, other than those that a power loss takes.
-fn collect_buffer(root: &Path, was_rebooted: bool, logs: &mut EntriesByLog) -> io::Result<bool> {
+/// Returns the buffer's damage, unless a power loss explains it.
+fn collect_buffer(
+    root: &Path,
+    was_rebooted: bool,
+    logs: &mut EntriesByLog,
+) -> io::Result<Option<BufferDamage>> {
     let mut chunks = EntriesByLog::new();
     let damage = buffer::read_unwritten(root, |address, bytes| {
         let SegmentAddress { base_offset, position, .. } = address;
@@ -168,7 +181,7 @@ fn collect_buffer(root: &Path, was_rebooted: bool, logs: &mut EntriesByLog) -> i
         let entries = of_log.entries.into_iter().map(|entry| Entry { trust, ..entry });
         logs.entry(log).or_default().entries.extend(entries);
     }
-    Ok(damage.is_some_and(|it| it == BufferDamage::File || !was_rebooted))
+    Ok(damage.filter(|it| *it == BufferDamage::File || !was_rebooted))
 }
 
 /// Names the logs that are here or have checkpoints here, but not the metadata log, which uses

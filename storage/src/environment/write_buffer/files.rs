@@ -6,6 +6,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_protocol::ids::{Offset, Uuid};
+
 use crate::disk::aligned::{BLOCK_BYTES, Block};
 use crate::disk::map::buffer::{self, ENTRY_BYTES, FREE_WORD, FreeSlot, WORD_BYTES};
 use crate::disk::{Disk, OpenMode};
@@ -97,6 +99,49 @@ pub(crate) enum BufferDamage {
     File,
 }
 
+/// A chunk that does not match its entry. Any of its fields may be the damage.
+#[derive(Debug)]
+pub(crate) struct DamagedChunk {
+    pub(crate) directory: String,
+    pub(crate) topic_id: Uuid,
+    pub(crate) base_offset: Offset,
+    pub(crate) position: u64,
+    /// The length in its entry.
+    pub(crate) claimed_bytes: usize,
+    /// The whole slot, with what an earlier use left after the chunk.
+    pub(crate) slot: Vec<u8>,
+}
+
+/// Reads the chunks that [`read_unwritten`] leaves out, in the order of their addresses.
+pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<DamagedChunk>> {
+    let chunks = File::open(root.join(CHUNKS))?;
+    let entries = read_table(&File::open(root.join(TABLE))?)?;
+    let mut used: Vec<_> = used_entries(&entries)
+        .filter_map(|(index, it)| Some((index, Entry::decode(it)?)))
+        .collect();
+    used.sort_by_key(|(_, entry)| entry.address);
+    let mut damaged = Vec::new();
+    for (index, entry) in used {
+        let start = (index * chunk_bytes) as u64;
+        let len = chunks.metadata()?.len().saturating_sub(start).min(chunk_bytes as u64);
+        let mut slot = vec![0; len as usize];
+        chunks.read_exact_at(&mut slot, start)?;
+        if !slot.is_empty() && !slot.get(..entry.len).is_some_and(|bytes| entry.matches(bytes)) {
+            let SegmentAddress { directory, topic_id, base_offset, position } = entry.address;
+            let (directory, claimed_bytes) = (directory.to_owned(), entry.len);
+            damaged.push(DamagedChunk {
+                directory,
+                topic_id,
+                base_offset,
+                position,
+                claimed_bytes,
+                slot,
+            });
+        }
+    }
+    Ok(damaged)
+}
+
 /// Calls `visit` with every intact chunk that a previous process had not finished writing, in the
 /// order of their addresses.
 pub(crate) fn read_unwritten(
@@ -108,12 +153,8 @@ pub(crate) fn read_unwritten(
         return Ok(FileWitness::BUFFER.exists(root).then_some(BufferDamage::File));
     };
     let chunks_len = chunks.metadata()?.len();
-    let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
-    table.read_exact_at(&mut entries, 0)?;
-    // The word of a free entry is repeated before the id.
-    let free = entries.chunks(ENTRY_BYTES).last().and_then(|last| last.get(..WORD_BYTES));
-    let is_used = |entry: &&[u8]| entry.get(..WORD_BYTES) != free;
-    let used = || entries.chunks(ENTRY_BYTES).filter(is_used);
+    let entries = read_table(&table)?;
+    let used = || used_entries(&entries).map(|(_, entry)| entry);
     let is_inside = |entry: &Entry<'_>| {
         entry.start.checked_add(entry.len as u64).is_some_and(|end| end <= chunks_len)
     };
@@ -123,10 +164,7 @@ pub(crate) fn read_unwritten(
     for entry in decoded {
         let mut bytes = vec![0; entry.len];
         chunks.read_exact_at(&mut bytes, entry.start)?;
-        let mut hasher = crc32fast::Hasher::new();
-        hasher.update(entry.description);
-        hasher.update(&bytes);
-        if hasher.finalize() == entry.checksum {
+        if entry.matches(&bytes) {
             intact += 1;
             visit(entry.address, bytes);
         }
@@ -136,6 +174,18 @@ pub(crate) fn read_unwritten(
         return Ok(Some(BufferDamage::File));
     }
     Ok((intact < used().count()).then_some(BufferDamage::Chunk))
+}
+
+fn read_table(table: &File) -> io::Result<Vec<u8>> {
+    let mut entries = vec![0; table.metadata()?.len().min(MAX_TABLE_BYTES) as usize];
+    table.read_exact_at(&mut entries, 0).map(|()| entries)
+}
+
+/// Returns the entries that are not free, with the indexes of their slots.
+fn used_entries(table: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    // The word of a free entry is repeated before the id.
+    let free = table.chunks(ENTRY_BYTES).last().and_then(|last| last.get(..WORD_BYTES));
+    table.chunks(ENTRY_BYTES).enumerate().filter(move |(_, entry)| entry.get(..WORD_BYTES) != free)
 }
 
 fn open_if_present(path: &Path) -> io::Result<Option<File>> {
@@ -154,6 +204,13 @@ struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    fn matches(&self, chunk: &[u8]) -> bool {
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(self.description);
+        hasher.update(chunk);
+        hasher.finalize() == self.checksum
+    }
+
     fn decode(entry: &'a [u8]) -> Option<Self> {
         let (word, described) = entry.split_first_chunk()?;
         let (len, checksum) = buffer::decode_word(*word);

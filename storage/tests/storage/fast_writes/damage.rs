@@ -10,7 +10,7 @@ use milena_storage::{Log, LogConfig, LogDirectory, RealDisk};
 
 use super::fixture::{
     CHUNK_BYTES, FIRST_SEGMENT, Holder, append_numbered, commit, crash_with, durable, edit,
-    files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
+    file_has, files_ending_in, fill_buffer, fill_journal, is_tail_lost, open, values,
 };
 use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
 
@@ -33,6 +33,10 @@ fn flip(bytes: &mut [u8], positions: [usize; 2]) {
 
 fn flip_chunks(root: &Path) {
     edit(root, CHUNKS, |bytes| bytes.iter_mut().step_by(CHUNK_BYTES).for_each(|it| *it ^= 1));
+}
+
+fn garble_chunks(root: &Path) {
+    edit(root, CHUNKS, |bytes| bytes.fill(0xa5));
 }
 
 /// Replaces files by those of a process that has not used them yet.
@@ -70,7 +74,7 @@ fn open_idle_log(directory: &LogDirectory) -> Log {
 #[test]
 fn records_that_are_lost_with_the_buffer_are_reported() {
     let damages: [(&str, Damage); 11] = [
-        ("flipped bits", flip_chunks),
+        ("garbage", garble_chunks),
         ("no chunks", |root| delete(root, &[CHUNKS])),
         ("no table", |root| delete(root, &[TABLE])),
         ("neither file", |root| delete(root, &[CHUNKS, TABLE])),
@@ -78,8 +82,8 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
         ("a zeroed table", |root| edit(root, TABLE, |bytes| bytes.fill(0))),
         ("zeroed entries", |root| edit(root, TABLE, |bytes| bytes[..16 * 512].fill(0))),
         ("stale files", |root| replace_by_stale(root, &[CHUNKS, TABLE])),
-        ("flipped bits in a new container", |root| {
-            flip_chunks(root);
+        ("garbage in a new container", |root| {
+            garble_chunks(root);
             change_witness(root, "mount.id=");
         }),
         ("flipped bits after a disk failure", |root| {
@@ -106,6 +110,50 @@ fn records_that_are_lost_with_the_buffer_are_reported() {
         let incomplete = open_log(&directory, LogConfig::default()).incomplete().unwrap();
         assert!(incomplete.is_tail_lost || incomplete.expected_end.is_some(), "{name}");
     }
+}
+
+fn assert_only_one_value_is_damaged(root: &Path, values: &[Vec<u8>], damaged: usize) {
+    let missing = values.iter().enumerate().filter(|(_, value)| !file_has(root, value));
+    assert_eq!(missing.map(|(index, _)| index).collect::<Vec<_>>(), [damaged]);
+}
+
+#[test]
+fn a_flipped_bit_in_a_chunk_costs_one_batch() {
+    let mut cases = 0;
+    for damaged in 20..40 {
+        let root = tempfile::tempdir().unwrap();
+        let expected = kill_with_buffer(root.path());
+        let value = &expected[damaged];
+        let chunks = fs::read(root.path().join(CHUNKS)).unwrap();
+        let found = chunks.windows(value.len()).position(|it| it == value);
+        let Some(position) = found.filter(|_| !file_has(root.path(), value)) else { continue };
+        edit(root.path(), CHUNKS, |bytes| bytes[position + 500] ^= 1);
+
+        let directory = open(root.path(), Arc::new(FaultDisk::new()));
+        assert_only_one_value_is_damaged(root.path(), &expected, damaged);
+        let log = open_log(&directory, LogConfig::default());
+        // Nothing shows that the last batch was committed, so a follower fetches it again.
+        assert_eq!(log.log_end_offset(), Offset(if damaged == 39 { 39 } else { 40 }), "{damaged}");
+        cases += 1;
+    }
+    assert!(cases >= 8, "only {cases} values are in the buffer alone");
+}
+
+#[test]
+fn chunks_with_the_batches_of_another_log_are_quarantined() {
+    let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let directory = open(other.path(), Arc::new(FaultDisk::new()));
+    let mut log = open_log(&directory, LogConfig::default());
+    (0..20).for_each(|_| _ = append_numbered(&mut log, 990));
+    directory.maintain().unwrap();
+    let foreign: Vec<_> = (0..20).map(|_| append_numbered(&mut log, 990)).collect();
+    let foreign: Vec<_> = foreign.into_iter().filter(|it| !file_has(other.path(), it)).collect();
+    kill_with_buffer(root.path());
+    fs::copy(other.path().join(CHUNKS), root.path().join(CHUNKS)).unwrap();
+
+    assert!(open(root.path(), Arc::new(FaultDisk::new())).has_lost_buffer());
+    assert!(!foreign.is_empty() && !foreign.iter().any(|value| file_has(root.path(), value)));
+    assert!(!files_ending_in(root.path(), ".quarantined").is_empty());
 }
 
 /// The kernel writes the pages of the buffer and of its table at different times.

@@ -363,9 +363,7 @@ impl StoppedCluster {
         self.damage(case, directory)?;
         let holds_records =
             ["write-buffer", "sync-journal"].iter().any(|it| case.file.starts_with(it));
-        // A chunk of the buffer has one checksum, so damage on every replica leaves no copy of it.
-        let is_every_copy =
-            self.scenario.nodes == 1 || matches!(case.damage, Damage::FlippedOnEveryReplica(_));
+        let is_every_copy = self.scenario.nodes == 1;
         let (mut before, mut expectations) = (Vec::new(), Vec::new());
         for log in logs {
             let stored = self.stored_batches(log.partition)?;
