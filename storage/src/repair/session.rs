@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{Offset, Timestamp};
-use milena_protocol::record::batch::{ATTRIBUTES_POSITION, Batch, CRC_POSITION, LENGTH_POSITION};
+use milena_protocol::record::batch::{
+    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
+};
 use milena_protocol::record::run::Batches;
 
 use super::error::RepairError;
@@ -227,8 +229,9 @@ impl<R: RepairRules> LogRepair<R> {
     }
 
     fn accept_batch(&mut self, batch: &Batch<'_>, wanted: Offset) -> Result<(), RepairError> {
-        let (base, end) = (batch.base_offset(), self.rules.offsets.end);
         batch.verify_crc().map_err(|_| RepairError::Rejected("its copy is damaged too"))?;
+        self.extend_over_nested(batch)?;
+        let (base, end) = (batch.base_offset(), self.rules.offsets.end);
         if base < self.next || base < end && batch.next_offset() > end {
             return Err(RepairError::Rejected("its batches have different boundaries"));
         }
@@ -273,6 +276,30 @@ impl<R: RepairRules> LogRepair<R> {
         self.push(batch)?;
         if is_last && !self.lacks_batch_from(self.next) {
             self.next = end;
+        }
+        Ok(())
+    }
+
+    /// Extends the range to the end of `batch`, if what seemed to be the next intact batch is a
+    /// value of its records.
+    fn extend_over_nested(&mut self, batch: &Batch<'_>) -> Result<(), RepairError> {
+        let RepairScope::Range { damage, remains, .. } = &mut self.scope else { return Ok(()) };
+        let Some(segment) = self.segments.first_mut() else { return Ok(()) };
+        let position = damage.bytes.start + segment.inserted_bytes;
+        let end = position + batch.total_bytes() as u64;
+        let overlaps = (self.next..damage.offsets.end).contains(&batch.base_offset())
+            && batch.next_offset() > damage.offsets.end
+            && (position + 1..end).contains(&damage.bytes.end)
+            && end <= segment.source.size();
+        if !overlaps || !self.rules.has_expected_epoch(batch) {
+            return Ok(());
+        }
+        let next = remains.bytes(damage.bytes.end, HEADER_BYTES);
+        let next = self.state.environment.check_io("read a segment", next)?;
+        let within = batch.bytes().get((damage.bytes.end - position) as usize..);
+        if within.is_some_and(|within| within.starts_with(next)) {
+            (damage.bytes.end, damage.offsets.end) = (end, batch.next_offset());
+            (segment.replaced.end, self.rules.offsets.end) = (end, batch.next_offset());
         }
         Ok(())
     }

@@ -1,12 +1,16 @@
 //! Searches for the first intact batch after damage.
 //!
-//! A record's value may hold valid batches, which must not become part of the log. Two things tell
+//! A record's value may hold valid batches, which must not become part of the log. Three things tell
 //! them from the log's own:
 //!
 //! * If the damaged batch's length leads to another header, nothing within that length counts,
 //!   unless the batch's checksum shows that it ends there.
 //! * Otherwise the intact batches from a candidate on must fit between their neighbours: damage on
 //!   either side of them has the size and the offsets of at least one batch.
+//! * What follows them must not be the rest of a record and of its batch.
+//!
+//! A value that passes all three is the same on the disk as batches of the log. Only the copy of
+//! another replica exposes it, which a repair uses.
 
 use std::io;
 
@@ -21,6 +25,8 @@ use crate::segment::gap_witness::GapWitness;
 
 /// Bytes that a search examines at a time.
 const SEARCH_BYTES: usize = 64 << 10;
+/// The length of a record without key, value and headers, in bytes.
+const MIN_RECORD_BYTES: i64 = 6;
 
 impl FileScan {
     /// Moves to the next possible header, and ends the damage there if it is one of the log's.
@@ -90,7 +96,39 @@ impl FileScan {
                     self.size - end >= PREFIX_BYTES as u64 || self.is_cut_header(end, cursor)?
                 }
             };
-        Ok((!fits).then_some(end))
+        Ok((!fits || self.is_rest_of_batch(end)?).then_some(end))
+    }
+
+    /// Whether the bytes from `start` to the next batch are a record's headers and whole records.
+    fn is_rest_of_batch(&mut self, start: u64) -> io::Result<bool> {
+        let limit = self.size.min(start + LARGE_BATCH_BYTES as u64);
+        let Some((headers, mut position)) = self.varint_at(start)? else { return Ok(false) };
+        for _key_or_value in 0..2 * headers {
+            match self.varint_at(position)? {
+                Some((len @ -1.., next)) if next <= limit => position = next + len.max(0) as u64,
+                _ => return Ok(false),
+            }
+        }
+        while headers >= 0 && position <= limit {
+            // One byte for no headers is also how a damaged batch begins.
+            if position > start + 1 && self.is_boundary(position)? {
+                return Ok(true);
+            }
+            match self.varint_at(position)? {
+                Some((len @ MIN_RECORD_BYTES.., next)) => position = next + len as u64,
+                _ => break,
+            }
+        }
+        Ok(false)
+    }
+
+    /// The zigzag varint of up to five bytes at a position, and its end.
+    fn varint_at(&mut self, position: u64) -> io::Result<Option<(i64, u64)>> {
+        let bytes = self.window.bytes(position, 5)?;
+        let Some(last) = bytes.iter().position(|byte| *byte < 0x80) else { return Ok(None) };
+        let groups = bytes.iter().take(last + 1).rev();
+        let bits = groups.fold(0, |bits, byte| bits << 7 | i64::from(byte & 0x7f));
+        Ok(Some(((bits >> 1) ^ -(bits & 1), position + last as u64 + 1)))
     }
 
     /// Whether the last bytes of the file are the start of the next batch, rather than the zero

@@ -59,6 +59,45 @@ fn the_damage_ends_where_the_outer_batch_does() {
     }
 }
 
+/// The batch at offsets 2 to 5 has a batch for offset 3 and then `suffix` in its second value.
+fn with_fitting_batch(suffix: &[u8]) -> Replica {
+    let mut inner = batch(&[b"inner".to_vec()]);
+    patch::place(&mut inner, Offset(3), LeaderEpoch(0));
+    let mut replica = Replica::new(config());
+    append(&mut replica.log, &[vec![1; 9], vec![2; 9]]).unwrap();
+    let values = [vec![3; 9], [&inner[..], suffix].concat(), vec![4; 40], vec![5; 40]];
+    append(&mut replica.log, &values).unwrap();
+    append(&mut replica.log, &[vec![6; 9]]).unwrap();
+    replica.log.roll(NOW).unwrap();
+    replica.settle();
+    replica
+}
+
+fn destroy_second_header(replica: Replica) -> Replica {
+    let start = positions(&replica.segments()[0])[1];
+    replica.restart(|files| {
+        let mut bytes = std::fs::read(&files[0]).unwrap();
+        bytes[start..start + 61].fill(0);
+        std::fs::write(&files[0], bytes).unwrap();
+    })
+}
+
+#[test]
+fn a_batch_that_the_rest_of_a_record_follows_is_not_the_logs_own() {
+    let replica = destroy_second_header(with_fitting_batch(&[]));
+    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
+    assert_eq!(found, [Offset(2)..Offset(6)]);
+}
+
+#[test]
+fn a_repair_replaces_a_batch_that_only_the_other_replica_exposes() {
+    let source = with_fitting_batch(&[0xff; 9]);
+    let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]));
+    assert_eq!(replica.scrub()[0].offsets, Offset(2)..Offset(3), "the scan is not deceived");
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    assert_eq!(batches(&replica.log), batches(&source.log));
+}
+
 #[test]
 fn a_damaged_length_that_leads_to_a_later_batch_hides_none() {
     let mut replica = Replica::new(config());
