@@ -1,5 +1,6 @@
 //! This broker's data directories, and operations on the logs in them.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -7,6 +8,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_storage::{
     IncompleteLog, Log, LogConfig, LogDirectory, OpenLogError, StorageError, locate_log,
 };
+use parking_lot::Mutex;
 
 use super::disk_failures::DiskFailures;
 use super::full_disks::FullDisks;
@@ -30,13 +32,27 @@ pub(super) struct DataDirectories {
     pub(super) failures: DiskFailures,
     /// The directory of the metadata log, if it is not one of `all`. It gets no partitions.
     pub(super) of_metadata: Option<Arc<LogDirectory>>,
+    /// Unopened logs without another replica, whose length nothing here records.
+    unrecorded: Mutex<HashSet<TopicIdPartition>>,
 }
 
 impl DataDirectories {
     /// Wraps directories that are already open.
     pub(super) fn new(all: Vec<Arc<LogDirectory>>) -> Self {
         let failures = DiskFailures::watch(&all);
-        Self { failures, all, full_disks: Arc::default(), of_metadata: None }
+        let (full_disks, unrecorded) = Default::default();
+        Self { failures, all, full_disks, of_metadata: None, unrecorded }
+    }
+
+    /// Notes a partition's only replica that predates this process, in the directory `named`. If
+    /// its log is missing and that directory or its marks are too, no other replica can show what
+    /// it had, so [`Self::open_log`] counts its records as lost.
+    pub(super) fn note_only_replica(&self, log: TopicIdPartition, named: Option<Uuid>) {
+        // Apache Kafka names the zero id for replicas that predate directory ids.
+        let is_disk_gone = named.is_some_and(|id| id != Uuid::ZERO && self.is_missing(id));
+        if is_disk_gone || self.all.iter().any(|directory| directory.has_lost_marks()) {
+            self.unrecorded.lock().insert(log);
+        }
     }
 
     pub(super) fn all(&self) -> &[Arc<LogDirectory>] {
@@ -94,13 +110,14 @@ impl DataDirectories {
         if is_expected && located.is_none() {
             named.replace_missing_log(topic, topic_id, index)?;
         }
+        let is_replaced = located.is_none();
         let mut directory = located.map_or(Arc::clone(named), |located| located.directory);
         for other in self.all.iter().filter(|other| is_expected && other.id() != directory.id()) {
             directory.take_marks_from(other, topic, id);
         }
         let open =
             |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
-        let log = match open(&directory) {
+        let mut log = match open(&directory) {
             // The topic was deleted and recreated while this node was down, or the log's topic id
             // is damaged.
             Err(
@@ -121,6 +138,10 @@ impl DataDirectories {
             }
             opened => opened?,
         };
+        let is_unrecorded = self.unrecorded.lock().remove(&id);
+        if is_unrecorded && is_replaced {
+            log.mark_tail_lost()?;
+        }
         let partition = PartitionName(topic, index);
         for repair in log.repairs_at_open() {
             tracing::warn!(%partition, "repaired the log: {repair}");

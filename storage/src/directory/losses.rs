@@ -73,6 +73,14 @@ impl LogDirectory {
         self.had_fast_writes || previous.is_some_and(|it| !it.is_synced)
     }
 
+    /// Returns whether the marks of the previous process are gone, so that a log without any may
+    /// have had records.
+    #[must_use]
+    pub fn has_lost_marks(&self) -> bool {
+        let had_marks = self.previous.as_ref().is_some_and(|it| !it.is_of_earlier_release());
+        (had_marks || self.has_damaged_witness) && !self.registry.environment.marks.was_sealed
+    }
+
     /// Marks a closed log as possibly missing its newest records, because it was moved here after
     /// a crash, from a directory that the node no longer has. Does nothing if the log was idle, or
     /// has been opened here before. Blocks.
@@ -109,9 +117,13 @@ impl LogDirectory {
     }
 
     /// Drops the checkpoints of logs that are not here and not expected, so that a later log of the
-    /// same name does not seem to have lost records.
+    /// same name does not seem to have lost records. For the next process, a log without marks has
+    /// then had none.
     pub fn forget_absent_logs(&self, is_expected: impl Fn(&str, PartitionIndex) -> bool) {
-        let checkpoints = &self.registry.environment.checkpoints;
+        let environment = &self.registry.environment;
+        // On a full disk the next process only doubts more.
+        let _ = environment.marks.seal(&*environment.disk);
+        let checkpoints = &environment.checkpoints;
         let absent = {
             let (known, futures) = (self.known.lock(), self.futures.lock());
             checkpoints.logs(|key| !known.contains_key(key) && !futures.contains_key(key))

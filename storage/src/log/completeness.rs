@@ -107,6 +107,15 @@ impl Log {
         self.persist_incomplete_mark()
     }
 
+    /// As [`Self::mark_incomplete`], for a log that replaces a lost one of unknown length.
+    ///
+    /// # Errors
+    /// Fails if the mark cannot be written. It still applies to this process.
+    pub fn mark_tail_lost(&mut self) -> Result<(), StorageError> {
+        self.incomplete.get_or_insert_default().is_tail_lost = true;
+        self.persist_incomplete_mark()
+    }
+
     /// As [`Self::mark_incomplete`], before the caller truncates records that the log should have.
     ///
     /// # Errors

@@ -43,7 +43,7 @@ pub struct IncompleteLog {
     /// Whether the index of a missing first segment is left, which retention would have removed.
     pub is_start_lost: bool,
     /// Whether a write buffer or sync journal that may have had its newest records is damaged, or
-    /// the file that held its former end offset.
+    /// the files that held its former end offset.
     pub is_tail_lost: bool,
 }
 
@@ -114,9 +114,9 @@ impl fmt::Display for IncompleteLog {
         match (self.expected_end, self.gap) {
             (Some(end), _) => write!(f, "it had reached offset {end}"),
             (None, Some(gap)) => write!(f, "the segment at offset {gap} is missing or empty"),
-            (None, None) if self.is_tail_lost => f.write_str(
-                "the write buffer, the sync journal or its file `incomplete` was damaged",
-            ),
+            (None, None) if self.is_tail_lost => {
+                f.write_str("the write buffer, the sync journal or the record of its end is lost")
+            }
             (None, None) => f.write_str("its files or checkpoints are missing or truncated"),
         }
     }

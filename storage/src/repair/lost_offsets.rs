@@ -28,14 +28,12 @@ impl Log {
         now: Timestamp,
     ) -> Result<(), AppendError> {
         let Some(incomplete) = self.incomplete else { return Ok(()) };
-        if let Some(end) = incomplete.expected_end {
-            self.skip_to(end, epoch, now)?;
-        }
+        let end = self.log_end_offset().max(incomplete.expected_end.unwrap_or(Offset::ZERO));
         let unknown = if incomplete.is_tail_lost { UNKNOWN_TAIL_OFFSETS } else { 0 };
-        self.fill_to(self.log_end_offset().plus(unknown), epoch, now)
+        self.skip_to(end.plus(unknown), epoch, now)
     }
 
-    /// Extends the log over offsets that are known to be lost, and aborts its open transactions.
+    /// Extends the log over offsets that may be lost, and aborts its open transactions.
     /// An abort marker may be among the lost records, and the producer's next commit would then
     /// expose the aborted ones.
     pub(crate) fn skip_to(

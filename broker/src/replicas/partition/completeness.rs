@@ -188,12 +188,17 @@ impl Partition {
             .missing_start()
             .filter(|_| is_own_log && is_start_lost)
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
+        let aborted = || if is_own_log { describe_aborted(log) } else { String::new() };
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
-            let aborted = if is_own_log { describe_aborted(log) } else { String::new() };
-            format!("offsets {best_end} to {} are lost, and any later ones{aborted}", end.plus(-1))
+            let (last, aborted) = (end.plus(-1), aborted());
+            format!("offsets {best_end} to {last} are lost, and any later ones{aborted}")
         });
         let tail = (is_tail_lost && end.is_none()).then(|| {
-            format!("offsets from {best_end} on may be lost with the write buffer or sync journal")
+            format!(
+                "offsets from {best_end} on may be lost with the write buffer, the sync journal or \
+                 the log's directory{}",
+                aborted()
+            )
         });
         start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));
     }

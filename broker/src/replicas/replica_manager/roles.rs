@@ -102,7 +102,13 @@ impl ReplicaManager {
                         }
                     }
                     Some(hosted) => self.remove(&hosted),
-                    None if is_kept => to_open.push(assignment),
+                    None if is_kept => {
+                        if are_expected && !was_unopened && partition.replicas.len() == 1 {
+                            let named = partition.directory_of(self.node);
+                            self.directories.note_only_replica(assignment.key(), named);
+                        }
+                        to_open.push(assignment);
+                    }
                     None => {
                         self.failed.write().remove(&TopicIdPartition::new(*topic_id, index));
                         if was_unopened {

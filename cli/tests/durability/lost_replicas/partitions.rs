@@ -57,6 +57,31 @@ fn a_lost_write_buffer_of_the_only_replica_fails_the_health_check() {
 }
 
 #[test]
+fn the_only_replica_that_is_lost_with_its_marks_fails_the_health_check() {
+    let mut cluster = split(1, &[]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(2).kill();
+    fs::remove_dir_all(log_of(&mut cluster, 2, "orders")).unwrap();
+    let disk = cluster.node(2).directory().to_owned();
+    delete_checkpoints(&disk);
+    files_ending(&disk, "-marks").iter().for_each(|path| fs::remove_file(path).unwrap());
+    cluster.node(2).start();
+    until_reported(&cluster, "offsets from 0 on may be lost");
+}
+
+#[test]
+fn the_only_replica_on_an_empty_disk_fails_the_health_check() {
+    let mut cluster = split(1, &["broker.session.timeout.ms=3000"]);
+    fill(&cluster, "orders", &[("unclean.leader.election.enable", "true")]);
+    cluster.node(2).stop();
+    let disk = cluster.node(2).directory().to_owned();
+    fs::remove_dir_all(&disk).unwrap();
+    fs::create_dir(&disk).unwrap();
+    cluster.node(2).start();
+    until_reported(&cluster, "offsets from 0 on may be lost");
+}
+
+#[test]
 fn a_lost_write_buffer_of_one_of_two_replicas_is_no_loss() {
     let mut cluster = split(2, &["min.insync.replicas=1"]);
     fill(&cluster, "orders", &[]);

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_protocol::ids::Uuid;
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 
@@ -18,6 +18,9 @@ const WRITTEN: &str = "milena-written-marks";
 const DURABLE: &str = "milena-durable-marks";
 /// The version of a line's layout. Lines of another version fail their checksum.
 const VERSION: u8 = 1;
+/// The key of a slot that no log has. Tables without it are new, or were lost.
+const SEAL: TopicIdPartition =
+    TopicIdPartition { topic_id: Uuid::ZERO, partition: PartitionIndex(-2) };
 
 /// The marks of all logs of a data directory.
 #[derive(Debug)]
@@ -27,6 +30,8 @@ pub(crate) struct MarkStore {
     /// Held during a sync, so that a second caller waits for it.
     syncing: Mutex<()>,
     pub(crate) page_cache: PageCache,
+    /// Whether the tables had the marks of every log when they were opened.
+    pub(crate) was_sealed: bool,
 }
 
 /// What has happened to the page cache since the previous process.
@@ -89,8 +94,31 @@ impl MarkStore {
             is_durable_changed: AtomicBool::new(true),
             free: Mutex::default(),
         });
-        let slots = Mutex::new(Slots::load(disk, &tables)?);
-        Ok(Self { tables, slots, syncing: Mutex::default(), page_cache })
+        let slots = Slots::load(disk, &tables)?;
+        let was_sealed = slots.by_log.contains_key(&SEAL);
+        let (slots, syncing) = (Mutex::new(slots), Mutex::default());
+        Ok(Self { tables, slots, syncing, page_cache, was_sealed })
+    }
+
+    /// Records that a log without marks has had no records here, from this point on.
+    pub(crate) fn seal(&self, disk: &dyn Disk) -> io::Result<()> {
+        let (zero, none) = (Offset::ZERO, LeaderEpoch::NONE);
+        let mark = LogMark {
+            segment: zero,
+            position: 0,
+            end: zero,
+            epoch: none,
+            epoch_start: zero,
+            committed: zero,
+            followed_epoch: none,
+        };
+        if let Some(slot) = self.slot(disk, SEAL)? {
+            slot.store_written(&mark);
+            if slot.load().durable.is_none() {
+                slot.store_durable(&mark);
+            }
+        }
+        Ok(())
     }
 
     /// Reads the written marks that were stored under a boot id, before the tables are opened. An

@@ -40,6 +40,15 @@ fn the_newest_records_keep_their_offsets_although_the_segment_is_lost() {
 /// The producer's next commit would otherwise expose records whose abort marker is lost.
 #[test]
 fn a_transaction_that_is_open_before_lost_offsets_is_aborted() {
+    check_open_transaction_is_aborted(false, Offset(3));
+}
+
+#[test]
+fn a_transaction_that_is_open_before_a_tail_of_unknown_length_is_aborted() {
+    check_open_transaction_is_aborted(true, Offset(100_000_001));
+}
+
+fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
     let root = tempfile::tempdir().unwrap();
     let directory = open_directory(root.path(), Arc::new(RealDisk));
     let mut log = open_log(&directory, LogConfig::default());
@@ -53,7 +62,10 @@ fn a_transaction_that_is_open_before_lost_offsets_is_aborted() {
     builder.append(NOW, None, Some(b"aborted"), &[]);
     let first = builder.build().unwrap();
     log.append_as_leader(&first, context(0)).unwrap();
-    append(&mut log, &[vec![1], vec![2]]).unwrap();
+    match is_length_unknown {
+        true => log.mark_tail_lost().unwrap(),
+        false => _ = append(&mut log, &[vec![1], vec![2]]).unwrap(),
+    }
     drop((log, directory));
     edit(root.path(), FIRST_SEGMENT, |it| it.truncate(first.len()));
 
@@ -62,5 +74,5 @@ fn a_transaction_that_is_open_before_lost_offsets_is_aborted() {
     log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
     let [producer] = log.producers()[..] else { panic!("one producer") };
     assert_eq!(producer.transaction_start_offset, None);
-    assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(3), Offset(3)));
+    assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(3), end));
 }
