@@ -114,11 +114,12 @@ pub async fn handle(
     let rack = request.rack_id.detach();
     let deadline = Instant::now() + max_wait;
     let security_version = broker.metadata.security_version();
+    let mut former_ends = Vec::new();
     if let FetcherKind::Follower(follower, broker_epoch) = fetcher
         && broker.replicas.may_compare_logs()
         && !is_impostor(&broker, &context, fetcher)
     {
-        follower_logs::report(&broker, (follower, broker_epoch), &request, by_id);
+        former_ends = follower_logs::report(&broker, (follower, broker_epoch), &request, by_id);
     }
     let mut session_request = session_request(&broker, request, by_id, security_version);
     if let FetcherKind::Follower(..) = fetcher {
@@ -158,7 +159,10 @@ pub async fn handle(
         quota.charge_ahead(bytes as f64);
     }
     let files = operation.file_views(&targets, &results);
-    let response = operation.respond(session, only_changes, &targets, results);
+    let mut response = operation.respond(session, only_changes, &targets, results);
+    if !former_ends.is_empty() {
+        follower_logs::add_former_ends(&operation.broker, &former_ends, &mut response, by_id);
+    }
     FetchOutcome { response, span, files }
 }
 

@@ -44,6 +44,11 @@ pub fn kind_of(path: &Path) -> Result<LogFileKind, CliError> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     // Files that are scheduled for deletion have an extra suffix.
     let name = name.trim_end_matches(".deleted");
+    if let Some(kept) = name.strip_suffix(".quarantined") {
+        // Only a file that was set aside whole keeps its extension.
+        let original = kept.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+        return Ok(kind_of(Path::new(original)).unwrap_or(LogFileKind::Batches));
+    }
     Ok(match name.rsplit_once('.').map_or(name, |(_, ending)| ending) {
         "log" | "checkpoint" => LogFileKind::Batches,
         "index" => LogFileKind::OffsetIndex,
@@ -83,6 +88,8 @@ mod tests {
         assert_eq!(kind("leader-epoch-checkpoint"), Some(LogFileKind::Text));
         assert_eq!(kind("replication-offset-checkpoint"), Some(LogFileKind::Text));
         assert_eq!(kind("partition.metadata"), Some(LogFileKind::Text));
+        assert_eq!(kind("00000000000000000020.quarantined"), Some(LogFileKind::Batches));
+        assert_eq!(kind("00000000000000000020.index.quarantined"), Some(LogFileKind::OffsetIndex));
         assert_eq!(kind("photo.jpg"), None);
         assert_eq!(base_offset(Path::new("a/00000000000000000042.log")), Some(42));
         assert_eq!(base_offset(Path::new("00000000000000000007-0000000001.checkpoint")), Some(7));

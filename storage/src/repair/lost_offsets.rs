@@ -36,7 +36,10 @@ impl Log {
     /// Extends the log over offsets that may be lost, and aborts its open transactions.
     /// An abort marker may be among the lost records, and the producer's next commit would then
     /// expose the aborted ones.
-    pub(crate) fn skip_to(
+    ///
+    /// # Errors
+    /// When the disk fails or is full, or the log has a later epoch.
+    pub fn skip_to(
         &mut self,
         end: Offset,
         epoch: LeaderEpoch,

@@ -3,7 +3,8 @@
 
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::incomplete::FollowerLog;
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest};
+use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 
@@ -11,13 +12,15 @@ use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
 
 /// Reports the logs that a request names. A follower names a rejected partition in each retry.
+/// Returns the offsets at which this broker's logs ended before they lost records, in order.
 #[cold]
 pub(super) fn report(
     broker: &Broker,
     (follower, broker_epoch): (NodeId, Option<BrokerEpoch>),
     request: &FetchRequest,
     by_id: bool,
-) {
+) -> Vec<(TopicIdPartition, Offset)> {
+    let mut former_ends = Vec::new();
     for topic in &request.topics {
         let key = TopicKey::new(by_id, &topic.topic, topic.topic_id);
         let Ok(found) = resolve::existing_topic(broker, key) else { continue };
@@ -26,7 +29,34 @@ pub(super) fn report(
                 let (leader_epoch, summary) = (fetch.current_leader_epoch, summary(fetch));
                 let log = FollowerLog { broker_epoch, leader_epoch, summary };
                 let partition = TopicIdPartition::new(found.id, fetch.partition);
-                broker.replicas.note_rejected_fetch(partition, follower, log);
+                let end = broker.replicas.note_rejected_fetch(partition, follower, log);
+                former_ends.extend(end.map(|end| (partition, end)));
+            }
+        }
+    }
+    former_ends.sort_unstable();
+    former_ends
+}
+
+/// Sends the former ends in place of the high watermark, so that a follower that takes over does
+/// not reuse lost offsets. Apache Kafka and earlier releases ignore that field beside an error.
+#[cold]
+pub(super) fn add_former_ends(
+    broker: &Broker,
+    former_ends: &[(TopicIdPartition, Offset)],
+    response: &mut FetchResponse,
+    by_id: bool,
+) {
+    for topic in &mut response.responses {
+        let key = TopicKey::new(by_id, &topic.topic, topic.topic_id);
+        let Ok(id) = resolve::existing_topic(broker, key).map(|found| found.id) else { continue };
+        for partition in &mut topic.partitions {
+            let key = TopicIdPartition::new(id, partition.partition_index);
+            let index = former_ends.binary_search_by_key(&key, |(key, _)| *key).ok();
+            if let Some((_, end)) = index.and_then(|index| former_ends.get(index))
+                && partition.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+            {
+                partition.high_watermark = *end;
             }
         }
     }

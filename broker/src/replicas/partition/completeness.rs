@@ -13,6 +13,7 @@ use milena_storage::{IncompleteLog, Log};
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
 use super::Partition;
+use crate::system::clock::WallClock;
 use crate::system::thread_work::Work;
 
 /// Ends the line of a loss that concerns the partition, and not only this replica.
@@ -65,6 +66,21 @@ impl Partition {
         }
         let mut state = self.state.lock(Work::ChangeRole);
         if let Err(error) = state.log.skip_lost_offsets(epoch, now) {
+            tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
+        }
+        state.log_changed();
+    }
+
+    /// Covers the offsets that only the previous leader had and has lost, before this replica leads
+    /// in `epoch`. That leader has reported them.
+    pub(super) fn skip_offsets_of_former_leader(
+        &self,
+        state: &mut ReplicaState,
+        epoch: LeaderEpoch,
+    ) {
+        let former_end = state.leaders_former_end.take().filter(|_| self.tolerates_gaps());
+        let Some(end) = former_end.filter(|end| *end > state.log.log_end_offset()) else { return };
+        if let Err(error) = state.log.skip_to(end, epoch, WallClock.now()) {
             tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
         }
         state.log_changed();
@@ -188,16 +204,17 @@ impl Partition {
             .missing_start()
             .filter(|_| is_own_log && is_start_lost)
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
-        let aborted = || if is_own_log { describe_aborted(log) } else { String::new() };
+        let aborted = is_own_log.then(|| describe_aborted(log));
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
-            let (last, aborted) = (end.plus(-1), aborted());
+            let aborted = aborted.as_deref().unwrap_or(" (open transactions are aborted)");
+            let last = end.plus(-1);
             format!("offsets {best_end} to {last} are lost, and any later ones{aborted}")
         });
         let tail = (is_tail_lost && end.is_none()).then(|| {
             format!(
                 "offsets from {best_end} on may be lost with the write buffer, the sync journal or \
                  the log's directory{}",
-                aborted()
+                aborted.as_deref().unwrap_or_default()
             )
         });
         start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));

@@ -91,6 +91,13 @@ impl Partition {
         };
         let taken = FollowerStep::take(log, following, (fetch, responded), time);
         let Some((mut follow_up, event)) = taken else { return FetchFollowUp::default() };
+        if responded.error_code.is_none() {
+            state.leaders_former_end = None;
+        } else if responded.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+            && responded.high_watermark > end_before
+        {
+            state.leaders_former_end = Some(responded.high_watermark);
+        }
         state.log_changed();
         state.high_watermark_moved();
         let end = state.log.log_end_offset();

@@ -59,6 +59,7 @@ impl Partition {
         if epoch < self.leader_epoch() {
             return Ok(());
         }
+        self.skip_offsets_of_former_leader(state, epoch);
         state.log.set_followed_epoch(epoch);
         if self.is_durable() {
             // A leader counts its whole log as durable, but after a crash some of it may not be

@@ -10,7 +10,7 @@ use milena_cluster::metadata::image::{MetadataImage, PartitionImage};
 use milena_cluster::replica::incomplete::{
     FollowerLog, IncompleteAction, IncompleteReplica, POWER_LOSS_WAIT,
 };
-use milena_protocol::ids::{NodeId, PartitionIndex, Uuid};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 
 use super::super::context::PartitionProposal;
@@ -45,6 +45,7 @@ impl ReplicaManager {
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
         let awaits_bucket = hosted.is_unchecked_against_bucket(partition.leader_epoch);
+        let expected_end = hosted.incomplete().and_then(|it| it.expected_end);
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
             let tracked = replicas.entry(key).or_insert_with(new);
@@ -54,6 +55,10 @@ impl ReplicaManager {
             let is_due =
                 is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
             let has_reported_loss = tracked.has_reported_loss;
+            // Otherwise another replica is eligible, and has every committed record.
+            let is_comparing =
+                matches!(action, IncompleteAction::WaitFor(_) | IncompleteAction::HandOver { .. });
+            tracked.former_end = expected_end.filter(|_| is_comparing);
             match action {
                 IncompleteAction::HandOver { .. } if is_due => {
                     (tracked.proposed_at, tracked.has_reported_loss) = (Some(now), true);
@@ -113,15 +118,23 @@ impl ReplicaManager {
     }
 
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
-    /// leader in the metadata compares the logs of all replicas.
-    pub fn note_rejected_fetch(&self, key: TopicIdPartition, follower: NodeId, log: FollowerLog) {
+    /// leader in the metadata compares the logs of all replicas. Returns the offset at which its
+    /// own log ended before, if it is comparing them and the follower lacks records below that.
+    pub fn note_rejected_fetch(
+        &self,
+        key: TopicIdPartition,
+        follower: NodeId,
+        log: FollowerLog,
+    ) -> Option<Offset> {
         let image = self.image.load();
-        let Some(partition) = image.partition(key.topic_id, key.partition) else { return };
-        self.incomplete.with(|replicas| {
-            if let Some(tracked) = replicas.get_mut(&key) {
-                tracked.machine.note_fetch(partition, follower, log);
-            }
+        let partition = image.partition(key.topic_id, key.partition)?;
+        let (follower_end, epoch) = (log.summary.extent.end_offset, log.leader_epoch);
+        let former_end = self.incomplete.with(|replicas| {
+            let tracked = replicas.get_mut(&key)?;
+            tracked.machine.note_fetch(partition, follower, log);
+            tracked.former_end.filter(|_| epoch == partition.leader_epoch)
         });
+        former_end.filter(|end| *end > follower_end)
     }
 
     /// Returns once this broker has a replica that may lack records.

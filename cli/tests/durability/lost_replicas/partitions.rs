@@ -218,6 +218,27 @@ fn an_eligible_replica_that_starts_first_leaves_the_lead_to_the_other() {
 }
 
 #[test]
+fn a_replica_that_takes_over_does_not_reuse_the_offsets_that_the_leader_has_lost() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(2).stop();
+    write(&cluster, "orders", 5);
+    cluster.node(3).stop();
+    keep_batches(&log_of(&mut cluster, 3, "orders"), 3);
+    cluster.node(3).start();
+    cluster.node(2).start();
+    until_reported(&cluster, "offsets 20 to 24 are lost");
+    let mut offset = None;
+    until("a record is acknowledged", || {
+        let mut sent =
+            cluster.brokers().map(|it| produce(&mut it.connect(), "orders", batch(&[1]), -1));
+        offset = sent.find(|it| it.error_code.is_none());
+        offset.is_some()
+    });
+    assert_eq!(offset.unwrap().base_offset.0, RECORDS + 5);
+}
+
+#[test]
 fn the_last_known_leader_on_an_empty_disk_hands_over() {
     let mut cluster = split(2, &["min.insync.replicas=1", "broker.session.timeout.ms=3000"]);
     fill(&cluster, "orders", &[]);
