@@ -12,10 +12,11 @@
 //! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
 //! | `cluster/zookeeper/<owner>` | the ZooKeeper tree |
 //! | `cluster/checkpoints/<node id>` | as of when a broker's partitions are complete |
+//! | `cluster/writers/<owner>/<node id>` | which data directory of a node may write |
 //! | `probes/<node id>` | exists only while a node checks the store |
 
 use milena_cluster::tier::{BucketOwner, ObjectId, TierPartition};
-use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::ids::{NodeId, Timestamp, Uuid};
 
 /// The folder of all topics.
 pub const TOPICS: &str = "topics";
@@ -24,6 +25,8 @@ pub const TOPICS: &str = "topics";
 pub const METADATA: &str = "cluster/metadata";
 pub(crate) const CHECKPOINTS: &str = "cluster/checkpoints";
 pub(crate) const TREES: &str = "cluster/zookeeper";
+/// The folder of the tokens of all nodes.
+pub const TOKENS: &str = "cluster/writers";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
@@ -57,6 +60,10 @@ pub(crate) fn offsets_folder(owner: BucketOwner, kind: GroupKind) -> String {
 
 pub(crate) fn tree_key(owner: BucketOwner) -> String {
     format!("{TREES}/{}-{}", owner.incarnation, owner.id)
+}
+
+pub(crate) fn token_key(owner: BucketOwner, node: NodeId) -> String {
+    format!("{TOKENS}/{}-{}/{node}", owner.incarnation, owner.id)
 }
 
 /// The folder of a topic.

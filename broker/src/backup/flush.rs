@@ -26,6 +26,7 @@ pub async fn flush_report(broker: &Broker, topic: Option<&str>) -> Option<FlushR
     let tree_end = topic.is_none().then(|| begin_tree_flush(broker)).flatten();
     let saved = timeout(REPORT_TIMEOUT, save_state(broker, &image, topic)).await;
     let unsaved = saved.unwrap_or_else(|_| Err("the store is slow to respond".to_owned())).err();
+    let unsaved = broker.tiering.rival_error().map(|error| error.to_string()).or(unsaved);
     let mut report = FlushReport { unsaved, ..FlushReport::default() };
     for tiered in TopicTiering::topics(&broker.resolver(&image)) {
         if topic.is_none_or(|name| tiered.name().as_str() == name) {

@@ -11,7 +11,7 @@ mod restore;
 mod zookeeper;
 
 pub use checkpoint::keep_state_saved;
-pub use copied_node::accept_copy_when_safe;
+pub use copied_node::watch_for_copies;
 pub use flush::{flush_before_stopping, flush_report};
 pub use metadata::keep_metadata_saved;
 pub use restore::finish_restore;

@@ -139,9 +139,7 @@ impl Node {
         if broker.tiering.store().is_some() {
             tasks.spawn("offsets backup", backup::keep_state_saved(broker.clone()));
             tasks::spawn(backup::keep_tree_saved(broker.clone()));
-        }
-        if broker.tiering.copied_directory().is_some() {
-            tasks::spawn(backup::accept_copy_when_safe(broker.clone()));
+            tasks.spawn("writer token", backup::watch_for_copies(broker.clone()));
         }
         for bound in for_clients {
             tasks::spawn(listener::accept(broker.clone(), bound));

@@ -2,11 +2,15 @@
 //!
 //! Leader epochs tell the logs of one cluster apart, but a copy of a node writes other records in
 //! the same epoch. Logs that have parted stay apart, so the last shared batch decides.
+//!
+//! Compaction in the bucket can remove that evidence. But a leader compacts only what has left its
+//! disk, so if it still has a compacted batch of its own epoch, another writer was at work.
 
 use std::sync::Arc;
 
+use milena_cluster::configs::broker_keys;
 use milena_cluster::tier::{Manifest, uploaded_end};
-use milena_protocol::ids::{Offset, ProducerId, Sequence};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Sequence};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ReadError, ReadLimit};
 
@@ -17,7 +21,7 @@ use super::state::Tiering;
 
 /// Returns the end of what the bucket shares with the log; `None` if the object that would show
 /// this is damaged or archived. Local retention must still wait until the objects have been
-/// checked.
+/// checked. A leader passes the epoch in which it is `leading`.
 ///
 /// # Errors
 /// [`TieringError::Contradicted`] if the records differ.
@@ -25,6 +29,7 @@ pub(super) async fn confirmed_end(
     tiering: &Tiering,
     log: &Arc<RemoteLog>,
     manifest: &Arc<Manifest>,
+    leading: Option<LeaderEpoch>,
 ) -> Result<Option<Offset>, TieringError> {
     if manifest.sequence == 0 {
         return Ok(None);
@@ -36,9 +41,17 @@ pub(super) async fn confirmed_end(
     })
     .await?;
     if log.partition.reader().uploaded_end() != Some(end) {
-        match has_same_batch(tiering, log, manifest, end.plus(-1)).await {
-            Ok(Some(false)) if TieringBug::EpochsProveRecords.is_planted() => {}
-            Ok(Some(false)) => return Err(TieringError::Contradicted(end.plus(-1))),
+        // The log wins then, so nothing is lost by doubting the bucket.
+        let may_overwrite = tiering.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
+        let is_suspect = |written_in| {
+            leading.is_some_and(|epoch| epoch == written_in || may_overwrite)
+                && !TieringBug::CompactionHidesCopy.is_planted()
+        };
+        let contradicted = Err(TieringError::Contradicted(end.plus(-1)));
+        match compare_batch(tiering, log, manifest, end.plus(-1)).await {
+            Ok(_) if TieringBug::EpochsProveRecords.is_planted() => {}
+            Ok(Comparison::Different) => return contradicted,
+            Ok(Comparison::Compacted(written_in)) if is_suspect(written_in) => return contradicted,
             Ok(_) => {}
             Err(TieringError::Bucket(it)) if it.is_damage() || it.is_denied() => return Ok(None),
             Err(error) => return Err(error),
@@ -58,7 +71,7 @@ pub(super) async fn agreed_end(
     let local_start = log.partition.reader().offsets().local_start_offset;
     for end in manifest.objects_from(local_start).iter().rev().map(|object| object.end_offset) {
         if end <= contradicted
-            && has_same_batch(tiering, log, manifest, end.plus(-1)).await? == Some(true)
+            && compare_batch(tiering, log, manifest, end.plus(-1)).await? == Comparison::Same
         {
             return Ok(end);
         }
@@ -66,17 +79,26 @@ pub(super) async fn agreed_end(
     Ok(local_start)
 }
 
-/// Compares the batches that hold an offset. `None` if a tier lacks it, if it is damaged on the
-/// disk, or if compaction has changed a batch whose header agrees.
-async fn has_same_batch(
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Comparison {
+    Same,
+    Different,
+    /// The disk has the batch as it was written in this epoch, and the bucket has less of it.
+    Compacted(LeaderEpoch),
+    /// The batch has expired, or is missing, damaged or compacted on the disk.
+    Unknown,
+}
+
+/// Compares the batches that hold an offset.
+async fn compare_batch(
     tiering: &Tiering,
     log: &RemoteLog,
     manifest: &Manifest,
     offset: Offset,
-) -> Result<Option<bool>, TieringError> {
+) -> Result<Comparison, TieringError> {
     let reader = Arc::clone(log.partition.reader());
     if offset < manifest.log_start.max(reader.offsets().local_start_offset) {
-        return Ok(None);
+        return Ok(Comparison::Unknown);
     }
     let local = on_disk(move || {
         let read = reader.read_blocking(offset, ReadLimit::new(reader.offsets().log_end_offset, 0));
@@ -86,20 +108,25 @@ async fn has_same_batch(
             Err(_) => Ok(None),
         }
     });
-    let Some(local) = local.await? else { return Ok(None) };
+    let Some(local) = local.await? else { return Ok(Comparison::Unknown) };
     let stored = tiering.bucket()?.reader.read(manifest, offset, 0).await?;
     let stored = stored.and_then(|slice| fingerprint(&slice.records, offset));
-    Ok(stored.and_then(|stored| match stored.header == local.header {
-        true => Some(stored.crc? == local.crc?),
-        false => Some(false),
-    }))
+    Ok(match stored {
+        Some(stored) if stored.header != local.header => Comparison::Different,
+        Some(stored) if stored.crc == local.crc => Comparison::Same,
+        _ if !local.is_original => Comparison::Unknown,
+        Some(stored) if stored.is_original => Comparison::Different,
+        _ => Comparison::Compacted(local.leader_epoch),
+    })
 }
 
 struct Fingerprint {
     /// What compaction keeps: the base and last offset, the producer and its sequence.
     header: (Offset, Offset, ProducerId, Sequence),
-    /// `None` unless the batch is as it was written.
-    crc: Option<u32>,
+    leader_epoch: LeaderEpoch,
+    crc: u32,
+    /// Whether the batch is as it was written.
+    is_original: bool,
 }
 
 /// Describes the first batch, if it is intact and holds `offset`.
@@ -110,6 +137,8 @@ fn fingerprint(batches: &[u8], offset: Offset) -> Option<Fingerprint> {
         && !batch.attributes().has_delete_horizon();
     ((base..=last).contains(&offset) && batch.verify_crc().is_ok()).then(|| Fingerprint {
         header: (base, last, batch.producer_id(), batch.base_sequence()),
-        crc: is_original.then(|| batch.crc()),
+        leader_epoch: batch.leader_epoch(),
+        crc: batch.crc(),
+        is_original,
     })
 }

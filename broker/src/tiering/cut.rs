@@ -6,7 +6,7 @@ use milena_cluster::tier::{AbortedRange, Change, Manifest, TierObject};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ActiveProducer, LogCut, ProducerSnapshot};
-use milena_tier::{TierError, TierWriter, layout};
+use milena_tier::{TierError, TierWriter, first_lost_object, layout};
 
 use super::error::{TieringError, on_disk};
 use super::remote_log::{RemoteLog, epoch_entries};
@@ -34,8 +34,9 @@ pub(super) async fn start_follower(
             None => return Ok(()),
         },
     };
+    let unbacked = first_unbacked(tiering, log, manifest).await?;
     let (partition, end) = (Arc::clone(&log.partition), cut.end);
-    if on_disk(move || Ok(partition.follow_from_cut(&cut)?)).await? {
+    if on_disk(move || Ok(partition.follow_from_cut(&cut, unbacked)?)).await? {
         tracing::debug!(partition = %log.partition, %end, "following after the uploaded records");
     }
     Ok(())
@@ -51,11 +52,35 @@ pub(super) async fn restart_leader(
 ) -> Result<(), TieringError> {
     let manifest = Arc::clone(writer.manifest());
     let cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
+    let diverged =
+        first_unbacked(tiering, log, &manifest).await?.map_or(diverged, |it| it.min(diverged));
     let mut open = cut.producers.producers();
     open.retain(|producer| producer.transaction_start_offset.is_some());
     list_aborts(log, writer, &open, cut.end).await?;
     let partition = Arc::clone(&log.partition);
     on_disk(move || Ok(partition.lead_from_cut(epoch, diverged, &cut, &open)?)).await
+}
+
+/// The first record on the disk whose object is lost. This replica may have its last copy.
+async fn first_unbacked(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+) -> Result<Option<Offset>, TieringError> {
+    let (store, offsets) = (&*tiering.bucket()?.store, log.partition.reader().offsets());
+    if offsets.local_start_offset >= offsets.log_end_offset {
+        return Ok(None);
+    }
+    let later = manifest.objects_from(offsets.local_start_offset);
+    let shared = &later[..later.partition_point(|it| it.base_offset < offsets.log_end_offset)];
+    let Some((object, error)) = first_lost_object(store, log.id(), shared).await? else {
+        return Ok(None);
+    };
+    // Retention or compaction may have replaced the object.
+    match log.reload(store).await?.objects.contains(&object) {
+        true => Ok(Some(object.base_offset)),
+        false => Err(error.into()),
+    }
 }
 
 /// Aborts the uploaded transactions whose markers a new leader lacks: it has crashed during

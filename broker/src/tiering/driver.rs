@@ -131,7 +131,11 @@ fn note_result(log: &RemoteLog, failure: Option<&TieringError>, warning: &Shared
     if partition.is_retired() {
         return;
     }
-    if error.is_damage() || error.is_conflict() {
+    if matches!(error, TieringError::ShortReplica { .. }) {
+        if before.as_ref() != Some(error) {
+            tracing::error!(%partition, %error, "a failover would delete records");
+        }
+    } else if error.is_damage() || error.is_conflict() {
         if before.as_ref() != Some(error) {
             tracing::error!(%partition, %error, "tiering has stopped for this partition");
         }

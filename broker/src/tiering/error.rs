@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use milena_cluster::tier::Impasse;
-use milena_protocol::ids::Offset;
+use milena_protocol::ids::{NodeId, Offset};
 use milena_storage::{ReadError, StorageError};
 use milena_tier::TierError;
 
@@ -23,6 +23,11 @@ pub(super) enum TieringError {
     SecondWriter,
     /// The bucket and the log have different records at this offset.
     Contradicted(Offset),
+    /// Tiering is off, and a follower lacks these offsets of its leader.
+    ShortReplica {
+        node: NodeId,
+        offsets: Range<Offset>,
+    },
 }
 
 impl TieringError {
@@ -33,7 +38,11 @@ impl TieringError {
             Self::Bucket(error) => {
                 error.is_damage() || matches!(error, TierError::NewerFormat { .. })
             }
-            Self::NoStore | Self::Log(_) | Self::SecondWriter | Self::Contradicted(_) => false,
+            Self::NoStore
+            | Self::Log(_)
+            | Self::SecondWriter
+            | Self::Contradicted(_)
+            | Self::ShortReplica { .. } => false,
         }
     }
 
@@ -67,6 +76,13 @@ impl fmt::Display for TieringError {
                 f,
                 "the bucket has another record at offset {offset} than this log; a second writer \
                  has used it, or this node was started from an old copy"
+            ),
+            Self::ShortReplica { node, offsets: Range { start, end } } => write!(
+                f,
+                "tiering is off, and broker {node} lacks offsets {start} to {}, which are deleted \
+                 if it leads; remove that replica and add it again, or give them up by deleting \
+                 the records before offset {end}",
+                end.plus(-1)
             ),
             Self::Missing(Range { start, end }) => write!(
                 f,

@@ -6,6 +6,7 @@ use milena_admin::tier::FlushedPartition;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::PartitionIndex;
 
+use super::error::TieringError;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 
@@ -35,7 +36,8 @@ impl Tiering {
             let (partition, reader) = (&log.partition, log.partition.reader());
             let start = reader.offsets().log_start_offset;
             // Until it has claimed the manifest, another writer can still change that.
-            let is_claimed = partition.tier().is_reconciled(partition.leader_epoch());
+            let is_claimed = partition.tier().is_reconciled(partition.leader_epoch())
+                && !log.state.lock().error.as_ref().is_some_and(TieringError::is_conflict);
             let confirmed_end = reader.uploaded_end()?.max(start);
             let uploaded_end = if is_claimed { confirmed_end } else { start };
             let stable_end = partition.last_stable_offset();

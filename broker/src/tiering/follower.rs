@@ -54,7 +54,8 @@ impl TierFollower {
             if let Some(leader_start) = cut {
                 cut::start_follower(tiering, log, &manifest, leader_start).await?;
             }
-            let confirmed_end = compare::confirmed_end(tiering, log, &manifest).await?;
+            let confirmed_end = compare::confirmed_end(tiering, log, &manifest, None).await?;
+            let confirmed_end = confirmed_end.filter(|_| !tiering.has_rival());
             let seen_end = self.check_objects(tiering, log, &manifest).await?;
             self.reloaded_at = Some(Instant::now());
             let log = Arc::clone(log);

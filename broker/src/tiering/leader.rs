@@ -21,6 +21,7 @@ use super::error::{TieringError, on_disk};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
+use super::switch_off::SwitchOff;
 use super::upload::Uploader;
 use super::{compare, cut};
 use crate::system::clock::WallClock;
@@ -52,6 +53,7 @@ pub(super) struct TierLeader {
     retained_at: Option<Instant>,
     swept_at: Instant,
     delete_failed_at: Option<Instant>,
+    switched_off: Option<SwitchOff>,
 }
 
 impl TierLeader {
@@ -69,6 +71,7 @@ impl TierLeader {
             retained_at: None,
             swept_at: Instant::now(),
             delete_failed_at: None,
+            switched_off: None,
         }
     }
 
@@ -85,12 +88,19 @@ impl TierLeader {
         log: &Arc<RemoteLog>,
         settings: Option<TopicTiering>,
     ) -> Result<Duration, TieringError> {
+        if tiering.has_rival() {
+            (self.writer, self.is_reconciled) = (None, false);
+            self.compactor.give_up();
+        }
+        if settings.is_some() {
+            self.switched_off = None;
+        }
         let result = match settings {
             Some(_) if log.partition.tier().awaited_epoch().is_some() => {
                 self.prepare_to_lead(tiering, log).await.map(|()| Duration::ZERO)
             }
             Some(settings) => self.maintain(tiering, log, settings).await,
-            None => self.clear(tiering, log).await.map(|()| IDLE_PAUSE),
+            None => self.stay_off(tiering, log).await,
         };
         if let Some(writer) = &self.writer {
             log.publish(writer.manifest());
@@ -184,17 +194,25 @@ impl TierLeader {
         let (_turn, epoch) = (tiering.admit(0).await, self.epoch);
         let writer = self.claim(tiering, log).await?;
         let manifest = Arc::clone(writer.manifest());
-        // An empty log starts where the bucket does, even if all records have expired.
-        if log.partition.is_blank() && manifest.end_offset > Offset::ZERO {
+        // An empty log starts where the bucket does, even if all records have expired. But one
+        // whose records were deleted before their upload must not use their offsets again.
+        let own_end = log.partition.reader().offsets().log_end_offset;
+        let keeps_end =
+            own_end > manifest.end_offset || (own_end > Offset::ZERO && tiering.overrules_rival());
+        if log.partition.is_blank() && manifest.end_offset > Offset::ZERO && !keeps_end {
             return cut::restart_leader(tiering, log, writer, (epoch, Offset::ZERO)).await;
         }
-        let is_contradicted = match compare::confirmed_end(tiering, log, &manifest).await {
-            Err(error) if error.is_conflict() => true,
-            confirmed => confirmed.map(|_| false)?,
-        };
+        let is_contradicted =
+            match compare::confirmed_end(tiering, log, &manifest, Some(epoch)).await {
+                Err(error) if error.is_conflict() => true,
+                confirmed => confirmed.map(|_| false)?,
+            };
         let (found, is_later) = relate(log, &manifest).await?;
         let end = log.partition.reader().offsets().log_end_offset;
         let offset = match found {
+            _ if tiering.overrules_rival() => {
+                return cut::abort_uploaded_transactions(log, writer, epoch).await;
+            }
             Reconciliation::StaleStart if end < manifest.end_offset => end,
             // Records that are not just outdated stay, and the leader reports the conflict.
             Reconciliation::Diverged(offset) if !is_contradicted && !is_later => offset,
@@ -281,10 +299,12 @@ impl TierLeader {
             let stored = log.reload(&*tiering.bucket()?.store).await?;
             if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
                 let verdict = judge(tiering, log, &stored, epoch).await?;
-                if verdict == Verdict::AdoptBucket && tiering.copied_directory().is_some() {
+                if verdict == Verdict::AdoptBucket && !tiering.holds_token() {
                     // It cannot claim yet, and must not use the bucket's offsets meanwhile.
                     let (replicas, partition) = (tiering.replicas.clone(), log.partition.clone());
-                    on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await?;
+                    if on_disk(move || Ok(replicas.await_bucket(&partition, epoch))).await? {
+                        return Ok(());
+                    }
                 }
             }
         }
@@ -293,8 +313,14 @@ impl TierLeader {
         let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
         match judge(tiering, log, &manifest, epoch).await? {
             Verdict::Continue => {
-                let local_start = partition.reader().offsets().local_start_offset;
-                let auditor = Auditor::new(local_start < manifest.end_offset);
+                let offsets = partition.reader().offsets();
+                let auditor = Auditor::new(offsets.local_start_offset < manifest.end_offset);
+                if tiering.overrules_rival() && offsets.log_start_offset < manifest.log_start {
+                    let (first, last) = (offsets.log_start_offset, manifest.log_start.plus(-1));
+                    let loss = format!("a second writer has deleted offsets {first} to {last}");
+                    let partition = Arc::clone(&partition);
+                    on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await?;
+                }
                 on_disk(move || Ok(partition.raise_log_start(manifest.log_start)?)).await?;
                 log.partition.tier().note_reconciled(epoch);
                 (self.is_reconciled, self.auditor) = (true, auditor);
@@ -315,39 +341,43 @@ impl TierLeader {
                 let log_start = partition.reader().offsets().local_start_offset;
                 writer.commit(&Change::Clear { log_start }).await?;
             }
-            Verdict::Cut(end_offset) => {
-                let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
-                let keep_until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
-                writer.cut(end_offset, keep_until).await?;
-                let loss = format!(
-                    "uploaded offsets {} to {} were replaced, because the leader has other records \
-                     there; {} lists them for milena.tier.deleted.topic.retention.ms",
-                    end_offset.max(manifest.log_start),
-                    manifest.end_offset.plus(-1),
-                    milena_tier::layout::kept_manifest_key(log.id(), keep_until)
-                );
-                on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await?;
-            }
+            Verdict::Cut(end_offset) => cut_bucket(tiering, log, writer, end_offset).await?,
         }
         Ok(())
     }
 
-    /// Deletes the objects of a partition whose tiering is turned off.
-    async fn clear(&mut self, tiering: &Tiering, log: &RemoteLog) -> Result<(), TieringError> {
+    /// Empties the bucket after tiering was switched off, and then watches the followers.
+    async fn stay_off(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+    ) -> Result<Duration, TieringError> {
+        if self.switched_off.as_ref().is_none_or(|it| it.cleared_at.elapsed() >= IDLE_PAUSE) {
+            let uploaded_end = self.clear(tiering, log).await?;
+            let new = || SwitchOff::new(tiering, log, uploaded_end);
+            self.switched_off.get_or_insert_with(new).cleared_at = Instant::now();
+        }
+        let Some(switched_off) = &mut self.switched_off else { return Ok(IDLE_PAUSE) };
+        Ok(switched_off.check_followers(log).await?.unwrap_or(IDLE_PAUSE))
+    }
+
+    /// Deletes the objects of a partition whose tiering is turned off, and returns their end.
+    async fn clear(&mut self, tiering: &Tiering, log: &RemoteLog) -> Result<Offset, TieringError> {
         (self.is_reconciled, self.compactor) = (false, Compactor::default());
         (self.uploader, self.has_second_writer) = (Uploader::default(), false);
-        let Ok(bucket) = tiering.bucket() else { return Ok(()) };
+        let Ok(bucket) = tiering.bucket() else { return Ok(Offset::ZERO) };
         let _turn = tiering.admit(0).await;
         if self.writer.is_none() && log.reload(&*bucket.store).await?.sequence == 0 {
-            return Ok(());
+            return Ok(Offset::ZERO);
         }
         let writer = self.claim(tiering, log).await?;
+        let uploaded_end = writer.manifest().end_offset;
         // The manifest says nothing about the log with which tiering may resume.
         let keeps_start = TieringBug::StaleStartDeletes.is_planted();
         let log_start = if keeps_start { writer.manifest().log_start } else { Offset::ZERO };
         writer.commit(&Change::Clear { log_start }).await?;
         writer.sweep(WallClock.now()).await?;
-        log.delete_removed(writer).await
+        log.delete_removed(writer).await.map(|()| uploaded_end)
     }
 
     fn fence(&self, tiering: &Tiering) -> Fence {
@@ -362,6 +392,7 @@ impl TierLeader {
     ) -> Result<&mut TierWriter, TieringError> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
+            None if tiering.has_rival() => return Err(TieringError::SecondWriter),
             None => {
                 let (store, known) = (tiering.probed_store().await?, log.manifest());
                 // A manifest fences its writers, but nothing else guards the creation of one.
@@ -421,7 +452,7 @@ async fn judge(
     epoch: LeaderEpoch,
 ) -> Result<Verdict, TieringError> {
     let may_overwrite = tiering.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET);
-    match compare::confirmed_end(tiering, log, manifest).await {
+    match compare::confirmed_end(tiering, log, manifest, Some(epoch)).await {
         Err(TieringError::Contradicted(offset)) if may_overwrite => {
             return compare::agreed_end(tiering, log, manifest, offset).await.map(Verdict::Cut);
         }
@@ -441,10 +472,41 @@ async fn judge(
         leadership_start: log.partition.leadership_start(),
         is_starting: !log.partition.tier().is_reconciled(epoch),
         may_overwrite,
+        overrules_copy: tiering.overrules_rival(),
         prefers_availability: !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE),
     };
     let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));
     on_disk(move || Ok(log.with_local_log(|it| tier::judge(&manifest, it, standing))?)).await
+}
+
+/// Removes the records that the log contradicts from the bucket, and reports them.
+async fn cut_bucket(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    writer: &mut TierWriter,
+    contradicted: Offset,
+) -> Result<(), TieringError> {
+    let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
+    let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+    let keep_until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
+    let mut loss = format!(
+        "uploaded offsets {} to {} were replaced, because the leader has other records there; {} \
+         lists them for milena.tier.deleted.topic.retention.ms",
+        contradicted.max(manifest.log_start),
+        manifest.end_offset.plus(-1),
+        milena_tier::layout::kept_manifest_key(log.id(), keep_until)
+    );
+    let mut end_offset = contradicted;
+    let policy = tiering.resolve(|it| it.topic(partition.topic(), topic_keys::CLEANUP_POLICY));
+    if policy.compact || manifest.compacted_end > contradicted {
+        // Those records may have superseded earlier ones, so all that the disk has is uploaded.
+        end_offset = end_offset.min(partition.reader().offsets().local_start_offset);
+        if end_offset > manifest.log_start {
+            loss += &format!("; compaction may have removed their keys below offset {end_offset}");
+        }
+    }
+    writer.cut(end_offset, keep_until).await?;
+    on_disk(move || Ok(partition.report_tier_loss(&loss)?)).await
 }
 
 /// Deletes the objects that have left the manifest, and from time to time all unlisted ones.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `state` | the store, and the tiered partitions of this broker |
 //! | `origin` | keeps a copy of a data directory from writing to the bucket |
+//! | `token` | does so for a copy that its files do not reveal |
 //! | `remote_log` | what this broker knows about one partition in the bucket |
 //! | `quota` | limits the rates of uploads and remote reads |
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
@@ -17,6 +18,7 @@
 //! | `compaction` | compacts the objects in the bucket |
 //! | `follower` | learns what is uploaded, so that local retention can remove it |
 //! | `cut` | continues a log at the end of the bucket |
+//! | `switch_off` | reports the replicas that lack records once the bucket is emptied |
 //! | `repair` | reads uploaded batches for the repair of a local segment |
 //! | `error` | why a step has failed |
 //! | `planted` | the bugs that a simulation must find |
@@ -38,6 +40,8 @@ mod remote_log;
 mod repair;
 mod search;
 mod state;
+mod switch_off;
+mod token;
 mod upload;
 
 pub use driver::drive_partitions;

@@ -1,8 +1,9 @@
 //! Finds out whether a node runs on a copy of the data directory that has used the bucket.
 //!
-//! Nothing in the bucket tells such a copy from a restart, and its uploads and deletions would
-//! count for the original too. The file `bucket-writer` therefore describes the directory that it
-//! was written in, as JSON. A snapshot that is mounted at the same path elsewhere is not detected.
+//! The uploads and deletions of such a copy would count for the original too. The file
+//! `bucket-writer` therefore describes the directory that it was written in, as JSON, which reveals
+//! a copy of the files even while the original is stopped. It also has the ids of the directory's
+//! token in the bucket, which reveal a snapshot that is mounted at the same path.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,8 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
+use milena_cluster::tier::TokenHolder;
 use milena_tier::TierError;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::system::private_file;
 
@@ -24,6 +28,8 @@ struct Identity {
     inode: u64,
     /// In milliseconds; `None` if the file system does not say.
     created_at: Option<u64>,
+    #[serde(default)]
+    token_ids: Vec<u64>,
 }
 
 impl Identity {
@@ -35,6 +41,7 @@ impl Identity {
             path: directory.canonicalize()?.display().to_string(),
             inode: metadata.ino(),
             created_at: created.map(|since| since.as_millis() as u64),
+            token_ids: Vec::new(),
         })
     }
 
@@ -47,50 +54,74 @@ impl Identity {
 
 /// Whether this node's data directory may write to the bucket.
 #[derive(Debug)]
-pub struct DirectoryOrigin {
+pub(super) struct DirectoryOrigin {
     directory: PathBuf,
     url: String,
     is_copy: AtomicBool,
+    /// Whether the file describes the original, which has another bucket.
+    is_file_foreign: bool,
 }
 
 impl DirectoryOrigin {
-    /// Compares the directory with its file, and writes that if it has none. Blocks.
-    pub(super) fn inspect(directory: &Path, url: &str) -> Self {
+    /// Compares the directory with its file, and writes that if it has none. Also returns the ids
+    /// of its token. Blocks.
+    pub(super) fn inspect(directory: &Path, url: &str) -> (Self, Vec<u64>) {
         let (directory, url) = (directory.to_owned(), url.to_owned());
-        let this = Self { directory, url, is_copy: AtomicBool::new(false) };
+        let is_copy = AtomicBool::new(false);
+        let mut this = Self { directory, url, is_copy, is_file_foreign: false };
         let stored = fs::read(this.file()).ok();
         let stored = stored.and_then(|bytes| serde_json::from_slice::<Identity>(&bytes).ok());
         match (stored, Identity::of(&this.directory, &this.url)) {
             // With a bucket of its own a copy may write, but it remains a copy for the first one.
             (Some(stored), Ok(own)) if !stored.is_same_directory(&own) => {
                 this.is_copy.store(stored.url == own.url, Ordering::Release);
+                this.is_file_foreign = stored.url != own.url;
             }
-            (Some(stored), _) if stored.url == this.url => {}
+            (Some(stored), _) if stored.url == this.url => return (this, stored.token_ids),
             _ => this.accept(),
         }
-        this
+        (this, Vec::new())
     }
 
-    #[must_use]
-    pub fn is_copy(&self) -> bool {
+    pub(super) fn is_copy(&self) -> bool {
         self.is_copy.load(Ordering::Acquire)
     }
 
     /// Whether an operator has deleted the file. Blocks.
-    #[must_use]
-    pub fn is_confirmed(&self) -> bool {
+    pub(super) fn is_confirmed(&self) -> bool {
         self.file().try_exists().is_ok_and(|exists| !exists)
     }
 
     /// Makes this directory the original. Blocks.
-    pub fn accept(&self) {
-        let written = Identity::of(&self.directory, &self.url)
-            .and_then(|own| private_file::replace(&self.file(), &serde_json::to_string(&own)?));
-        if let Err(error) = written {
+    pub(super) fn accept(&self) {
+        self.write(Vec::new());
+        self.is_copy.store(false, Ordering::Release);
+    }
+
+    /// Returns false if the next start will know other ids than these. Blocks.
+    pub(super) fn persist_ids(&self, token_ids: Vec<u64>) -> bool {
+        self.is_file_foreign || self.write(token_ids)
+    }
+
+    fn write(&self, token_ids: Vec<u64>) -> bool {
+        let written = Identity::of(&self.directory, &self.url).and_then(|own| {
+            let text = serde_json::to_string(&Identity { token_ids, ..own })?;
+            private_file::replace(&self.file(), &text)
+        });
+        if let Err(error) = &written {
             let file = self.file();
             tracing::warn!(file = %file.display(), %error, "a copy of this node may go unnoticed");
         }
-        self.is_copy.store(false, Ordering::Release);
+        written.is_ok()
+    }
+
+    pub(super) fn rival_error(&self) -> TierError {
+        TierError::Configuration(format!(
+            "a second writer with this node's id has used the bucket, such as a snapshot or its \
+             original; stop one of them, and then set milena.tier.overwrite.bucket=true to keep \
+             this node's records, or delete {} to continue with those in the bucket",
+            self.file().display()
+        ))
     }
 
     pub(super) fn check(&self) -> Result<(), TierError> {
@@ -106,5 +137,32 @@ impl DirectoryOrigin {
 
     fn file(&self) -> PathBuf {
         self.directory.join(FILE_NAME)
+    }
+}
+
+/// Whether the node may write, or why that is unknown.
+pub(super) type TokenCheck = Result<bool, TierError>;
+
+/// What this process knows about its token in the bucket.
+#[derive(Debug)]
+pub(super) struct TokenState {
+    /// With the end and the result of the last check. Held during a check.
+    pub(super) holder: Mutex<(TokenHolder, Option<(Instant, TokenCheck)>)>,
+    pub(super) is_held: AtomicBool,
+    pub(super) was_held: AtomicBool,
+    pub(super) has_rival: AtomicBool,
+    /// Whether it has taken the token from another directory, to overwrite the bucket.
+    pub(super) has_displaced: AtomicBool,
+}
+
+impl TokenState {
+    pub(super) fn new(ids: Vec<u64>) -> Self {
+        Self {
+            holder: Mutex::new((TokenHolder::new(ids), None)),
+            is_held: AtomicBool::new(false),
+            was_held: AtomicBool::new(false),
+            has_rival: AtomicBool::new(false),
+            has_displaced: AtomicBool::new(false),
+        }
     }
 }

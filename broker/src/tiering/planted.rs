@@ -14,6 +14,10 @@ pub enum TieringBug {
     EpochsProveRecords,
     /// Compaction passes transactions whose marker is not uploaded.
     CompactsUndecided,
+    /// A node writes to the bucket without its token.
+    SnapshotIsTrusted,
+    /// Compacted objects are taken for the log's, and are served beyond the local start.
+    CompactionHidesCopy,
 }
 
 #[cfg(feature = "simulation")]

@@ -3,6 +3,9 @@
 //! A request for several partitions must not wait for the store on behalf of one. It therefore
 //! polls: records that are not in memory are loaded in the background, and the partition's waiters
 //! are woken when they have arrived.
+//!
+//! What is on the disk is never served from the bucket, where a second writer may have put other
+//! records at those offsets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +21,7 @@ use milena_storage::{
 };
 
 use super::error::TieringError;
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
 use crate::replicas::partition::Partition;
@@ -40,6 +44,8 @@ pub struct TieredSlice {
 #[derive(Clone, Debug)]
 pub enum RemoteRead {
     Ready(TieredSlice),
+    /// Compaction has left no record before this offset, which is on the disk.
+    OnDisk(Offset),
     /// The records are being loaded, or the quota is exhausted.
     Pending {
         /// Whether the store has failed the last read.
@@ -75,6 +81,10 @@ impl Tiering {
         if wait.is_zero()
             && let Some(found) = self.read_cached(&log, from, limit)
         {
+            let found = match before_disk(partition, found.slice, limit) {
+                Ok(slice) => TieredSlice { slice, ..found },
+                Err(local_start) => return Ok(RemoteRead::OnDisk(local_start)),
+            };
             let bytes = found.slice.records.len() as u64;
             self.fetch_quota.charge(bytes, rate);
             log.fetch.count(Some(bytes));
@@ -97,17 +107,19 @@ impl Tiering {
     pub async fn try_read(
         self: &Arc<Self>,
         partition: &Partition,
-        from: Offset,
+        mut from: Offset,
         limit: ReadLimit,
     ) -> Result<Option<TieredSlice>, ReadError> {
-        match read_local(partition, from, limit).await {
-            Err(ReadError::OutOfRange { .. }) if partition.is_only_remote(from) => {
-                Ok(match self.poll_remote(partition, from, limit)? {
-                    RemoteRead::Ready(found) => Some(found),
-                    RemoteRead::Pending { .. } => None,
-                })
+        loop {
+            match read_local(partition, from, limit).await {
+                Err(ReadError::OutOfRange { .. }) if partition.is_only_remote(from) => {}
+                read => return read.map(|slice| Some(TieredSlice { slice, aborted: None })),
             }
-            read => read.map(|slice| Some(TieredSlice { slice, aborted: None })),
+            match self.poll_remote(partition, from, limit)? {
+                RemoteRead::Ready(found) => return Ok(Some(found)),
+                RemoteRead::OnDisk(local_start) => from = local_start,
+                RemoteRead::Pending { .. } => return Ok(None),
+            }
         }
     }
 
@@ -118,16 +130,21 @@ impl Tiering {
     pub async fn read(
         &self,
         partition: &Partition,
-        from: Offset,
+        mut from: Offset,
         limit: ReadLimit,
     ) -> Result<ReadSlice, ReadError> {
-        match read_local(partition, from, limit).await {
-            Err(ReadError::OutOfRange { .. }) if partition.is_only_remote(from) => {
-                let log = self.find(partition).ok_or(StorageError::Deleted)?;
-                let found = self.read_remote(&log, from, limit).await;
-                found.map(|found| found.slice).map_err(|error| error.to_read_error(from))
+        loop {
+            match read_local(partition, from, limit).await {
+                Err(ReadError::OutOfRange { .. }) if partition.is_only_remote(from) => {}
+                read => return read,
             }
-            read => read,
+            let log = self.find(partition).ok_or(StorageError::Deleted)?;
+            let found = self.read_remote(&log, from, limit).await;
+            let found = found.map_err(|error| error.to_read_error(from))?;
+            match before_disk(partition, found.slice, limit) {
+                Ok(slice) => return Ok(slice),
+                Err(local_start) => from = local_start,
+            }
         }
     }
 
@@ -278,6 +295,22 @@ impl Tiering {
 
 fn covers(manifest: &Manifest, offset: Offset) -> bool {
     (manifest.log_start..manifest.end_offset).contains(&offset)
+}
+
+/// Keeps the remote batches below the local start. Returns that offset if they all follow it.
+fn before_disk(
+    partition: &Partition,
+    slice: ReadSlice,
+    limit: ReadLimit,
+) -> Result<ReadSlice, Offset> {
+    let upper = partition.reader().offsets().local_start_offset;
+    if upper >= limit.upper || TieringBug::CompactionHidesCopy.is_planted() {
+        Ok(slice)
+    } else if slice.first_offset >= upper {
+        Err(upper)
+    } else {
+        Ok(within(slice.records, slice.first_offset, ReadLimit { upper, ..limit }))
+    }
 }
 
 /// The batches that a limit allows.

@@ -30,7 +30,9 @@ impl Tiering {
         from: Offset,
     ) -> Result<Option<Bytes>, TieringError> {
         let Some(log) = self.find(partition) else { return Ok(None) };
-        if log.state.lock().error.as_ref().is_some_and(TieringError::is_conflict) {
+        if self.has_rival()
+            || log.state.lock().error.as_ref().is_some_and(TieringError::is_conflict)
+        {
             return Ok(None);
         }
         let manifest = match log.manifest().filter(|manifest| from < manifest.end_offset) {

@@ -183,7 +183,10 @@ impl Tiering {
         let remote = tokio::time::timeout(timeout, self.search_remote(&log, wanted, least)).await;
         let remote = remote.map_err(|_| unavailable("the store has not responded in time"))?;
         log.note_read(start, remote.as_ref().err());
-        Ok(remote.map_err(|error| error.to_read_error(start))?.or(local))
+        let remote = remote.map_err(|error| error.to_read_error(start))?;
+        // The search of the disk has covered every later offset.
+        let local_start = partition.reader().offsets().local_start_offset;
+        Ok(remote.filter(|found| found.offset < local_start).or(local))
     }
 
     /// Searches the objects that start below the local log for a timestamp of at least `least`.

@@ -11,13 +11,13 @@ use milena_cluster::tier::{BucketOwner, Checkpoint};
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp};
 use milena_protocol::partition::TopicIdPartition;
 use milena_tier::layout::GroupKind;
-use milena_tier::store::{self, CountedStore, Credentials, Store, StoreUrl};
+use milena_tier::store::{self, CountedStore, Credentials, StoreUrl};
 use milena_tier::{TierError, TierReader};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::error::TieringError;
-use super::origin::DirectoryOrigin;
+use super::origin::{DirectoryOrigin, TokenState};
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use crate::config::Config;
@@ -40,12 +40,13 @@ pub(super) struct Bucket {
     pub(super) store: Arc<CountedStore>,
     pub(super) reader: TierReader,
     probed: OnceCell<()>,
-    origin: Arc<DirectoryOrigin>,
+    pub(super) origin: Arc<DirectoryOrigin>,
+    pub(super) token: TokenState,
 }
 
 /// Tiered storage on one node. Without `milena.tier.url` it holds nothing.
 pub struct Tiering {
-    node: NodeId,
+    pub(super) node: NodeId,
     static_values: StaticValues,
     pub(super) replicas: Arc<ReplicaManager>,
     bucket: Option<Bucket>,
@@ -91,23 +92,14 @@ impl Tiering {
         self.bucket.as_ref().map(|bucket| Arc::clone(&bucket.store))
     }
 
-    /// Returns the store once it has shown that it honours conditional writes.
-    ///
-    /// # Errors
-    /// If none is configured, this node is a copy, or the probe fails. The next call probes again.
-    pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
+    /// Returns the bucket once it has shown that it honours conditional writes.
+    pub(super) async fn probed_bucket(&self) -> Result<&Bucket, TierError> {
         let unset = || TierError::Configuration(TieringError::NoStore.to_string());
         let bucket = self.bucket.as_ref().ok_or_else(unset)?;
         bucket.origin.check()?;
         let name = self.node.to_string();
         bucket.probed.get_or_try_init(|| store::probe(&*bucket.store, &name)).await?;
-        Ok(bucket.store.clone())
-    }
-
-    /// The origin of this node's data directory, while that keeps it from writing to the bucket.
-    #[must_use]
-    pub fn copied_directory(&self) -> Option<Arc<DirectoryOrigin>> {
-        self.bucket.as_ref().map(|bucket| &bucket.origin).filter(|it| it.is_copy()).cloned()
+        Ok(bucket)
     }
 
     /// Uses the keys of the current configuration for later requests, if they have changed.
@@ -146,6 +138,20 @@ impl Tiering {
         let mut all: Vec<PartitionTierStatus> = tiered.map(describe).collect();
         all.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
         all
+    }
+
+    /// The led partitions of which a failover would delete records, each with the reason.
+    #[must_use]
+    pub fn short_replicas(&self) -> Vec<(String, String)> {
+        let describe = |log: &Arc<RemoteLog>| match &log.state.lock().error {
+            Some(error @ TieringError::ShortReplica { .. }) => {
+                let name = format!("{}-{}", log.partition.topic(), log.partition.index());
+                Some((name, error.to_string()))
+            }
+            _ => None,
+        };
+        let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
+        logs.iter().filter_map(describe).collect()
     }
 
     /// When the bucket last had the cluster's topics and this broker's group offsets.
@@ -234,8 +240,9 @@ fn open_bucket(url: &str, config: &Config) -> Result<Bucket, TierError> {
     let (text, url) = (url, StoreUrl::parse(url)?);
     let store = Arc::new(CountedStore::new(store::open(&url, &credentials)?));
     let reader = TierReader::new(store.clone(), config.get(broker_keys::MILENA_TIER_CACHE_BYTES));
-    let origin = Arc::new(DirectoryOrigin::inspect(&config.metadata_log_dir, text));
+    let (origin, ids) = DirectoryOrigin::inspect(&config.metadata_log_dir, text);
+    let (origin, token) = (Arc::new(origin), TokenState::new(ids));
     let static_secret = credentials.secret.clone();
     let (credentials, probed) = (Mutex::new(credentials), OnceCell::new());
-    Ok(Bucket { url, credentials, static_secret, store, reader, probed, origin })
+    Ok(Bucket { url, credentials, static_secret, store, reader, probed, origin, token })
 }

@@ -45,7 +45,9 @@ pub fn run(arguments: &Rebuild, out: &mut impl Write) -> Result<(), CliError> {
     } else {
         write_results(&results, arguments.dry_run, out)?;
     }
-    let is_whole = |it: &RebuildReport| it.missing.is_empty() && it.unused.is_empty();
+    let is_whole = |it: &RebuildReport| {
+        it.missing.is_empty() && it.unverified.is_empty() && it.unused.is_empty()
+    };
     let is_whole = results.iter().all(|(_, result)| result.as_ref().is_ok_and(is_whole));
     if is_whole { Ok(()) } else { Err(CliError::PartialFailure) }
 }
@@ -109,6 +111,14 @@ fn write_results(
                 missing.end
             ));
         }
+        for gap in &report.unverified {
+            print_failure(format!(
+                "{name}: no object has {}; unless compaction has removed them or the leader has \
+                 them, they are lost, and consumers will not notice; look for deleted objects in \
+                 the bucket's earlier versions",
+                describe(gap)
+            ));
+        }
         for key in &report.unused {
             print_failure(format!("{name}: a damaged or superseded object is set aside as {key}"));
         }
@@ -124,6 +134,7 @@ fn to_json((name, result): &(String, Result<RebuildReport, TierError>)) -> Value
             "partition": name,
             "offsets": range(&report.offsets),
             "missing": report.missing.iter().map(range).collect::<Vec<_>>(),
+            "unverified": report.unverified.iter().map(range).collect::<Vec<_>>(),
             "unused": report.unused,
         }),
     }

@@ -43,6 +43,13 @@ impl Checkpoints {
         notes.map(|note| note.log_start).fold(Offset::ZERO, Offset::max)
     }
 
+    /// An offset that the partition's manifest has reached at some time.
+    #[must_use]
+    pub fn end_offset(&self, partition: TierPartition) -> Offset {
+        let notes = self.0.get(&partition).into_iter().flatten();
+        notes.map(|note| note.end_offset).fold(Offset::ZERO, Offset::max)
+    }
+
     /// The time as of which a manifest is complete; −1 if that is unknown.
     #[must_use]
     pub fn complete_at(&self, manifest: &Manifest) -> Timestamp {

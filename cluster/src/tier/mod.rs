@@ -18,6 +18,7 @@ mod saved_topic;
 mod schedule;
 #[cfg(test)]
 mod tests;
+mod token;
 mod verdict;
 
 pub use change::{Change, ChangeError, Writer};
@@ -35,4 +36,5 @@ pub(crate) use registry::{failure_record, replicas_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};
+pub use token::{TokenHolder, TokenStep, WriterToken};
 pub use verdict::{Impasse, LeaderStanding, Verdict, judge};

@@ -35,12 +35,14 @@ pub struct RebuiltManifest {
     pub manifest: Manifest,
     /// The offsets that no object has.
     pub missing: Vec<Range<Offset>>,
+    /// The offsets that no object has either, but which compaction may have removed.
+    pub unverified: Vec<Range<Offset>>,
     /// The objects that have not expired, and are not listed.
     pub unused: Vec<ObjectId>,
 }
 
 /// Adds objects to `manifest`, which has none and ends at its log start. Its generation must be
-/// above theirs. In a compacted topic, a gap between objects is no loss.
+/// above theirs. In a compacted topic, a gap between objects need not be a loss.
 #[must_use]
 pub fn rebuild_manifest(
     mut manifest: Manifest,
@@ -49,7 +51,7 @@ pub fn rebuild_manifest(
 ) -> RebuiltManifest {
     found.retain(|object| object.entry.end_offset > manifest.log_start);
     let mut unused: Vec<ObjectId> = found.iter().map(|object| object.entry.id).collect();
-    let (mut missing, mut was_sparse) = (Vec::new(), false);
+    let (mut missing, mut unverified, mut was_sparse) = (Vec::new(), Vec::new(), false);
     let mut open = OpenTransactions::default();
     for object in newest_objects(found) {
         let (mut entry, end) = (object.entry, manifest.end_offset);
@@ -59,6 +61,7 @@ pub fn rebuild_manifest(
             continue;
         }
         if end < entry.base_offset && (is_compacted || was_sparse || object.is_sparse) {
+            unverified.push(end..entry.base_offset);
             entry.base_offset = end;
         } else if end < entry.base_offset {
             let id = ObjectId { generation: manifest.generation, nonce: missing.len() as u64 };
@@ -79,7 +82,7 @@ pub fn rebuild_manifest(
     let mut listed: Vec<ObjectId> = manifest.listed_ids().collect();
     listed.sort_unstable();
     unused.retain(|id| listed.binary_search(id).is_err());
-    RebuiltManifest { manifest, missing, unused }
+    RebuiltManifest { manifest, missing, unverified, unused }
 }
 
 /// Returns objects that do not overlap, in the order of their offsets.

@@ -141,6 +141,7 @@ fn a_leader_cuts_the_bucket_only_if_a_setting_says_so_and_the_disk_has_the_rest(
         leadership_start: Offset(18),
         is_starting: true,
         may_overwrite: false,
+        overrules_copy: false,
         prefers_availability: false,
     };
     let epochs = history(&[(1, 0), (3, 15), (4, 18)]);
@@ -151,6 +152,8 @@ fn a_leader_cuts_the_bucket_only_if_a_setting_says_so_and_the_disk_has_the_rest(
     };
     assert_eq!(verdict(0, 18, careful), Ok(Verdict::AdoptBucket));
     assert_eq!(verdict(0, 25, careful), Err(Impasse::Contradicted(Offset(18))));
+    let overruling = LeaderStanding { may_overwrite: true, overrules_copy: true, ..careful };
+    assert_eq!(verdict(0, 18, overruling), Ok(Verdict::Cut(Offset(18))));
     for willing in [
         LeaderStanding { may_overwrite: true, ..careful },
         LeaderStanding { prefers_availability: true, ..careful },
@@ -182,18 +185,19 @@ fn a_rebuilt_manifest_lists_no_failed_upload_and_nothing_that_was_cut_off() {
         cut(found(2, 20, 30)),
         found(3, 15, 17),
     ];
-    let RebuiltManifest { manifest, missing, unused } = rebuilt(objects, false);
+    let RebuiltManifest { manifest, missing, unused, .. } = rebuilt(objects, false);
     let ends: Vec<i64> = manifest.objects.iter().map(|object| object.end_offset.0).collect();
     assert_eq!((ends, missing), (vec![10, 15, 17], vec![]));
     assert_eq!(unused, [object(1, 0, 7).id, object(2, 20, 30).id]);
 }
 
 #[test]
-fn a_gap_between_found_objects_is_a_loss_unless_the_topic_is_compacted() {
+fn a_gap_between_found_objects_is_a_loss_or_in_a_compacted_topic_a_doubt() {
     let objects = vec![found(1, 5, 10), found(1, 20, 30)];
     let gaps = [Offset(0)..Offset(5), Offset(10)..Offset(20)];
     assert_eq!(rebuilt(objects.clone(), false).missing, gaps);
-    assert_eq!(rebuilt(objects, true).manifest.objects.len(), 2);
+    let compacted = rebuilt(objects, true);
+    assert_eq!((compacted.manifest.objects.len(), compacted.unverified), (2, gaps.to_vec()));
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub struct LeaderStanding {
     pub is_starting: bool,
     /// `milena.tier.overwrite.bucket`.
     pub may_overwrite: bool,
+    /// Whether that setting has made this node take the bucket from a copy. Neither the records
+    /// that the copy has added nor those that it has deleted count then.
+    pub overrules_copy: bool,
     /// `milena.tier.wait.for.store=false`.
     pub prefers_availability: bool,
 }
@@ -54,6 +57,10 @@ pub fn judge(
     standing: LeaderStanding,
 ) -> Result<Verdict, Impasse> {
     let LeaderStanding { leadership_start: start, is_starting, .. } = standing;
+    let overrules = standing.overrules_copy && log.end_offset > Offset::ZERO;
+    if overrules && !manifest.objects.is_empty() && manifest.log_start > log.local_start {
+        return Ok(Verdict::Cut(manifest.log_start));
+    }
     // A single node keeps its leader epoch over a restart. But before its first upload, no record
     // of this leadership can be in the bucket, whether or not its batches could be compared.
     let is_ahead = is_starting
@@ -72,7 +79,7 @@ pub fn judge(
     let supersedes = standing.prefers_availability
         && has_later_epoch(manifest, log)
         && offset > manifest.log_start;
-    if is_starting && offset >= log.end_offset && start == log.end_offset {
+    if !overrules && is_starting && offset >= log.end_offset && start == log.end_offset {
         Ok(Verdict::AdoptBucket)
     } else if manifest.objects.is_empty() {
         Ok(Verdict::Clear)

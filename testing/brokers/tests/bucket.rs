@@ -70,3 +70,24 @@ fn each_known_loss_is_found_as_a_planted_bug() {
         assert_eq!(violation(&mut example(seed)), None, "{} without the bug", bug.name());
     }
 }
+
+#[test]
+fn an_original_that_was_down_during_a_drill_keeps_the_records_on_its_disk() {
+    let drill = |seed| {
+        let mut command = simulation(seed);
+        command.env("BUCKET_ACTIONS", "write,write,drill-while-down,write,short-retention,pause");
+        command
+    };
+    assert!(violation(drill(2).arg(BucketBug::SnapshotIsTrusted.name())).is_some());
+    for seed in [0, 2] {
+        assert_eq!(violation(&mut drill(seed)), None);
+    }
+}
+
+#[test]
+fn a_log_that_is_trimmed_beyond_the_bucket_keeps_its_end_over_a_restart() {
+    let actions = "write,flush,outage,write,trim,trim,trim,pause,pause,pause,stop,pause,write";
+    for seed in [2, 4, 8, 10] {
+        assert_eq!(violation(simulation(seed).env("BUCKET_ACTIONS", actions)), None);
+    }
+}

@@ -7,6 +7,7 @@ mod offsets;
 mod purge;
 mod rebuild;
 mod restore;
+mod token;
 mod verify;
 mod zookeeper;
 
@@ -16,6 +17,7 @@ pub use offsets::{delete_stale_offsets, save_offsets, verify_offsets};
 pub use purge::purge_topic;
 pub use rebuild::{ManifestRebuilder, RebuildReport};
 pub use restore::{RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore};
+pub use token::StoredToken;
 pub use verify::{
     PartitionCheck, VerifyDepth, missing_manifest, stored_partitions, stored_topics,
     verify_partition,

@@ -31,6 +31,9 @@ pub struct RebuildReport {
     pub offsets: Range<Offset>,
     /// Those of them that no object has.
     pub missing: Vec<Range<Offset>>,
+    /// The offsets that compaction or a cut may have removed, or else a lost object had: gaps in
+    /// a compacted topic, and those after the last object that a broker has noted as uploaded.
+    pub unverified: Vec<Range<Offset>>,
     /// The keys of copies of the objects that are damaged or have no place in the manifest. The
     /// leader deletes the originals, but not these.
     pub unused: Vec<String>,
@@ -96,9 +99,13 @@ impl ManifestRebuilder<'_> {
             }
             self.store.put(&key, vec![manifest::encode(&rebuilt.manifest)], condition).await?;
         }
+        let mut unverified = rebuilt.unverified;
+        let tail = rebuilt.manifest.end_offset..self.checkpoints.end_offset(partition);
+        unverified.extend(Some(tail).filter(|tail| !tail.is_empty()));
         Ok(Some(RebuildReport {
             offsets: log_start..rebuilt.manifest.end_offset,
             missing: rebuilt.missing,
+            unverified,
             unused: unused.into_iter().map(|key| key + UNUSED_COPY).collect(),
         }))
     }

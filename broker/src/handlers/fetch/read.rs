@@ -1,5 +1,7 @@
 //! Reading the partitions of a fetch, within its limits.
 
+use std::ops::ControlFlow;
+
 use milena_cluster::replica::FollowerFetch;
 use milena_cluster::replica::quota::QuotaAllowance;
 use milena_cluster::replica::read_replica::rack_aware;
@@ -164,9 +166,20 @@ impl FetchOperation {
             }
             return found;
         }
+        let read_remote = |limit: ReadLimit, found: PartitionReadResult| match self.read_remote(
+            partition,
+            (wanted.fetch_offset, limit),
+            found,
+        ) {
+            ControlFlow::Break(found) => found,
+            ControlFlow::Continue(fetch_offset) => {
+                let wanted = PartitionFetchParams { fetch_offset, ..wanted };
+                self.read_one(partition, wanted, left, (attempt, thread))
+            }
+        };
         let mut limit = self.limit(partition, offsets, wanted, left);
         if self.should_skip_uploaded(partition, wanted, offsets) {
-            return self.read_remote(partition, (wanted.fetch_offset, limit), found);
+            return read_remote(limit, found);
         }
         match self.throttle(partition, limit, left) {
             ThrottleDecision::Unlimited => {}
@@ -197,7 +210,7 @@ impl FetchOperation {
         // Checked last, because the segment and its transaction index may have just left the disk.
         let is_in_doubt = read.is_err() || self.limits.committed_only;
         if is_in_doubt && partition.is_only_remote(wanted.fetch_offset) {
-            return self.read_remote(partition, (wanted.fetch_offset, limit), found);
+            return read_remote(limit, found);
         }
         match read {
             Ok(None) => PartitionReadResult { is_on_disk: true, ..found },

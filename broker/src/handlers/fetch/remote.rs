@@ -4,6 +4,8 @@
 //! them. Followers do not copy them, but continue at the leader's local start, so that every
 //! replica has the records that remain if tiering is switched off.
 
+use std::ops::ControlFlow;
+
 use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_storage::{LogOffsets, ReadLimit};
 
@@ -12,13 +14,14 @@ use crate::replicas::error_codes::read_code;
 use crate::tiering::{RemoteRead, TieredSlice, TieringBug};
 
 impl FetchOperation {
-    /// Completes `found` from the remote tier, without waiting for it.
+    /// Completes `found` from the remote tier, without waiting for it. Returns the local start if
+    /// the fetch continues there instead.
     pub(super) fn read_remote(
         &self,
         partition: &Partition,
         (from, limit): (Offset, ReadLimit),
         found: PartitionReadResult,
-    ) -> PartitionReadResult {
+    ) -> ControlFlow<PartitionReadResult, Offset> {
         let fault = |code| PartitionReadResult {
             high_watermark: found.high_watermark,
             log_start_offset: found.log_start_offset,
@@ -31,9 +34,10 @@ impl FetchOperation {
                 false => partition.reader().offsets().local_start_offset,
             };
             let moved = fault(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
-            return PartitionReadResult { last_stable_offset, ..moved };
+            return ControlFlow::Break(PartitionReadResult { last_stable_offset, ..moved });
         }
-        match self.broker.tiering.poll_remote(partition, from, limit) {
+        ControlFlow::Break(match self.broker.tiering.poll_remote(partition, from, limit) {
+            Ok(RemoteRead::OnDisk(local_start)) => return ControlFlow::Continue(local_start),
             Ok(RemoteRead::Ready(TieredSlice { slice, aborted })) => {
                 let aborted = aborted.iter().flatten().map(|it| FetchAbortedTransaction {
                     producer_id: it.producer_id,
@@ -52,7 +56,7 @@ impl FetchOperation {
                 PartitionReadResult { remote: Some(progress), ..found }
             }
             Err(error) => fault(self.downgraded(read_code(&error))),
-        }
+        })
     }
 
     /// Whether the fetcher is a new replica that should skip what is uploaded. While the store is

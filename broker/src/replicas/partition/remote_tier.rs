@@ -1,10 +1,11 @@
 //! What tiering does to a partition: it moves the log start, and continues the log at a cut.
 
 use milena_cluster::replica::LeaderInput;
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{
-    ActiveProducer, AppendContext, AppendError, AppendOrigin, LogCut, StartHandle, StorageError,
+    ActiveProducer, AppendContext, AppendError, AppendOrigin, Log, LogCut, StartHandle,
+    StorageError,
 };
 
 use super::super::replica_state::ReplicaState;
@@ -40,6 +41,14 @@ impl Partition {
     #[must_use]
     pub fn leadership_start(&self) -> Offset {
         self.leadership.epoch_start()
+    }
+
+    /// The follower whose log starts last, with that offset, if this broker leads.
+    #[must_use]
+    pub fn shortest_follower(&self) -> Option<(NodeId, Offset)> {
+        let state = self.state.lock(Work::Describe);
+        let starts = state.leader().ok()?.followers().map(|(id, it)| (id, it.log_start_offset));
+        starts.max_by_key(|(_, start)| *start)
     }
 
     /// Whether the log is empty and knows of no earlier record.
@@ -104,11 +113,15 @@ impl Partition {
     }
 
     /// Continues a follower's log at a cut, unless it has got that far. Returns whether it did.
-    /// Blocks.
+    /// Its records from `unbacked` on are quarantined. Blocks.
     ///
     /// # Errors
     /// On a disk error.
-    pub fn follow_from_cut(&self, cut: &LogCut) -> Result<bool, StorageError> {
+    pub fn follow_from_cut(
+        &self,
+        cut: &LogCut,
+        unbacked: Option<Offset>,
+    ) -> Result<bool, StorageError> {
         let mut state = self.state.lock(Work::Follow);
         let ReplicaState { log, role: ReplicaRole::Following(following), .. } = &mut *state else {
             return Ok(false);
@@ -118,6 +131,9 @@ impl Partition {
         };
         if log.log_end_offset() >= cut.end && !is_blank(log) {
             return Ok(false);
+        }
+        if let Some(offset) = unbacked {
+            self.quarantine(log, offset)?;
         }
         let started = log.start_at_cut(cut, WallClock.now());
         *following = FollowerState::begin(log, leadership);
@@ -145,17 +161,18 @@ impl Partition {
             return Ok(());
         }
         let log = &mut state.log;
-        if let Some(kept) = log.quarantine_from(diverged, now)? {
-            let (from, last) = (kept.from, kept.end.plus(-1));
-            let loss =
-                format!("offsets {from} to {last} differ from the bucket, and are quarantined");
-            tracing::warn!(partition = %self, "{loss}");
-            if kept.is_committed {
-                log.report_loss(&loss)?;
-            }
-        }
+        self.quarantine(log, diverged)?;
         log.start_at_cut(cut, now)?;
         append_aborts(&mut state, epoch, open)
+    }
+
+    /// Keeps the records that the bucket lacks before a log is emptied, and reports committed ones.
+    fn quarantine(&self, log: &mut Log, from: Offset) -> Result<(), StorageError> {
+        let Some(kept) = log.quarantine_from(from, WallClock.now())? else { return Ok(()) };
+        let (from, last) = (kept.from, kept.end.plus(-1));
+        let loss = format!("offsets {from} to {last} differ from the bucket, and are quarantined");
+        tracing::warn!(partition = %self, "{loss}");
+        if kept.is_committed { log.report_loss(&loss) } else { Ok(()) }
     }
 
     /// Aborts transactions in their order, on a replica that is about to lead in `epoch`. Blocks.

@@ -185,6 +185,35 @@ fn an_uncleanly_elected_leader_does_not_reuse_uploaded_offsets() {
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
 }
 
+#[test]
+fn a_replica_that_continues_at_a_cut_keeps_the_records_that_the_bucket_has_lost() {
+    for leads in [true, false] {
+        let mut tiered = Tiered::start(3, &["min.insync.replicas=1"]);
+        let configs = [OFFLOADED[0], OFFLOADED[2], ("unclean.leader.election.enable", "true")];
+        let created = create_replicated(&mut tiered.cluster.connect(), "t", 1, 2, &configs);
+        assert_eq!(created, ErrorCode::NONE);
+        tiered.write(batch(&[1]));
+        until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+        let (first, leader) = (tiered.objects().remove(0), tiered.elected().id);
+        let replicas = topic(&mut tiered.connect(), "t").partitions.remove(0).replica_nodes;
+        let behind = replicas.iter().map(|id| id.0).find(|id| *id != leader).unwrap();
+        tiered.cluster.node(behind).stop();
+        until_in_sync(&tiered, 1);
+        tiered.write(batch(&[2]));
+        assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+        tiered.until_offloaded();
+        std::fs::remove_file(first).unwrap();
+        if leads {
+            tiered.cluster.node(leader).kill();
+        }
+        let node = tiered.cluster.node(behind);
+        node.start();
+        until("the cut", || first_segment(node) == Some(2));
+        let mut files = std::fs::read_dir(node.directory().join("t-0")).unwrap().flatten();
+        assert!(files.any(|file| file.file_name().to_string_lossy().ends_with(".quarantined")));
+    }
+}
+
 /// Returns a leader that lacks offset 1, and serves while the store is away.
 fn leading_without_the_bucket() -> Tiered {
     let (mut tiered, behind) = with_an_outdated_replica(&["milena.tier.wait.for.store=false"]);
@@ -262,6 +291,23 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
+}
+
+#[test]
+fn a_follower_that_lacks_records_after_tiering_is_switched_off_is_reported() {
+    let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
+    let mut tiered = Tiered::start(3, &settings);
+    tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
+    tiered.write(batch(&[1, 2]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
+    let short = rebuild_follower(&mut tiered);
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    let report = format!("broker {short} lacks offsets 0 to 1");
+    until("a report", || tiered.problems().contains(&report));
+    assert_eq!(rebuild_follower(&mut tiered), short);
+    until("the whole log", || first_segment(tiered.cluster.node(short)) == Some(0));
+    until("no problem", || tiered.problems().is_empty());
 }
 
 /// Replaces the log of a follower, and returns its id.

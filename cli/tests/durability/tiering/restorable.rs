@@ -2,6 +2,7 @@
 
 use milena_harness::process::broker::{batch, now_ms, until};
 use milena_harness::rest_client::call;
+use milena_protocol::error_code::ErrorCode;
 use serde_json::Value;
 
 use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, metric, offsets};
@@ -114,4 +115,33 @@ fn a_rebuilt_manifest_hides_no_damaged_object() {
     assert!(!tiered.output(&["tier", "verify", &url(&tiered)]).status.success());
     tiered.delete_records(3);
     until("no problem", || tiered.problems().is_empty());
+}
+
+#[test]
+fn a_rebuild_names_the_offsets_that_a_compacted_topic_may_have_lost() {
+    let tiered = with_a_lost_manifest();
+    assert_eq!(tiered.alter(&[("cleanup.policy", "compact")]), ErrorCode::NONE);
+    std::fs::remove_file(tiered.objects().remove(1)).unwrap();
+    until("the saved policy", || is_gap_reported(&tiered, 2));
+}
+
+#[test]
+fn a_rebuild_names_the_offsets_of_a_lost_last_object() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    for timestamp in 0..2 {
+        tiered.write(batch(&[timestamp]));
+        tiered.until_offloaded();
+    }
+    tiered.run(&["tier", "flush"]);
+    let lost = [tiered.objects().remove(1), tiered.folder().join("manifest")];
+    tiered.cluster.node(1).stop();
+    lost.iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    assert!(is_gap_reported(&tiered, 1));
+}
+
+fn is_gap_reported(tiered: &Tiered, offset: i64) -> bool {
+    let output = tiered.output(&["tier", "rebuild", &url(tiered), "--dry-run"]);
+    let report = format!("offsets {offset} to {offset}; unless compaction");
+    !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(&report)
 }

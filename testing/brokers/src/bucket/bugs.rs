@@ -18,10 +18,14 @@ pub enum BucketBug {
     PutsLackChecksums,
     /// Compaction drops a value for a transaction whose marker is not uploaded.
     CompactsUndecided,
+    /// A snapshot of a node deletes the records of its original, which then adopts the snapshot's.
+    SnapshotIsTrusted,
+    /// A copy's records are taken for the original's once they are compacted.
+    CompactionHidesCopy,
 }
 
 impl BucketBug {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::EmptyLeaderCuts,
         Self::StaleStartDeletes,
         Self::ReplicaSkipsUploaded,
@@ -29,6 +33,8 @@ impl BucketBug {
         Self::EmptyMountIsAdopted,
         Self::PutsLackChecksums,
         Self::CompactsUndecided,
+        Self::SnapshotIsTrusted,
+        Self::CompactionHidesCopy,
     ];
 
     #[must_use]
@@ -41,6 +47,8 @@ impl BucketBug {
             Self::EmptyMountIsAdopted => "empty-mount-is-adopted",
             Self::PutsLackChecksums => "puts-lack-checksums",
             Self::CompactsUndecided => "compacts-undecided",
+            Self::SnapshotIsTrusted => "snapshot-is-trusted",
+            Self::CompactionHidesCopy => "compaction-hides-copy",
         }
     }
 
@@ -61,6 +69,10 @@ impl BucketBug {
             Self::CompactsUndecided => {
                 ("short-retention,write,write,flush,interleave,pause,pause,pause,pause,restore", 1)
             }
+            Self::SnapshotIsTrusted => ("write,short-retention,flush,pause,drill,write", 1),
+            Self::CompactionHidesCopy => {
+                ("write,short-retention,flush,pause,clone,write,write,stop,write,pause", 1)
+            }
         }
     }
 
@@ -72,6 +84,8 @@ impl BucketBug {
             Self::ReplicaSkipsUploaded => Some(TieringBug::ReplicaSkipsUploaded),
             Self::CopyGoesUnnoticed => Some(TieringBug::EpochsProveRecords),
             Self::CompactsUndecided => Some(TieringBug::CompactsUndecided),
+            Self::SnapshotIsTrusted => Some(TieringBug::SnapshotIsTrusted),
+            Self::CompactionHidesCopy => Some(TieringBug::CompactionHidesCopy),
             _ => None,
         }
     }

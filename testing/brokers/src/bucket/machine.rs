@@ -34,6 +34,8 @@ pub(super) struct Machine {
     downtime: Cell<Duration>,
     /// The next process sees an empty mount point instead of the bucket until this time.
     pub(super) mounted_at: Cell<Duration>,
+    /// Whether its node and the others do not see each other's tokens.
+    pub(super) has_own_tokens: Cell<bool>,
     pub(super) is_serving: Cell<bool>,
     signal: RefCell<Rc<Notify>>,
     /// Only the loop around the simulation can end a process.
@@ -54,6 +56,7 @@ impl Machine {
             installed: RefCell::default(),
             downtime: Cell::default(),
             mounted_at: Cell::default(),
+            has_own_tokens: Cell::default(),
             is_serving: Cell::default(),
             signal: RefCell::default(),
             must_reset: Arc::default(),
@@ -115,7 +118,7 @@ impl Machine {
         let node = node.map_err(|error| error.to_string())?;
         // A node sends no request before it serves.
         let store = node.broker().tiering.store().ok_or("the node has no store")?;
-        store.replace(self.bucket.for_node(self.mounted_at.get()));
+        store.replace(self.bucket.for_node(self.mounted_at.get(), self.has_own_tokens.get()));
         let stop = || async {
             signal.notified().await;
             Ok(())

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_broker::os::new_uuid;
 use milena_broker::settings::{Config, ConfigSources, Secret};
-use milena_nemesis::operator::{Failure, Plan, Site, StoreFault, WRITER_FILE};
+use milena_nemesis::operator::{CopyKind, Failure, Plan, Site, StoreFault};
 use milena_storage::disk::FaultDisk;
 use milena_tier::backup::{RestoreMode, RestorePlan, prepare_restore};
 use milena_tier::store::Store;
@@ -90,6 +90,7 @@ impl SimulatedSite {
 }
 
 impl Site for SimulatedSite {
+    const HIDES_TOKENS: bool = true;
     const PROPAGATION: Duration = Duration::from_millis(100);
 
     fn bootstrap(&self) -> String {
@@ -127,7 +128,7 @@ impl Site for SimulatedSite {
     async fn start_copy(
         &mut self,
         stops_original: bool,
-        of_blocks: bool,
+        kind: CopyKind,
     ) -> Result<String, Failure> {
         if stops_original {
             self.stop(0);
@@ -137,10 +138,9 @@ impl Site for SimulatedSite {
         }
         let (root, disk) = (self.next_root(self.plan.nodes), FaultDisk::new());
         copy_tree(&self.first_root, &root)?;
-        if of_blocks && root.join(WRITER_FILE).exists() {
-            std::fs::remove_file(root.join(WRITER_FILE))?;
-        }
+        self.machines[self.plan.nodes].has_own_tokens.set(kind == CopyKind::Unannounced);
         disk.reboot(&root)?;
+        kind.imitate(&root)?;
         self.install(self.plan.nodes, &root, disk)?;
         Ok(format!("{COPY_HOST}:{PORT}"))
     }

@@ -57,15 +57,25 @@ impl Bucket {
     }
 
     /// Connects a node, which sees an empty directory instead until `mounted_at`.
-    pub(super) fn for_node(self: &Arc<Self>, mounted_at: Duration) -> Arc<dyn Store> {
+    pub(super) fn for_node(
+        self: &Arc<Self>,
+        mounted_at: Duration,
+        has_own_tokens: bool,
+    ) -> Arc<dyn Store> {
         let (bucket, mount_point) = (Arc::clone(self), MemoryStore::default());
-        Arc::new(StoreClient { bucket, has_faults: true, mount_point, mounted_at })
+        Arc::new(StoreClient { bucket, has_faults: true, mount_point, mounted_at, has_own_tokens })
     }
 
     /// Connects a command, whose requests never fail.
     pub(super) fn for_command(self: &Arc<Self>) -> Arc<dyn Store> {
         let (bucket, mount_point) = (Arc::clone(self), MemoryStore::default());
-        Arc::new(StoreClient { bucket, has_faults: false, mount_point, mounted_at: Duration::ZERO })
+        Arc::new(StoreClient {
+            bucket,
+            has_faults: false,
+            mount_point,
+            mounted_at: Duration::ZERO,
+            has_own_tokens: false,
+        })
     }
 
     /// A checksum of all keys and objects.
@@ -99,6 +109,7 @@ struct StoreClient {
     has_faults: bool,
     mount_point: MemoryStore,
     mounted_at: Duration,
+    has_own_tokens: bool,
 }
 
 impl StoreClient {
@@ -108,12 +119,12 @@ impl StoreClient {
         faults.active.iter().map(|(fault, _)| *fault).filter(|_| self.has_faults).collect()
     }
 
-    fn is_mounted(&self) -> bool {
-        elapsed() >= self.mounted_at
+    fn reaches_bucket(&self, key: &str) -> bool {
+        elapsed() >= self.mounted_at && !(self.has_own_tokens && key.starts_with(layout::TOKENS))
     }
 
-    fn target(&self) -> &MemoryStore {
-        if self.is_mounted() { &self.bucket.objects } else { &self.mount_point }
+    fn target(&self, key: &str) -> &MemoryStore {
+        if self.reaches_bucket(key) { &self.bucket.objects } else { &self.mount_point }
     }
 
     /// Waits for half of a request's time.
@@ -151,7 +162,7 @@ impl StoreClient {
         condition: Condition,
     ) -> Result<Version, StoreError> {
         if let Err(error) = self.send(key).await {
-            if self.is_mounted() && self.bucket.draw(2) == 0 {
+            if self.reaches_bucket(key) && self.bucket.draw(2) == 0 {
                 let delay = Duration::from_millis(self.bucket.draw(2) * self.bucket.draw(3_000));
                 let (due_at, key) = (elapsed() + delay, key.to_owned());
                 self.bucket.faults.lock().late.push(LateWrite { due_at, key, parts, condition });
@@ -163,13 +174,13 @@ impl StoreClient {
             && self.faults().contains(&StoreFault::CorruptPuts)
             && self.bucket.draw(4) > 0;
         if !is_corrupted {
-            return self.target().put(key, parts, condition).await;
+            return self.target(key).put(key, parts, condition).await;
         }
         let mut content = parts.concat();
         let position = self.bucket.draw(content.len() as u64) as usize;
         content[position] ^= 1;
         // It stays in the store, as with one that is read back instead of sent a checksum.
-        let version = self.target().put(key, vec![content.into()], condition).await?;
+        let version = self.target(key).put(key, vec![content.into()], condition).await?;
         match self.bucket.verifies_checksums {
             true => Err(failure(StoreErrorKind::Unavailable, key, "the checksum differs")),
             false => Ok(version),
@@ -185,14 +196,14 @@ impl Store for StoreClient {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         Box::pin(async move {
             self.send(key).await?;
-            self.respond(self.target().get(key).await).await
+            self.respond(self.target(key).get(key).await).await
         })
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
         Box::pin(async move {
             self.send(key).await?;
-            self.respond(self.target().get_range(key, range).await).await
+            self.respond(self.target(key).get_range(key, range).await).await
         })
     }
 
@@ -212,14 +223,14 @@ impl Store for StoreClient {
             if self.faults().contains(&StoreFault::RejectedDeletes) {
                 return Err(failure(StoreErrorKind::Denied, first, "deletions are denied"));
             }
-            self.respond(self.target().delete(keys).await).await
+            self.respond(self.target(first).delete(keys).await).await
         })
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> StoreFuture<'a, Listing> {
         Box::pin(async move {
             self.send(folder).await?;
-            self.respond(self.target().list(folder).await).await
+            self.respond(self.target(folder).list(folder).await).await
         })
     }
 }

@@ -18,7 +18,7 @@ use super::proxy::{StoreFaults, StoreProxy};
 use crate::cluster::plan::free_port;
 use crate::cluster::process::ChildProcess;
 use crate::cluster::store::{ObjectStore, access_settings};
-use crate::operator::{Failure, Plan, Site, StoreFault, Transcript, WRITER_FILE, operate};
+use crate::operator::{CopyKind, Failure, Plan, Site, StoreFault, Transcript, operate};
 use crate::tool;
 
 const POLL_PAUSE: Duration = Duration::from_millis(20);
@@ -176,6 +176,7 @@ impl RealSite<'_> {
 }
 
 impl Site for RealSite<'_> {
+    const HIDES_TOKENS: bool = false;
     const PROPAGATION: Duration = Duration::from_millis(500);
 
     fn bootstrap(&self) -> String {
@@ -208,7 +209,7 @@ impl Site for RealSite<'_> {
     async fn start_copy(
         &mut self,
         stops_original: bool,
-        of_blocks: bool,
+        kind: CopyKind,
     ) -> Result<String, Failure> {
         if stops_original {
             self.wait_for_stop().await?;
@@ -220,9 +221,7 @@ impl Site for RealSite<'_> {
         let _ = original.process.as_mut().map(ChildProcess::pause);
         tool::run(tool::find("cp").arg("-a").args([&from, &root]), "")?;
         let _ = original.process.as_mut().map(ChildProcess::resume);
-        if of_blocks && root.join(WRITER_FILE).exists() {
-            fs::remove_file(root.join(WRITER_FILE))?;
-        }
+        kind.imitate(&root)?;
         self.install(index, root)?;
         Ok(self.machines[index].borrow().addresses()[0].clone())
     }

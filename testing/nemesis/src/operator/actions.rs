@@ -13,10 +13,13 @@ use tokio::time::sleep;
 use super::model::{SHORT_RETENTION_MS, TopicModel};
 use super::plan::{Action, COMPACTED, PLAIN, Plan, Step, TOPICS};
 use super::session::{ATTEMPT_TIMEOUT, PARTITION, Session, TIMEOUT, retry};
-use super::site::{Failure, Site, StoreFault, Transcript};
+use super::site::{CopyKind, Failure, Site, StoreFault, Transcript};
 use super::workload::Workload;
 
 const OVERWRITE: &str = "milena.tier.overwrite.bucket";
+
+/// Longer than a snapshot waits for the token of a node that is down.
+const TAKEOVER_TIME: Duration = Duration::from_secs(5);
 
 const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("remote.storage.enable", "true"),
@@ -112,7 +115,14 @@ impl<S: Site> Operator<'_, S> {
             Action::ShortRetention => self.set_local_retention(step, true).await?,
             Action::LongRetention => self.set_local_retention(step, false).await?,
             Action::Trim => self.trim(step).await,
-            Action::Clone => self.run_copy().await?,
+            Action::Clone if S::HIDES_TOKENS => self.run_copy(CopyKind::Unannounced).await?,
+            Action::Clone | Action::Snapshot => {
+                self.run_copy(CopyKind::Blocks).await?;
+                // The original may be unavailable until then.
+                self.overwrite_bucket().await?;
+            }
+            Action::Drill => self.run_drill(false).await?,
+            Action::DrillWhileDown => self.run_drill(true).await?,
             Action::Resolve => self.resolve().await?,
             Action::Restore => {
                 let is_old_running = self.rng.one_in(3);
@@ -251,16 +261,21 @@ impl<S: Site> Operator<'_, S> {
     }
 
     /// Starts a copy of the stopped node, or of a snapshot, and writes to both for a while.
-    async fn run_copy(&mut self) -> Result<(), Failure> {
+    async fn run_copy(&mut self, mostly: CopyKind) -> Result<(), Failure> {
         self.workload.settle(&self.session).await?;
         self.session.wait_for_brokers(1).await?;
-        let (stops_original, of_blocks) = (self.rng.one_in(2), !self.rng.one_in(4));
-        self.transcript.note(format_args!("  stopped: {stops_original}, blocks: {of_blocks}"));
-        let copy = Session::new(&self.site.start_copy(stops_original, of_blocks).await?);
+        let stops_original = self.rng.one_in(2);
+        let kind = if self.rng.one_in(4) { CopyKind::Files } else { mostly };
+        self.transcript.note(format_args!("  stopped: {stops_original}, {kind:?}"));
+        let copy = Session::new(&self.site.start_copy(stops_original, kind).await?);
         copy.wait_for_brokers(1).await?;
+        if kind == CopyKind::Blocks {
+            sleep(self.millis(0, TAKEOVER_TIME.as_millis() as u64)).await;
+        }
         for _ in 0..self.rng.within(1, 3) {
             for topic in 0..TOPICS.len() {
-                self.workload.write_to_copy(&copy, topic).await;
+                let records = self.workload.write_to_copy(&copy, topic, "copy-").await;
+                self.workload.models[topic].allow(records);
                 if self.rng.one_in(2) {
                     self.workload.write_plain(&self.session, topic).await?;
                 }
@@ -272,13 +287,41 @@ impl<S: Site> Operator<'_, S> {
         Ok(())
     }
 
+    /// Replaces the values and deletes the records of a snapshot. The models do not allow that.
+    async fn run_drill(&mut self, is_original_down: bool) -> Result<(), Failure> {
+        self.heal().await?;
+        self.flush(TIMEOUT).await?;
+        let copy = Session::new(&self.site.start_copy(false, CopyKind::Blocks).await?);
+        if is_original_down {
+            self.site.kill(0, TAKEOVER_TIME * 2);
+        }
+        copy.wait_for_brokers(1).await?;
+        for (topic, name) in TOPICS.into_iter().enumerate() {
+            self.workload.write_to_copy(&copy, topic, "").await;
+            // A compacted topic rejects it.
+            let _ = copy.admin.delete_records(name, PARTITION, None).await;
+            self.workload.write_to_copy(&copy, topic, "").await;
+        }
+        sleep(TAKEOVER_TIME * 2).await;
+        self.site.destroy_copy();
+        if is_original_down {
+            self.overwrite_bucket().await?;
+        }
+        self.verify(true).await
+    }
+
     /// Lets the cluster win, if another log may be in its bucket.
     async fn resolve(&mut self) -> Result<(), Failure> {
         if !self.workload.models.iter().any(TopicModel::is_contested) {
             return Ok(());
         }
-        self.heal().await?;
+        self.overwrite_bucket().await
+    }
+
+    async fn overwrite_bucket(&mut self) -> Result<(), Failure> {
+        sleep(self.site.heal()).await;
         self.session.alter(Resource::AllBrokers, &[(OVERWRITE, Some("true".to_owned()))]).await?;
+        self.workload.settle(&self.session).await?;
         // An idle leader notices a conflict only in its next audit.
         for (topic, name) in TOPICS.into_iter().enumerate() {
             let write = async || match self.workload.write_plain(&self.session, topic).await {

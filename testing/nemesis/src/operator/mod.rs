@@ -20,4 +20,4 @@ mod workload;
 
 pub use actions::operate;
 pub use plan::Plan;
-pub use site::{Failure, Site, StoreFault, Transcript, WRITER_FILE};
+pub use site::{CopyKind, Failure, Site, StoreFault, Transcript};

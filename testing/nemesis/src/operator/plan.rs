@@ -54,6 +54,13 @@ pub(super) enum Action {
     LongRetention,
     /// Runs a copy of a single node with the same bucket, and writes to both.
     Clone,
+    /// Does so with a snapshot, which may start first, and then resolves the conflict.
+    Snapshot,
+    /// Writes to a snapshot of a healthy node and trims it. None of that may reach the original.
+    Drill,
+    /// Does so while the original is down, and then resolves the conflict. Only the records on the
+    /// original's disk are safe.
+    DrillWhileDown,
     /// Resolves a conflict with the bucket in favour of the cluster, as the manual describes.
     Resolve,
     /// Replaces the cluster with one that is restored from the bucket.
@@ -75,7 +82,7 @@ pub(super) enum Action {
 }
 
 /// Each action with its name and weight.
-const ACTIONS: [(Action, &str, usize); 23] = [
+const ACTIONS: [(Action, &str, usize); 26] = [
     (Action::Write, "write", 0),
     (Action::Interleave, "interleave", 2),
     (Action::Pause, "pause", 0),
@@ -87,6 +94,9 @@ const ACTIONS: [(Action, &str, usize); 23] = [
     (Action::ShortRetention, "short-retention", 2),
     (Action::LongRetention, "long-retention", 1),
     (Action::Clone, "clone", 1),
+    (Action::Snapshot, "snapshot", 0),
+    (Action::Drill, "drill", 0),
+    (Action::DrillWhileDown, "drill-while-down", 0),
     (Action::Resolve, "resolve", 1),
     (Action::Restore, "restore", 3),
     (Action::EmptyMount, "empty-mount", 1),
@@ -205,6 +215,7 @@ fn random_steps(rng: &mut Rng, nodes: usize) -> Vec<Step> {
         let is_used = match action {
             Action::Off | Action::On => toggles,
             Action::Clone => nodes == 1 && rng.one_in(2),
+            Action::Snapshot | Action::Drill | Action::DrillWhileDown => false,
             Action::AddReplicas | Action::Reassign | Action::Elect => nodes > 1 && !rng.one_in(3),
             _ => rng.one_in(2),
         };
@@ -218,6 +229,9 @@ fn random_steps(rng: &mut Rng, nodes: usize) -> Vec<Step> {
         steps.push(Step { action: kinds[rng.index(kinds.len())], topic });
         steps.extend(rng.chance(600).then_some(all(Action::Write)));
         steps.extend(rng.chance(400).then_some(all(Action::Pause)));
+    }
+    for step in steps.iter_mut().filter(|step| step.action == Action::Clone) {
+        step.action = if rng.one_in(3) { Action::Snapshot } else { Action::Clone };
     }
     steps
 }

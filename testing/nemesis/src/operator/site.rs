@@ -1,6 +1,8 @@
 //! The machines and the store that an operator works with.
 
 use std::fmt::Display;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +11,7 @@ use milena_tier::backup::RestorePlan;
 use milena_tier::store::Store;
 
 /// The file with which a node recognises a copy of its data directory.
-pub const WRITER_FILE: &str = "bucket-writer";
+const WRITER_FILE: &str = "bucket-writer";
 
 /// A violation, or why a request has failed.
 pub type Failure = Box<dyn std::error::Error>;
@@ -27,6 +29,35 @@ pub enum StoreFault {
     RejectedDeletes,
     /// A bit flips in most objects with records on their way to the store.
     CorruptPuts,
+}
+
+/// What a copy of a node can find out about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    /// It is in another directory than its `bucket-writer` says.
+    Files,
+    /// A snapshot of the blocks, which only the token in the bucket reveals.
+    Blocks,
+    /// It ignores the token too, as release 9afe7236 does. Only the partitions reveal it.
+    Unannounced,
+}
+
+impl CopyKind {
+    /// Makes a copy of the files look like this kind.
+    ///
+    /// # Errors
+    /// If its `bucket-writer` cannot be changed.
+    pub fn imitate(self, root: &Path) -> Result<(), Failure> {
+        let file = root.join(WRITER_FILE);
+        if self == Self::Files || !file.exists() {
+            return Ok(());
+        }
+        let mut identity: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+        identity["path"] = root.canonicalize()?.display().to_string().into();
+        identity["inode"] = root.metadata()?.ino().into();
+        identity["created_at"] = serde_json::Value::Null;
+        Ok(std::fs::write(file, identity.to_string())?)
+    }
 }
 
 /// The wall clock of the nodes, and the log of a run.
@@ -48,6 +79,8 @@ impl Transcript {
 pub trait Site {
     /// The time in which a change of the metadata reaches every running broker.
     const PROPAGATION: Duration;
+    /// Whether it can start a [`CopyKind::Unannounced`].
+    const HIDES_TOKENS: bool;
 
     /// The address of the first node.
     fn bootstrap(&self) -> String;
@@ -67,13 +100,11 @@ pub trait Site {
     fn destroy_cluster(&mut self);
 
     /// Starts a copy of the first node's data directory on another machine, and returns its
-    /// address. The node is stopped for the copy, or else frozen as for a snapshot. A copy
-    /// `of_blocks` is one that a node cannot recognise, which is imitated by removing its
-    /// [`WRITER_FILE`].
+    /// address. The node is stopped for the copy, or else frozen as for a snapshot.
     fn start_copy(
         &mut self,
         stops_original: bool,
-        of_blocks: bool,
+        kind: CopyKind,
     ) -> impl Future<Output = Result<String, Failure>>;
 
     fn destroy_copy(&mut self);

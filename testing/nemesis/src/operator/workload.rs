@@ -111,16 +111,22 @@ impl Workload {
         self.acknowledge(topic, offset, records, None).map(|()| true)
     }
 
-    /// Writes to a copy of the node, under keys of its own: its compaction is a command too.
-    pub(super) async fn write_to_copy(&mut self, copy: &Session, topic: usize) {
+    /// Writes to a copy of the node, and returns the records. Without a `key_prefix`, its
+    /// compaction would remove the original's values.
+    pub(super) async fn write_to_copy(
+        &mut self,
+        copy: &Session,
+        topic: usize,
+        key_prefix: &str,
+    ) -> Vec<Record> {
         let mut records = self.new_records(topic);
-        records.iter_mut().for_each(|record| record.key.insert_str(0, "copy-"));
+        records.iter_mut().for_each(|record| record.key.insert_str(0, key_prefix));
         if let Ok(batch) = encode(&records, BatchOptions::default()) {
             let result = copy.produce(TOPICS[topic], None, batch).await;
             let (name, count) = (TOPICS[topic], records.len());
             self.transcript.note(format_args!("  copy of {name}: {count} at {result:?}"));
         }
-        self.models[topic].allow(records);
+        records
     }
 
     async fn write_in_transaction(

@@ -1,0 +1,200 @@
+//! Takes and defends the token without which a node writes nothing to the bucket.
+//! [`TokenHolder`] has the rules.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken};
+use milena_tier::TierError;
+use milena_tier::backup::StoredToken;
+use milena_tier::store::Store;
+use tokio::time::{Instant, sleep};
+
+use super::origin::{TokenCheck, TokenState};
+use super::planted::TieringBug;
+use super::state::{Bucket, Tiering};
+use crate::system::{blocking, entropy};
+
+/// The longest pause between two reads of the token.
+const MAX_POLL_PAUSE: Duration = Duration::from_secs(1);
+/// How long a challenge waits for a running holder, in such pauses.
+const CHALLENGE_PAUSES: u32 = 3;
+
+impl Tiering {
+    /// Returns the store once it has shown that it honours conditional writes, and this node has
+    /// its token. That takes some seconds after a restart.
+    ///
+    /// # Errors
+    /// If none is configured, this node is a copy, or a request fails. The next call tries again.
+    pub async fn probed_store(&self) -> Result<Arc<dyn Store>, TierError> {
+        let bucket = self.probed_bucket().await?;
+        while !self.holds_token() {
+            if self.has_rival() {
+                return Err(bucket.origin.rival_error());
+            }
+            if self.check_token(bucket).await? {
+                break;
+            }
+            sleep(self.token_poll_pause() / 2).await;
+        }
+        Ok(bucket.store.clone())
+    }
+
+    /// The pause between two calls of [`Self::watch_token`].
+    #[must_use]
+    pub fn token_poll_pause(&self) -> Duration {
+        self.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS).min(MAX_POLL_PAUSE)
+    }
+
+    /// Reads the token, and acts on it. The next write to the bucket reports a failure.
+    pub async fn watch_token(&self) {
+        if BucketOwner::of(&self.replicas.image()).is_some()
+            && let Ok(bucket) = self.probed_bucket().await
+        {
+            let _ = self.check_token(bucket).await;
+        }
+    }
+
+    /// Whether another directory with this node's id has used the bucket, or still does.
+    #[must_use]
+    pub fn has_rival(&self) -> bool {
+        self.token_flag(|token| &token.has_rival)
+    }
+
+    /// What an operator must do if [`Self::has_rival`].
+    #[must_use]
+    pub fn rival_error(&self) -> Option<TierError> {
+        self.bucket().ok().filter(|_| self.has_rival()).map(|bucket| bucket.origin.rival_error())
+    }
+
+    /// Whether this node is a copy, or has a rival, and so writes nothing to the bucket.
+    #[must_use]
+    pub fn is_barred(&self) -> bool {
+        self.has_rival() || self.bucket().is_ok_and(|bucket| bucket.origin.is_copy())
+    }
+
+    /// Makes a barred node the successor of the other directory, if an operator has confirmed that,
+    /// or if it `has_joined` a cluster that uses the bucket and has not lost the token itself.
+    pub async fn succeed_original(&self, has_joined: bool) {
+        let Ok(bucket) = self.bucket() else { return };
+        let is_proven = has_joined && !self.token_flag(|token| &token.was_held);
+        let origin = Arc::clone(&bucket.origin);
+        let accepting = blocking::spawn(move || {
+            let is_accepted = is_proven || origin.is_confirmed();
+            if is_accepted {
+                origin.accept();
+            }
+            is_accepted
+        });
+        if accepting.await.unwrap_or(false) {
+            bucket.token.holder.lock().await.0 = TokenHolder::new(Vec::new());
+            tracing::info!("this data directory replaces its original in the bucket");
+        }
+    }
+
+    /// Whether the logs count instead of what another directory has done to the bucket.
+    pub(super) fn overrules_rival(&self) -> bool {
+        self.token_flag(|token| &token.has_displaced)
+            && self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET)
+    }
+
+    pub(super) fn holds_token(&self) -> bool {
+        self.token_flag(|token| &token.is_held)
+    }
+
+    fn token_flag(&self, flag: fn(&TokenState) -> &AtomicBool) -> bool {
+        self.bucket().is_ok_and(|bucket| flag(&bucket.token).load(Ordering::Acquire))
+    }
+
+    /// Concurrent callers share a check.
+    async fn check_token(&self, bucket: &Bucket) -> TokenCheck {
+        let called_at = Instant::now();
+        let (holder, last) = &mut *bucket.token.holder.lock().await;
+        if let Some((_, result)) = last.as_ref().filter(|(at, _)| *at > called_at) {
+            return result.clone();
+        }
+        let result = self.step_token(bucket, holder).await;
+        *last = Some((Instant::now(), result.clone()));
+        result
+    }
+
+    async fn step_token(&self, bucket: &Bucket, holder: &mut TokenHolder) -> TokenCheck {
+        let (store, clock) = (&*bucket.store, self.replicas.shared().clock());
+        let owner = BucketOwner::of(&self.replicas.image());
+        let Some(owner) = owner.filter(|_| !TieringBug::SnapshotIsTrusted.is_planted()) else {
+            return Ok(true);
+        };
+        let time = (clock.now(), self.token_poll_pause() * CHALLENGE_PAUSES);
+        // In a bucket that is not the cluster's, only its first metadata can be saved.
+        let Some(stored) = StoredToken::load(store, owner, self.node).await? else {
+            return Ok(true);
+        };
+        let (token, may_overwrite) =
+            (stored.token, self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET));
+        match holder.decide(time, token, may_overwrite) {
+            TokenStep::Keep => return Ok(true),
+            TokenStep::Wait => {}
+            TokenStep::Challenge => {
+                let id = token.unwrap_or_default().id;
+                stored.replace(store, WriterToken { id, is_challenged: true }).await?;
+                holder.note_challenged(id, clock.now());
+            }
+            TokenStep::Take => {
+                let is_foreign = token.is_some_and(|it| it.id != 0 && !holder.knows(it));
+                if is_foreign && may_overwrite {
+                    bucket.token.has_displaced.store(true, Ordering::Release);
+                }
+                let id = persist_new_id(bucket, holder, token).await;
+                stored.replace(store, WriterToken { id, is_challenged: false }).await?;
+                holder.note_held(Some(id));
+                self.note_token(bucket, true);
+                return Ok(true);
+            }
+            TokenStep::Yield => {
+                holder.note_held(None);
+                self.note_token(bucket, false);
+            }
+            TokenStep::Revoke => {
+                self.note_token(bucket, false);
+                stored.replace(store, WriterToken { id: new_id(), is_challenged: false }).await?;
+                holder.note_held(None);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Publishes that this node has taken the token, or that a rival has it.
+    fn note_token(&self, bucket: &Bucket, is_held: bool) {
+        bucket.token.is_held.store(is_held, Ordering::Release);
+        bucket.token.was_held.fetch_or(is_held, Ordering::AcqRel);
+        let had_rival = bucket.token.has_rival.swap(!is_held, Ordering::AcqRel);
+        if had_rival != is_held {
+            return;
+        }
+        if !is_held {
+            tracing::error!(error = %bucket.origin.rival_error(), "tiering has stopped");
+        }
+        let mut logs: Vec<_> = self.partitions.read().values().cloned().collect();
+        // A simulation must wake them in the same order in every run.
+        logs.sort_by_key(|log| log.id());
+        logs.iter().for_each(|log| log.changed.notify_one());
+    }
+}
+
+fn new_id() -> u64 {
+    entropy::random_u64().max(1)
+}
+
+/// A full disk must not stop the uploads that would free it, so the stored id then stays.
+async fn persist_new_id(
+    bucket: &Bucket,
+    holder: &mut TokenHolder,
+    stored: Option<WriterToken>,
+) -> u64 {
+    let (id, own) = (new_id(), stored.filter(|token| holder.knows(*token)));
+    let (origin, ids) = (Arc::clone(&bucket.origin), holder.add_id(id, stored));
+    let is_persisted = blocking::spawn(move || origin.persist_ids(ids)).await.unwrap_or(false);
+    own.filter(|_| !is_persisted).map_or(id, |token| token.id)
+}
