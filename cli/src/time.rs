@@ -45,13 +45,21 @@ pub fn timeout_seconds(text: &str) -> Result<u64, String> {
 /// start in UTC), or a duration before now.
 ///
 /// # Errors
-/// For any other text. The message explains the syntax.
+/// For any other text, and for a number in another unit. The message explains the syntax.
 pub fn instant(text: &str) -> Result<Timestamp, String> {
     let ago = || {
         let age = span(text.strip_prefix('-').unwrap_or(text)).ok()?;
         Some(Timestamp(now().0.saturating_sub(i64::try_from(age.as_millis()).ok()?).max(0)))
     };
     let millis = text.parse::<i64>().ok().filter(|millis| *millis >= 0).map(Timestamp);
+    // As milliseconds, a time in another unit is before or after all records.
+    if let Some(time) = millis.and_then(|millis| timestamp::resembled_by(millis.0))
+        && timestamp::read(&time) != millis
+    {
+        return Err(format!(
+            "{text} looks like {time} in another unit than milliseconds; write that time instead"
+        ));
+    }
     let found = millis
         .or_else(|| timestamp::read(&to_rfc3339(text)?))
         .or_else(|| timestamp::read(&format!("{text}T00:00:00Z")))

@@ -26,6 +26,15 @@ pub fn write(timestamp: Timestamp) -> Option<String> {
     instant.ok()?.format(&Rfc3339).ok()
 }
 
+/// Returns the time that a number stands for, if it looks like seconds, milliseconds, microseconds
+/// or nanoseconds since 1970 for a time from 2001 to 2096.
+#[must_use]
+pub fn resembled_by(number: i64) -> Option<String> {
+    let in_units = [number.saturating_mul(1_000), number, number / 1_000, number / 1_000_000];
+    let recent = 1_000_000_000_000..4_000_000_000_000;
+    write(Timestamp(in_units.into_iter().find(|milliseconds| recent.contains(milliseconds))?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::description::SHARE;
 use super::lag;
 use crate::brokers::RETRY_INTERVAL;
-use crate::offsets::{Positions, resolve};
+use crate::offsets::{Positions, ShorterPartitions, resolve};
 
 /// A requested reset of a group's offsets in one topic.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,8 @@ pub struct PartitionReset {
 /// Computes the new offsets without changing anything.
 ///
 /// # Errors
-/// When a partition does not exist or has no leader, or there is no offset to shift from.
+/// When a partition does not exist or has no leader, an offset is beyond the end, or there is no
+/// offset to shift from.
 pub async fn plan(admin: &Admin, request: ResetRequest<'_>) -> Result<ResetPlan, ClientError> {
     let ResetRequest { group, existing, is_share, topic, positions } = request;
     let described = admin.describe_topic(topic).await?;
@@ -60,7 +61,8 @@ pub async fn plan(admin: &Admin, request: ResetRequest<'_>) -> Result<ResetPlan,
         committed.extend(offsets.into_iter().filter_map(|it| Some((it.partition, it.committed?))));
     }
     let mut resets = Vec::new();
-    for (partition, next) in resolve(admin, &described, positions, &committed).await? {
+    let offsets = resolve(admin, &described, positions, &committed, ShorterPartitions::Any).await?;
+    for (partition, next) in offsets {
         let previous = committed.get(&(topic.to_owned(), partition)).copied();
         resets.push(PartitionReset { partition, previous, next: next? });
     }

@@ -5,5 +5,5 @@ mod position;
 pub mod trim;
 
 pub use lookup::{OffsetRange, PerPartition, offset_ranges};
-pub(crate) use position::resolve;
 pub use position::{Position, Positions};
+pub(crate) use position::{ShorterPartitions, resolve};

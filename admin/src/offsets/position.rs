@@ -10,7 +10,8 @@ use milena_client::{ClientError, Refused};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
-use super::lookup::{OffsetRange, find_offsets, offset_ranges};
+use super::lookup::{OffsetRange, PerPartition, find_offsets, offset_ranges};
+use crate::format::timestamp;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,15 @@ pub enum Positions {
     All(Position),
     /// A position in each of some partitions.
     Each(BTreeMap<PartitionIndex, Position>),
+}
+
+/// Which partitions of a topic may end before an offset that is given for all of them. At least one
+/// must reach it in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShorterPartitions {
+    Any,
+    /// Only those without records, because the others would lose all of theirs.
+    OnlyEmpty,
 }
 
 impl Position {
@@ -69,6 +79,40 @@ impl Positions {
         partition.map_or(Self::All(position), |index| Self::Each([(index, position)].into()))
     }
 
+    /// Describes an offset that is beyond the end of its partition, if there is one.
+    fn beyond_the_end(
+        &self,
+        ranges: &PerPartition<OffsetRange>,
+        shorter: ShorterPartitions,
+    ) -> Option<String> {
+        let known = ranges.iter().filter_map(|(id, range)| Some((id.1, *range.as_ref().ok()?)));
+        let mut known = known.collect::<Vec<_>>().into_iter();
+        let (offset, (index, range)) = match self {
+            Self::All(Position::Offset(offset)) => {
+                let longest = known.clone().max_by_key(|(_, range)| range.end)?;
+                let is_emptied = |(_, range): &(PartitionIndex, OffsetRange)| {
+                    shorter == ShorterPartitions::OnlyEmpty
+                        && range.first < range.end
+                        && range.end < *offset
+                };
+                let found = (longest.1.end < *offset).then_some(longest);
+                (*offset, found.or_else(|| known.find(is_emptied))?)
+            }
+            Self::All(_) => return None,
+            Self::Each(each) => known.find_map(|(index, range)| match each.get(&index)? {
+                Position::Offset(offset) if *offset > range.end => Some((*offset, (index, range))),
+                _ => None,
+            })?,
+        };
+        let advice = match (timestamp::resembled_by(offset.0), self) {
+            (Some(time), _) => format!("it looks like the time {time}, so give it as a time"),
+            (None, Self::All(_)) => "choose a lower offset, or a single partition".to_owned(),
+            (None, Self::Each(_)) => "choose a lower offset".to_owned(),
+        };
+        let end = range.end;
+        Some(format!("offset {offset} is beyond the end of partition {index} ({end}); {advice}"))
+    }
+
     fn in_topic(&self, topic: &Topic) -> Result<Vec<(TopicPartition, Position)>, ClientError> {
         let (name, count) = (topic.name.to_string(), topic.partitions.len());
         match self {
@@ -100,18 +144,23 @@ impl Positions {
 /// Returns the offset of each position. `committed` has the offsets from which to shift.
 ///
 /// # Errors
-/// When a partition does not exist, or no broker responds.
+/// When a partition does not exist, an offset is beyond the end, or no broker responds.
 pub(crate) async fn resolve(
     admin: &Admin,
     topic: &Topic,
     positions: &Positions,
     committed: &BTreeMap<TopicPartition, Offset>,
+    shorter: ShorterPartitions,
 ) -> Result<BTreeMap<PartitionIndex, Result<Offset, ClientError>>, ClientError> {
-    let (positions, isolation) = (positions.in_topic(topic)?, Isolation::ReadUncommitted);
+    let (requested, name) = (positions, format!("topic {}", topic.name));
+    let (positions, isolation) = (requested.in_topic(topic)?, Isolation::ReadUncommitted);
     let partitions: Vec<TopicPartition> = positions.iter().map(|(it, _)| it.clone()).collect();
     // The end is looked up before the time. If no record is that recent, the position is then not
     // after one that is written in between.
     let ranges = offset_ranges(admin, &partitions, isolation).await?;
+    if let Some(message) = requested.beyond_the_end(&ranges, shorter) {
+        return Err(Refused { code: ErrorCode::INVALID_REQUEST, message: Some(message) }.of(name));
+    }
     let mut times = BTreeMap::new();
     for (partition, position) in &positions {
         if let Position::Timestamp(time) = position {

@@ -6,7 +6,7 @@ use milena_client::ClientError;
 use milena_client::admin::Admin;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
-use super::position::{Position, Positions, resolve};
+use super::position::{Position, Positions, ShorterPartitions, resolve};
 
 /// The log start offset of each partition, or why it cannot be trimmed.
 pub type StartOffsets = BTreeMap<PartitionIndex, Result<Offset, ClientError>>;
@@ -14,7 +14,8 @@ pub type StartOffsets = BTreeMap<PartitionIndex, Result<Offset, ClientError>>;
 /// Returns the offset before which each partition would be trimmed. `partition` is `None` for all.
 ///
 /// # Errors
-/// When the topic or the partition does not exist, or no broker responds.
+/// When the topic or the partition does not exist, an offset is beyond the end of a partition that
+/// has records, or no broker responds.
 pub async fn plan(
     admin: &Admin,
     topic: &str,
@@ -23,13 +24,7 @@ pub async fn plan(
 ) -> Result<StartOffsets, ClientError> {
     let topic = admin.describe_topic(topic).await?;
     let positions = Positions::new(partition, before);
-    let mut planned = resolve(admin, &topic, &positions, &BTreeMap::new()).await?;
-    // In a single partition, an offset after the end is a mistake, which its leader rejects. Of
-    // several, each is trimmed up to its own end at most.
-    if let (Some(_), Position::Offset(offset)) = (partition, before) {
-        planned.values_mut().flatten().for_each(|planned| *planned = offset.max(*planned));
-    }
-    Ok(planned)
+    resolve(admin, &topic, &positions, &BTreeMap::new(), ShorterPartitions::OnlyEmpty).await
 }
 
 /// Deletes the records before the planned offsets, and waits for the replicas. A partition that

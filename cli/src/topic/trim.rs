@@ -13,7 +13,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, format_count, print_failure, write_json};
 use crate::table::Table;
-use crate::time::instant;
+use crate::time::{instant, now};
 use crate::wait_notice::await_replicas;
 
 /// The arguments of `milena topic trim`.
@@ -25,7 +25,7 @@ pub struct Trim {
     /// Trims only this partition.
     #[arg(short, long)]
     partition: Option<i32>,
-    /// Deletes the records before this offset.
+    /// Deletes the records before this offset. Fails if a partition with records ends before it.
     #[arg(long, value_name = "OFFSET", group = "what",
         value_parser = clap::value_parser!(i64).range(0..))]
     before: Option<i64>,
@@ -47,7 +47,8 @@ pub struct Trim {
 
 /// Like [`instant`], but accepts negative milliseconds too: no record is older than those.
 fn cutoff(text: &str) -> Result<Timestamp, String> {
-    text.parse().map(Timestamp).or_else(|_| instant(text))
+    let negative = text.parse::<i64>().ok().filter(|millis| *millis < 0);
+    negative.map_or_else(|| instant(text), |millis| Ok(Timestamp(millis)))
 }
 
 impl Trim {
@@ -55,8 +56,9 @@ impl Trim {
         let records = match (self.before, self.before_time) {
             (Some(offset), _) => format!("the records before offset {offset}"),
             (None, Some(time)) => {
+                let future = if time > now() { ", which is in the future," } else { "" };
                 let time = timestamp::write(time).unwrap_or_else(|| time.to_string());
-                format!("the records before {time}")
+                format!("the records before {time}{future}")
             }
             (None, None) => "all records".to_owned(),
         };

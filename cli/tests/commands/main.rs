@@ -10,6 +10,7 @@ mod lock;
 mod loggers;
 mod manifest;
 mod manual;
+mod positions;
 mod profiles;
 mod records;
 mod shell;

@@ -156,6 +156,8 @@ fn records_are_trimmed_after_a_preview() {
     let beyond = json!({"type": "OFFSET", "offset": 9});
     for (body, status) in [
         (json!({"partition_id": 0, "before": beyond}), 400),
+        (json!({"before": beyond}), 400),
+        (json!({"before": beyond, "validate_only": true}), 400),
         (json!({"partition_id": 2, "before": beyond}), 404),
         (json!({"before": {"type": "SHIFT", "offsets": 1}}), 400),
     ] {
@@ -165,7 +167,7 @@ fn records_are_trimmed_after_a_preview() {
     // As a timestamp in ListOffsets, -1 would mean the end of the log.
     run_json(&rest, "topic trim t --before-time=-1");
     assert_eq!(first(), 2);
-    let (_, trimmed) = post(&rest, path, &json!({"before": beyond}));
+    let (_, trimmed) = post(&rest, path, &json!({"before": {"type": "OFFSET", "offset": 3}}));
     assert_eq!(column(&trimmed, "earliest_offset"), json!([3, 0]));
 }
 

@@ -80,8 +80,7 @@ impl HttpRequestContext {
 
 /// Deletes the records before a position. This cannot be undone.
 ///
-/// In a single partition, an `OFFSET` after the end is rejected. Otherwise each partition is
-/// trimmed up to its end at most.
+/// If an `OFFSET` is beyond the end of a selected partition that has records, nothing is deleted.
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/records:trim",
     operation_id = "trimRecords", tag = "Topics", params(TopicPath), request_body = Trim,
     responses(
