@@ -182,9 +182,9 @@ Examples:
 The command gets a fencing token in MILENA_LOCK_TOKEN, and the path of its znode in
 MILENA_LOCK_ZNODE. Exit codes: that of the command, 3 if the lock is not free, 4 if it was lost.")]
     Lock(Lock),
-    /// Kill the command of `milena lock` if that process cannot.
+    /// Run the command of `milena lock`, and kill it if that process cannot.
     #[command(hide = true)]
-    LockGuard,
+    LockGuard(lock::guard::GuardArguments),
     /// Znodes: list, get, set, delete, watch, import from Apache ZooKeeper.
     #[command(subcommand, visible_alias = "zk")]
     Zookeeper(ZooKeeperCommand),
@@ -258,7 +258,7 @@ impl Command {
             Self::Serve(_)
                 | Self::Debug(_)
                 | Self::Lock(_)
-                | Self::LockGuard
+                | Self::LockGuard(_)
                 | Self::Zookeeper(_)
                 | Self::Profile(_)
                 | Self::Quorum(_)
@@ -384,9 +384,9 @@ fn main() -> ExitCode {
         Some(Command::Lock(lock)) => {
             return lock::run(&lock).map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
         }
-        Some(Command::LockGuard) => {
-            lock::guard::run();
-            Ok(())
+        Some(Command::LockGuard(guard)) => {
+            let code = lock::guard::run(&guard);
+            return code.map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
         }
         Some(Command::Zookeeper(command)) => {
             return exit_code_of(zookeeper::run(command, &mut out()));

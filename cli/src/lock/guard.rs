@@ -1,67 +1,174 @@
-//! A second process that kills the command if `milena lock` is killed or suspended, and so cannot.
+//! A second process, which is the parent of the command. It kills the command and its descendants
+//! if `milena lock` is killed or suspended, and so cannot.
 //!
-//! It reads lines of `PROCESSES DEADLINE` from standard input, where the deadline is in
-//! milliseconds since boot. It kills the processes when the input ends or the deadline passes.
+//! It reads orders from a pipe: `until MILLISECONDS` since boot, and `signal NUMBER` for the
+//! command. The command is killed when the pipe closes or the deadline passes. The guard exits with
+//! the command's code, and only after all descendants have ended.
 
-use std::io;
-use std::process::Stdio;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, PipeWriter, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
+use clap::Args;
 use nix::time::ClockId;
-use rustix::process::Signal;
-use tokio::io::AsyncWriteExt;
+use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
+use rustix::process::{Pid, Signal, WaitOptions, getpgrp, kill_process, setpgid, wait};
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
-use tokio::time::Instant;
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::{Instant, sleep};
 
-use super::processes::Processes;
+use super::processes::Descendants;
+use super::recipe::Holder;
+use super::signals::{Signals, signal_exit_code};
+use crate::connect::block_on;
+use crate::output::{CliError, print_failure};
 
 /// Timers stop while the machine is suspended, so the clock is read this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const EXIT_NOT_EXECUTABLE: u8 = 126;
+const EXIT_NOT_FOUND: u8 = 127;
 
-/// The running guard process. It is killed on drop.
-pub struct Guard(Child);
+/// The arguments of the guard process.
+#[derive(Args, Debug)]
+pub struct GuardArguments {
+    /// The file descriptor of the pipe.
+    orders: i32,
+    /// The process group of the command; 0 for a new one.
+    group: i32,
+    /// The command to run.
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// The pipe to a guard process.
+pub struct Guard(PipeWriter);
 
 impl Guard {
-    pub fn start() -> io::Result<Self> {
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("milena").arg("lock-guard").stdin(Stdio::piped()).stdout(Stdio::null());
+    /// Starts a guard, which runs the command once it has a deadline. To use a terminal, the
+    /// command has to stay in the shell's job.
+    pub fn start(
+        command: &[OsString],
+        holder: &Holder,
+        has_terminal: bool,
+    ) -> io::Result<(Self, Child)> {
+        let (reader, writer) = io::pipe()?;
+        fcntl_setfd(&reader, FdFlags::empty())?;
+        ioctl_fionbio(&writer, true)?;
+        let group = if has_terminal { getpgrp().as_raw_nonzero().get() } else { 0 };
+        let mut guard = Command::new("/proc/self/exe");
+        guard.arg0("milena").arg("lock-guard");
+        guard.args([reader.as_raw_fd().to_string(), group.to_string()]).arg("--").args(command);
+        guard.env("MILENA_LOCK_TOKEN", holder.token.to_string());
+        guard.env("MILENA_LOCK_ZNODE", &holder.path);
         // In its own group, it misses the signals that stop or kill the shell's job.
-        command.process_group(0).kill_on_drop(true).spawn().map(Self)
+        Ok((Self(writer), guard.process_group(0).spawn()?))
     }
 
-    /// Sets the time at which the guard kills the processes. If this fails, the earlier deadline
+    /// Sets the time at which the guard kills the command. If this fails, the earlier deadline
     /// still applies.
-    pub async fn extend(&mut self, processes: i32, deadline: Instant) {
+    pub fn extend(&self, deadline: Instant) {
         let now = since_boot();
         let deadline = now + deadline.saturating_duration_since(Instant::now());
-        let line = format!("{processes} {}\n", deadline.as_millis());
-        if let Some(pipe) = &mut self.0.stdin {
-            let _ = tokio::time::timeout(CHECK_INTERVAL, pipe.write_all(line.as_bytes())).await;
-        }
+        self.send(&format!("until {}\n", deadline.as_millis()));
+    }
+
+    /// Sends a signal to the command's own process.
+    pub fn forward(&self, signal: Signal) {
+        self.send(&format!("signal {}\n", signal.as_raw()));
+    }
+
+    /// A pipe takes a short line completely or not at all.
+    fn send(&self, line: &str) {
+        let _ = (&self.0).write_all(line.as_bytes());
     }
 }
 
-/// The main function of the guard process.
-pub fn run() {
-    let (sender, orders) = mpsc::channel();
-    std::thread::spawn(move || {
-        let lines = io::stdin().lines().map_while(Result::ok);
-        lines.filter_map(|line| parse(&line)).try_for_each(|order| sender.send(order))
-    });
-    let Ok((mut processes, mut deadline)) = orders.recv() else { return };
+enum Order {
+    Until(Duration),
+    Forward(Signal),
+}
+
+type Orders = Lines<BufReader<Receiver>>;
+
+/// The main function of the guard process. Returns its exit code.
+///
+/// # Errors
+/// When it cannot guard the command, which then has not started.
+pub fn run(arguments: &GuardArguments) -> Result<u8, CliError> {
+    block_on(async {
+        // A supervisor may signal every process. The command decides whether that ends it.
+        let _ignored = Signals::listen()?;
+        let mut exits = unix::signal(SignalKind::child())?;
+        let descendants = Descendants::adopt()?;
+        let pipe = File::open(format!("/proc/self/fd/{}", arguments.orders))?;
+        nix::unistd::close(arguments.orders).map_err(io::Error::from)?;
+        let mut orders = BufReader::new(Receiver::from_file(pipe)?).lines();
+        let code = match next_order(&mut orders).await {
+            Some(Order::Until(deadline)) if since_boot() < deadline => match spawn(arguments) {
+                Ok(command) => watch(command, deadline, &mut orders, &mut exits).await,
+                Err(code) => Some(code),
+            },
+            _ => None,
+        };
+        // What the command has left in the background would run without the lock.
+        descendants.kill_all().await;
+        Ok(code.unwrap_or_else(|| signal_exit_code(Signal::KILL.as_raw())))
+    })
+}
+
+/// Starts the command, or reports why it cannot and returns a shell's exit code for that.
+fn spawn(arguments: &GuardArguments) -> Result<Pid, u8> {
+    let (program, rest) = arguments.command.split_first().expect("clap requires a command");
+    let child =
+        std::process::Command::new(program).args(rest).process_group(arguments.group).spawn();
+    child.map(|child| Pid::from_child(&child)).map_err(|error| {
+        // A terminal may stop a process that writes to it from outside the shell's job.
+        let _ = setpgid(None, Pid::from_raw(arguments.group));
+        print_failure(format_args!("cannot run {program:?}: {error}"));
+        if error.kind() == ErrorKind::NotFound { EXIT_NOT_FOUND } else { EXIT_NOT_EXECUTABLE }
+    })
+}
+
+/// Returns the command's exit code, or `None` as soon as it must be killed.
+async fn watch(
+    command: Pid,
+    mut deadline: Duration,
+    orders: &mut Orders,
+    exits: &mut unix::Signal,
+) -> Option<u8> {
     loop {
-        match orders.recv_timeout(deadline.saturating_sub(since_boot()).min(CHECK_INTERVAL)) {
-            Ok((_, later)) => deadline = later,
-            Err(RecvTimeoutError::Timeout) if since_boot() < deadline => {}
-            Err(_) => return processes.signal(Signal::KILL),
+        // Adopted processes are reaped too.
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if pid == command {
+                let code = status.exit_status().and_then(|code| u8::try_from(code).ok());
+                return code.or_else(|| status.terminating_signal().map(signal_exit_code));
+            }
+        }
+        let left = deadline.saturating_sub(since_boot());
+        tokio::select! {
+            biased;
+            order = next_order(orders) => match order? {
+                Order::Until(later) => deadline = later,
+                Order::Forward(signal) => kill_process(command, signal).unwrap_or(()),
+            },
+            () = std::future::ready(()), if left.is_zero() => return None,
+            _ = exits.recv() => {}
+            () = sleep(left.min(CHECK_INTERVAL)) => {}
         }
     }
 }
 
-fn parse(line: &str) -> Option<(Processes, Duration)> {
-    let (id, deadline) = line.split_once(' ')?;
-    Some((Processes::decode(id.parse().ok()?)?, Duration::from_millis(deadline.parse().ok()?)))
+async fn next_order(orders: &mut Orders) -> Option<Order> {
+    match orders.next_line().await.ok()??.split_once(' ')? {
+        ("until", deadline) => Some(Order::Until(Duration::from_millis(deadline.parse().ok()?))),
+        ("signal", number) => Signal::from_named_raw(number.parse().ok()?).map(Order::Forward),
+        _ => None,
+    }
 }
 
 fn since_boot() -> Duration {

@@ -1,66 +1,73 @@
-//! The processes of a command, which must all end with the lock.
+//! The descendants of a process, which must all end with the lock.
 //!
-//! Without a terminal, the command gets a process group of its own. With one, it has to stay in the
-//! shell's job to use the terminal, so its descendants are looked up in `/proc`.
+//! A child subreaper adopts its orphaned descendants, so none can hide by forking twice or by
+//! starting a session or a process group.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use std::{fs, io};
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid,
+};
+use tokio::time::sleep;
 
-/// A command and what it has started.
-pub struct Processes {
-    leader: Pid,
-    is_group: bool,
-    /// The descendants found so far. They remain members when their parent exits.
-    known: Vec<Pid>,
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The processes that this one starts from now on, and all that they start.
+pub struct Descendants {
+    /// The children that this process had before `exec`.
+    inherited: Vec<Pid>,
 }
 
-impl Processes {
-    pub fn new(leader: Pid, is_group: bool) -> Self {
-        Self { leader, is_group, known: vec![leader] }
+impl Descendants {
+    /// Makes this process a child subreaper.
+    pub fn adopt() -> io::Result<Self> {
+        set_child_subreaper(Some(getpid()))?;
+        Ok(Self { inherited: descendants_of(getpid(), &[]) })
     }
 
-    /// Returns the id as `kill` takes it: negative for a process group.
-    pub fn encode(&self) -> i32 {
-        let id = self.leader.as_raw_nonzero().get();
-        if self.is_group { -id } else { id }
-    }
-
-    pub fn decode(id: i32) -> Option<Self> {
-        let leader = Pid::from_raw(id.checked_abs()?).filter(|pid| !pid.is_init())?;
-        Some(Self::new(leader, id < 0))
-    }
-
-    /// Sends a signal to all processes that still exist.
-    pub fn signal(&mut self, signal: Signal) {
-        if self.is_group {
-            let _ = kill_process_group(self.leader, signal);
-            return;
-        }
-        let mut visited = 0;
-        while let Some(&parent) = self.known.get(visited) {
-            for child in children(parent) {
-                if !self.known.contains(&child) {
-                    self.known.push(child);
-                }
+    /// Kills and reaps all of them. It waits for those that it may not kill.
+    pub async fn kill_all(&self) {
+        // A scan can miss a process that is forking, but not its ancestor that is a child of this
+        // process, which stays until it is reaped here. So an empty scan is proof.
+        loop {
+            let found = descendants_of(getpid(), &self.inherited);
+            if found.is_empty() {
+                return;
             }
-            let _ = kill_process(parent, signal);
-            visited += 1;
+            for &pid in &found {
+                let _ = kill_process(pid, Signal::KILL);
+            }
+            sleep(KILL_INTERVAL).await;
+            for pid in found {
+                let _ = waitpid(Some(pid), WaitOptions::NOHANG);
+            }
         }
-    }
-
-    /// Sends a signal to the command's own process.
-    pub fn signal_leader(&self, signal: Signal) {
-        let _ = kill_process(self.leader, signal);
     }
 }
 
-fn children(parent: Pid) -> Vec<Pid> {
-    let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
-    let mut children = Vec::new();
-    for thread in threads.into_iter().flatten().flatten() {
-        let ids = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-        children.extend(ids.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?)));
+/// Lists the descendants of a process, parents first, without the `spared` ones and theirs.
+pub fn descendants_of(root: Pid, spared: &[Pid]) -> Vec<Pid> {
+    let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
+        if let Some(pid) = pid.filter(|pid| !spared.contains(pid))
+            && let Some(parent) = parent_of(pid)
+        {
+            children.entry(parent).or_default().push(pid);
+        }
     }
-    children
+    let (mut found, mut visited) = (vec![root], 0);
+    while let Some(&parent) = found.get(visited) {
+        found.extend(children.remove(&parent.as_raw_nonzero().get()).unwrap_or_default());
+        visited += 1;
+    }
+    found.split_off(1)
+}
+
+fn parent_of(pid: Pid) -> Option<i32> {
+    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    // The format is `PID (NAME) STATE PARENT`, and a name can contain any byte.
+    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }

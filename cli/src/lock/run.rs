@@ -6,22 +6,21 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
 use milena_zookeeper::wire::Request;
-use rustix::process::{Pid, Signal, getpgrp};
+use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use rustix::termios::tcgetpgrp;
-use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::process::Child;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::guard::Guard;
-use super::processes::Processes;
+use super::processes::{Descendants, descendants_of};
 use super::recipe::{Contender, Holder};
-use super::signals::Signals;
+use super::signals::{Signals, signal_exit_code};
 use crate::connect::block_on;
 use crate::output::{CliError, print_failure, print_stderr};
 use crate::time::{seconds, timeout_seconds};
@@ -31,8 +30,8 @@ use crate::zookeeper::servers::Servers;
 use crate::zookeeper::session::{Session, SessionOptions};
 
 const EXIT_LOCK_LOST: u8 = 4;
-const EXIT_NOT_EXECUTABLE: u8 = 126;
-const EXIT_NOT_FOUND: u8 = 127;
+/// How long killed processes may take to end after the lock is lost.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The arguments of `milena lock`.
@@ -100,7 +99,7 @@ impl Lock {
         let holder = match self.wait {
             None | Some(0) => contending.await?,
             Some(seconds) => {
-                let limited = tokio::time::timeout(Duration::from_secs(seconds), contending);
+                let limited = timeout(Duration::from_secs(seconds), contending);
                 limited.await.unwrap_or(Ok(None))?
             }
         };
@@ -139,66 +138,62 @@ impl Lock {
         signals: &mut Signals,
     ) -> Result<u8, CliError> {
         let terminal = File::open("/dev/tty").ok();
-        let mut guard = Guard::start()?;
-        let (mut child, mut processes) = match self.spawn(holder, terminal.is_none()) {
-            Ok(started) => started,
-            Err(code) => return Ok(code),
-        };
-        let mut holding = pin!(hold(session, holder, &mut guard, processes.encode()));
-        let code = loop {
-            tokio::select! {
-                biased;
-                loss = &mut holding => {
-                    processes.signal(Signal::TERM);
-                    let _ = timeout_at(loss.kill_at, child.wait()).await;
-                    processes.signal(Signal::KILL);
-                    let (path, reason) = (&self.path, loss.reason);
-                    print_failure(format!("stopped the command and lost {path}: {reason}"));
-                    break EXIT_LOCK_LOST;
-                }
-                status = child.wait() => {
-                    let status = status?;
-                    let code = status.code().and_then(|code| u8::try_from(code).ok());
-                    break code.unwrap_or_else(|| signal_exit_code(status.signal().unwrap_or(0)));
-                }
-                signal = signals.next() => {
-                    if !is_from_keyboard(signal, terminal.as_ref()) {
-                        processes.signal_leader(signal);
+        let descendants = Descendants::adopt()?;
+        let (guard, mut child) = Guard::start(&self.command, holder, terminal.is_some())?;
+        let mut holding = pin!(hold(session, holder, &guard));
+        let loss = {
+            let mut ending = pin!(await_end(&mut child, &descendants));
+            loop {
+                tokio::select! {
+                    biased;
+                    loss = &mut holding => break loss,
+                    code = &mut ending => return code,
+                    signal = signals.next() => {
+                        if !is_from_keyboard(signal, terminal.as_ref()) {
+                            guard.forward(signal);
+                        }
                     }
                 }
             }
         };
-        // What the command has left in the background would run without the lock.
-        processes.signal(Signal::KILL);
-        child.wait().await?;
-        Ok(code)
-    }
-
-    /// Starts the command, or reports why it cannot and returns a shell's exit code for that.
-    fn spawn(&self, holder: &Holder, is_group: bool) -> Result<(Child, Processes), u8> {
-        let (program, arguments) = self.command.split_first().expect("clap requires a command");
-        let mut command = Command::new(program);
-        command.args(arguments).kill_on_drop(true);
-        command.env("MILENA_LOCK_TOKEN", holder.token.to_string());
-        command.env("MILENA_LOCK_ZNODE", &holder.path);
-        if is_group {
-            command.process_group(0);
-        }
-        let child = command.spawn().map_err(|error| {
-            print_failure(format_args!("cannot run {program:?}: {error}"));
-            if error.kind() == ErrorKind::NotFound { EXIT_NOT_FOUND } else { EXIT_NOT_EXECUTABLE }
-        })?;
-        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        Ok((child, Processes::new(pid.expect("a child has an id until it is awaited"), is_group)))
+        let (path, reason) = (&self.path, loss.reason);
+        print_failure(match stop(&mut child, &descendants, loss.kill_at).await {
+            true => format!("stopped the command and lost {path}: {reason}"),
+            false => format!("lost {path}, but cannot kill all processes of the command: {reason}"),
+        });
+        Ok(EXIT_LOCK_LOST)
     }
 }
 
+/// Waits until the command and all its descendants have ended, and returns its exit code.
+async fn await_end(guard: &mut Child, descendants: &Descendants) -> Result<u8, CliError> {
+    let status = guard.wait().await?;
+    if let Some(code) = status.code() {
+        return Ok(u8::try_from(code).unwrap_or(u8::MAX));
+    }
+    // The guard was killed, so this process has adopted the command.
+    descendants.kill_all().await;
+    Ok(signal_exit_code(status.signal().unwrap_or(0)))
+}
+
+/// Ends the command, even if its guard is suspended. Returns whether all processes have ended.
+async fn stop(guard: &mut Child, descendants: &Descendants, kill_at: Instant) -> bool {
+    if let Some(parent) = guard.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        for pid in descendants_of(parent, &[]) {
+            let _ = kill_process(pid, Signal::TERM);
+        }
+    }
+    let ended = timeout_at(kill_at, guard.wait()).await;
+    matches!(ended, Ok(Ok(status)) if status.code().is_some())
+        || timeout(KILL_TIMEOUT, descendants.kill_all()).await.is_ok()
+}
+
 /// Renews the session for as long as the lock is certainly held.
-async fn hold(session: &mut Session, holder: &Holder, guard: &mut Guard, id: i32) -> LockLoss {
+async fn hold(session: &mut Session, holder: &Holder, guard: &Guard) -> LockLoss {
     loop {
         let (renewed_at, timeout) = (session.renewed_at(), session.timeout());
         let (stop_at, kill_at) = (renewed_at + timeout * 2 / 3, renewed_at + timeout * 9 / 10);
-        guard.extend(id, kill_at).await;
+        guard.extend(kill_at);
         let reason = match timeout_at(stop_at, confirm(session, &holder.path)).await {
             Ok(Ok(())) if Instant::now() < stop_at => continue,
             Ok(Ok(())) | Err(_) => {
@@ -228,8 +223,4 @@ async fn confirm(session: &mut Session, path: &str) -> Result<(), SessionError> 
 fn is_from_keyboard(signal: Signal, terminal: Option<&File>) -> bool {
     [Signal::INT, Signal::QUIT].contains(&signal)
         && terminal.is_some_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
-}
-
-fn signal_exit_code(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(u8::MAX)
 }

@@ -119,6 +119,39 @@ fn the_command_ends_before_the_successor_starts_if_milena_lock_is_killed_or_susp
 }
 
 #[test]
+fn no_descendant_outlives_the_lock() {
+    for start in ["timeout 600 sh job.sh; echo done", "(setsid sh job.sh &); exec sleep 600"] {
+        for end in ["command", "znode", "KILL", "STOP", "guard"] {
+            let node = ZooKeeperNode::start();
+            node.write("job.sh", "trap '' TERM; echo $$ > pid; exec sleep 60");
+            let script = format!("echo $$ > command; echo $PPID > guard; {start}");
+            let holder = node.hold(SHORT_SESSION, &script);
+            let pid = pid_of_command(&node);
+            match end {
+                "command" | "guard" => signal("KILL", node.read(end).trim()),
+                "znode" => {
+                    node.out("milena zk delete $(milena zk list /locks/l)");
+                    node.until_file_has("log", "stopped the command");
+                    assert!(!is_running(&pid), "{start}");
+                }
+                _ => signal(end, holder.0.id()),
+            }
+            assert_ne!(successor(&node), "1\n", "{start}, after {end}");
+        }
+    }
+}
+
+#[test]
+fn a_process_that_the_command_has_not_started_is_spared() {
+    let node = ZooKeeperNode::start();
+    let script = "sleep 60 >&- 2>&- & echo $! > pid; exec milena lock l -- sh -c 'kill -9 $PPID'";
+    assert_failed(&node.run(script), 137, &[]);
+    let pid = pid_of_command(&node);
+    assert!(is_running(&pid));
+    signal("KILL", pid);
+}
+
+#[test]
 fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
     let node = ZooKeeperNode::start();
     node.write("job.sh", &format!("read line < /dev/tty; echo $PPID $line > parent; {STUBBORN}"));
@@ -128,7 +161,9 @@ fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
     let _terminal = Background(terminal.spawn().unwrap());
     pid_of_command(&node);
     let parent = node.read("parent");
-    signal("KILL", parent.strip_suffix(" typed\n").unwrap());
+    let guard =
+        fs::read_to_string(format!("/proc/{}/stat", parent.strip_suffix(" typed\n").unwrap()));
+    signal("KILL", guard.unwrap().split(' ').nth(3).unwrap());
     assert_ne!(successor(&node), "1\n");
 }
 
@@ -149,8 +184,9 @@ fn a_paused_leader_of_the_manual_cannot_write_after_the_standby_has_taken_over()
     let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
     signal("STOP", id);
     children.split_whitespace().for_each(|child| signal("STOP", child));
-    until("bob works", || journal().contains("bob works"));
     let script = pid_of_command(&node);
+    signal("STOP", &script);
+    until("bob works", || journal().contains("bob works"));
     signal("CONT", &script);
     node.until_file_has("ann.out", "ann is fenced");
     children.split_whitespace().for_each(|child| signal("CONT", child));
