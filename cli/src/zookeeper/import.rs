@@ -6,7 +6,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use milena_zookeeper::wire::{Acl, CreateMode, ErrorCode, Request, Response};
+use milena_zookeeper::wire::{
+    ANY_VERSION, Acl, ErrorCode, MAX_FRAME_BYTES, Request, Response, Stat,
+};
 
 use super::error::SessionError;
 use super::path;
@@ -19,11 +21,17 @@ use crate::output::{CliError, counted, print_stderr};
 const WINDOW: usize = 64;
 /// The subtree that belongs to the server.
 const RESERVED: &str = "/zookeeper";
+/// The size of an import request without its path, data and ACL entries.
+const IMPORT_BYTES: usize = 88;
+/// The size of an ACL entry without its scheme and id.
+const ACL_ENTRY_BYTES: usize = 12;
+/// The size of a request that sets data, without its path and data.
+const SET_DATA_BYTES: usize = 20;
 
 /// The arguments of `milena zookeeper import`.
 #[derive(Args, Clone, Debug)]
 pub struct Import {
-    /// The subtree to copy.
+    /// The subtree to copy. Its ancestors are copied too if they are missing here.
     #[arg(default_value = "/", value_parser = path::parse)]
     path: String,
     /// The servers to copy from, separated by commas.
@@ -76,11 +84,14 @@ pub async fn run(
 }
 
 async fn ensure_empty(target: &mut Session, path: &str) -> Result<(), CliError> {
+    let reply = target.retry(Request::Exists { path, watch: false }).await?;
+    let has_data = reply.stat().is_ok_and(|stat| stat.data_length > 0);
     let reply = target.retry(Request::GetChildren { path, watch: false }).await?;
+    let is_reserved = |name: &&str| path::child(path, name) == RESERVED;
     match reply.children() {
-        Ok(names) if names.iter().all(|name| path::child(path, name) == RESERVED) => Ok(()),
+        Ok(names) if !has_data && names.iter().all(is_reserved) => Ok(()),
         Ok(_) => Err(CliError::Cannot(format!(
-            "{} already has znodes here; add --overwrite to import anyway",
+            "{} already has data or znodes here; add --overwrite to import anyway",
             path.escape_debug()
         ))),
         Err(SessionError::Rejected(ErrorCode::NoNode)) => Ok(()),
@@ -100,7 +111,9 @@ async fn copy_tree(
         print_stderr("warning: changes during the import cannot be detected before ZooKeeper 3.6");
     }
     source.retry(Request::Sync { path: top }).await?;
-    target.create_ancestors(top, CreateMode::Persistent).await.map_err(|error| error.at(top))?;
+    let found = source.retry(Request::Exists { path: top, watch: false }).await?;
+    found.check().map_err(|error| source_error(error, top))?;
+    copy_ancestors(top, source, target, counts).await?;
     let mut pending = vec![top.to_owned()];
     while !pending.is_empty() {
         let paths = pending.split_off(pending.len().saturating_sub(WINDOW));
@@ -117,6 +130,31 @@ async fn copy_tree(
         )),
         _ => Ok(()),
     }
+}
+
+/// Copies the missing ancestors of a znode. Their ACLs decide who may delete and replace it.
+async fn copy_ancestors(
+    top: &str,
+    source: &mut Session,
+    target: &mut Session,
+    counts: &mut ImportCounts,
+) -> Result<(), CliError> {
+    for path in ["/"].into_iter().filter(|_| top != "/").chain(path::ancestors(top)) {
+        let here = target.retry(Request::GetAcl { path }).await?;
+        if matches!(here.check(), Err(SessionError::Rejected(ErrorCode::NoNode))) {
+            copy_znodes(&[path.to_owned()], source, target, counts).await?;
+            continue;
+        }
+        let there = source.retry(Request::GetAcl { path }).await?;
+        if full_acl(&here).ok() != full_acl(&there).ok() {
+            print_stderr(format_args!(
+                "warning: {} keeps its ACL, which differs from the source's and decides who may \
+                 replace its children",
+                path.escape_debug()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Copies znodes whose parents are already there, and returns the paths of their children.
@@ -154,9 +192,12 @@ async fn copy_znodes(
         let names = names.children().map_err(unreadable)?;
         let below = names.iter().map(|name| path::child(path, name));
         children.extend(below.filter(|path| path != RESERVED));
-        imports.push(Request::Import { path, data, acl, stat });
-        imported.push(path);
+        for request in import_requests(path, data, acl, stat)? {
+            imports.push(request);
+            imported.push(path);
+        }
     }
+    let mut previous = None;
     for (path, reply) in imported.into_iter().zip(target.retry_all(&imports).await?) {
         reply.check().map_err(|error| match error {
             SessionError::Rejected(ErrorCode::NoAuth) => CliError::Cannot(
@@ -166,9 +207,36 @@ async fn copy_znodes(
             ),
             error => error.at(path),
         })?;
-        counts.copied += 1;
+        counts.copied += usize::from(previous.replace(path) != Some(path));
     }
     Ok(children)
+}
+
+/// Returns the requests that copy a znode, which are safe to repeat together. Data that does not
+/// fit into one request with the metadata is set afterwards, which renews `mzxid` and `mtime`.
+fn import_requests<'a>(
+    path: &'a str,
+    data: Option<&'a [u8]>,
+    acl: Vec<Acl<'a>>,
+    mut stat: Stat,
+) -> Result<Vec<Request<'a>>, CliError> {
+    let bytes = path.len() + data.map_or(0, <[u8]>::len);
+    let acl_bytes: usize =
+        acl.iter().map(|it| ACL_ENTRY_BYTES + it.scheme.len() + it.id.len()).sum();
+    if IMPORT_BYTES + acl_bytes + bytes <= MAX_FRAME_BYTES {
+        return Ok(vec![Request::Import { path, data, acl, stat }]);
+    }
+    if SET_DATA_BYTES + bytes > MAX_FRAME_BYTES {
+        return Err(CliError::Cannot(format!(
+            "{} does not fit into a request of {MAX_FRAME_BYTES} bytes; make it smaller",
+            path.escape_debug()
+        )));
+    }
+    stat.version = stat.version.wrapping_sub(1);
+    Ok(vec![
+        Request::Import { path, data: None, acl, stat },
+        Request::SetData { path, data, version: ANY_VERSION },
+    ])
 }
 
 /// Returns an ACL, unless the source has masked its digests because the caller is no administrator.

@@ -1,7 +1,7 @@
 //! `milena zookeeper`. The manual's examples cover the simple cases.
 
-use std::io::{self, Write};
-use std::net::TcpListener;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -89,4 +89,60 @@ fn an_import_keeps_metadata_and_counters_but_not_ephemeral_znodes() {
     assert!(znode.ends_with("-lock-0000000002"), "{znode}");
     assert_failed(&target.run(&import), 1, &["--overwrite"]);
     target.out(&format!("{import} --overwrite"));
+}
+
+/// Leaves everyone only READ and ADMIN on a znode.
+fn protect(node: &ZooKeeperNode, path: &str) {
+    let int = |number: usize| u32::try_from(number).unwrap().to_be_bytes().to_vec();
+    let sized = |bytes: &[u8]| [int(bytes.len()), bytes.to_vec()].concat();
+    let connect = [vec![0; 12], int(10_000), vec![0; 8], sized(&[0; 16])].concat();
+    let acl = [int(1), int(1 | 16), sized(b"world"), sized(b"anyone")].concat();
+    let set_acl = [int(1), int(7), sized(path.as_bytes()), acl, vec![0xff; 4]].concat();
+    let mut stream = TcpStream::connect(&node.address).unwrap();
+    for request in [connect, set_acl] {
+        stream.write_all(&sized(&request)).unwrap();
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).unwrap();
+    }
+}
+
+fn import_command(source: &ZooKeeperNode, target: &ZooKeeperNode, path: &str) -> String {
+    target.write("super.properties", "zookeeper.digest=super:test");
+    format!("milena zk import {path} --from {} --command-config super.properties", source.address)
+}
+
+#[test]
+fn an_import_protects_a_subtree_with_the_acls_of_its_ancestors() {
+    let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
+    source.out("milena zk set /prod/config secret && milena zk set /prod/other x");
+    protect(&source, "/prod");
+    assert_failed(&source.run("milena zk delete /prod/config"), 1, &[]);
+    assert_failed(&target.run(&import_command(&source, &target, "/prod/typo")), 1, &["/prod/typo"]);
+    assert!(!target.out("milena zk list").contains("prod"));
+    target.out(&import_command(&source, &target, "/prod/config"));
+    assert_failed(&target.run("milena zk delete /prod/config"), 1, &[]);
+    assert_eq!(target.out("milena zk list /prod"), "/prod/config\n");
+}
+
+#[test]
+fn an_import_does_not_overwrite_a_single_znode_by_default() {
+    let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
+    source.out("milena zk set /a old");
+    target.out("milena zk set /a new");
+    assert_failed(&target.run(&import_command(&source, &target, "/a")), 1, &["--overwrite"]);
+}
+
+#[test]
+fn the_largest_znodes_are_imported_with_their_version() {
+    let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
+    // The first is the largest that fits into one request with its metadata.
+    for (path, bytes) in [("/a", 1_048_462), ("/b", 1_048_463), ("/c", 1_048_500)] {
+        source.out(&format!("head -c {bytes} /dev/zero | tr '\\0' x | milena zk set {path}"));
+        target.out(&import_command(&source, &target, path));
+        let (original, copy) = (stat(&source, path), stat(&target, path));
+        assert_eq!(copy["version"], original["version"]);
+        let get = format!("milena zk get {path}");
+        assert!(target.out(&get) == source.out(&get), "{path}");
+    }
 }
