@@ -1,5 +1,6 @@
 //! CreatePartitions (37), versions 0–3: adds partitions to topics. From version 3, partitions
-//! beyond the client's quota are rejected (KIP-599).
+//! beyond the client's quota are rejected (KIP-599). Unlike in Apache Kafka, internal topics cannot
+//! grow: their coordinators would look for most groups and transactions in the wrong partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +38,10 @@ async fn decide(
         |name: &str| resolve::check(&broker, &context, AclOperation::Alter, name).is_ok();
     let (allowed, rejected): (Vec<_>, Vec<_>) =
         request.topics.into_iter().partition(|topic| may_alter(&topic.name));
+    let is_internal =
+        |name: &str| broker.metadata.image().topic(name).is_some_and(|it| it.is_internal());
+    let (internal, allowed): (Vec<_>, Vec<_>) =
+        allowed.into_iter().partition(|topic| is_internal(&topic.name));
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let wanted: Vec<MorePartitions> = allowed
         .into_iter()
@@ -69,6 +74,11 @@ async fn decide(
     };
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     results.extend(rejected.into_iter().map(|topic| result(topic.name, denied, None)));
+    results.extend(internal.into_iter().map(|topic| {
+        let message = "The partition count of an internal topic is fixed, because it decides where \
+                       its state is stored.";
+        result(topic.name, ErrorCode::INVALID_PARTITIONS, Some(message.to_owned()))
+    }));
     // A topic that is named twice has one result.
     let mut responded = BTreeSet::new();
     results.retain(|result| responded.insert(result.name.clone()));

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use milena_cluster::coordinator::ProducerIdentity;
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::transaction::MarkerOutcome;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersMarkerResult, WriteTxnMarkersPartitionResult,
@@ -95,6 +96,10 @@ async fn append(
     index: PartitionIndex,
     marker: TxnMarker,
 ) -> MarkerAppendResult {
+    // No transaction writes to it, and a marker is not a valid entry of its log.
+    if *topic == ZOOKEEPER_TOPIC {
+        return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
+    }
     let topic_id = broker.metadata.image().topic(topic).map(|topic| topic.id());
     let topic_id = topic_id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let partition = broker.replicas.leading(&topic_id, index)?;
