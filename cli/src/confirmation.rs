@@ -45,7 +45,8 @@ impl Confirmation {
         }
     }
 
-    fn is_needed(self) -> bool {
+    /// Returns whether a question would be asked.
+    pub fn is_needed(self) -> bool {
         !self.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 }

@@ -1,7 +1,5 @@
 //! Builds ACLs from what users specify, and rejects those that would have no effect.
 
-use std::net::IpAddr;
-
 use milena_client::admin::{Acl, AclOperation, AclPatternType, AclPermission, AclResourceType};
 use milena_cluster::authorization::StandardAuthorizer;
 use milena_protocol::acl::WILDCARD;
@@ -102,28 +100,4 @@ pub fn check_operations(
     let known: Vec<&str> = operations_of(resource_type).map(AclOperation::name).collect();
     let known = known.join(", ");
     Err(format!("{unknown} is not an operation on a {resource_type}; use one of {known}, ALL"))
-}
-
-/// Parses a principal: `alice` means `User:alice`.
-///
-/// # Errors
-/// A message, if the type or the name is empty.
-pub fn parse_principal(text: &str) -> Result<String, String> {
-    match text.split_once(':') {
-        None if !text.is_empty() => Ok(format!("User:{text}")),
-        Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(text.to_owned()),
-        _ => Err("a principal must have the form NAME or User:NAME".to_owned()),
-    }
-}
-
-/// Parses the host of an ACL: `*`, an IP address or a network.
-///
-/// # Errors
-/// A message for anything else.
-pub fn parse_host(text: &str) -> Result<String, String> {
-    let address = text.split_once('/').map_or(text, |(address, _)| address);
-    if text == WILDCARD || address.parse::<IpAddr>().is_ok() {
-        return Ok(text.to_owned());
-    }
-    Err("use an IP address or a network such as 10.0.0.0/8: host names never match".to_owned())
 }

@@ -2,6 +2,10 @@
 
 mod explain;
 mod grant;
+mod mistakes;
+mod syntax;
 
 pub use explain::{AccessRules, Explanation, Reason};
-pub use grant::{Grant, check_operations, operations_of, parse_host, parse_principal};
+pub use grant::{Grant, check_operations, operations_of};
+pub use mistakes::{check_denials, find_mistake};
+pub use syntax::{parse_host, parse_principal};

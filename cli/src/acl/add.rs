@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_admin::acls::parse_principal;
+use milena_admin::acls::{check_denials, find_mistake, parse_principal};
 use milena_client::admin::Admin;
 
 use super::arguments::Rights;
@@ -27,6 +27,10 @@ pub fn run(arguments: &Add, out: &mut impl Write) -> Result<(), CliError> {
     if acls.is_empty() {
         let message = "specify operations, such as `read`, or use --producer or --consumer";
         return Err(CliError::Usage(message.to_owned()));
+    }
+    check_denials(&acls).map_err(CliError::Usage)?;
+    if let Some(mistake) = acls.iter().find_map(find_mistake) {
+        print_stderr(format_args!("warning: {mistake}"));
     }
     let results = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

@@ -1,6 +1,6 @@
 //! `milena cluster config`: settings of running brokers, with the source of each value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::{Args, Subcommand};
@@ -10,9 +10,11 @@ use milena_protocol::ids::NodeId;
 use serde_json::json;
 
 use super::arguments::{ClusterArguments, SelectedBrokers, check_known};
+use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, ensure_complete, write_json};
+use crate::record_loss::deleting_changes;
 use crate::setting::{display_value, set_where, setting_with_unit};
 use crate::table::Table;
 use milena_admin::brokers::BrokerResponses;
@@ -58,6 +60,8 @@ Examples:
         /// Validates the settings without applying them.
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Remove settings that were set dynamically.
     #[command(after_help = "\
@@ -67,6 +71,8 @@ Example:
         /// The names of the settings to remove.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -88,16 +94,20 @@ pub fn run(arguments: &Configs, out: &mut impl Write) -> Result<(), CliError> {
                      broker settings, and `milena topic describe` the topic settings"
                 )))
             }
-            Command::Set { settings, dry_run } => {
+            Command::Set { settings, dry_run, confirmation } => {
                 let set =
                     |(key, value): &(String, String)| ConfigChange::Set(key.clone(), value.clone());
                 let keys: Vec<&str> = settings.iter().map(|(key, _)| key.as_str()).collect();
                 let changes: Vec<_> = settings.iter().map(set).collect();
+                if !dry_run {
+                    arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
+                }
                 arguments.change(&admin, &keys, &changes, *dry_run, out).await
             }
-            Command::Unset { keys } => {
+            Command::Unset { keys, confirmation } => {
                 let changes: Vec<_> = keys.iter().cloned().map(ConfigChange::Delete).collect();
                 let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+                arguments.confirm_record_loss(&admin, &changes, *confirmation).await?;
                 arguments.change(&admin, &keys, &changes, false, out).await
             }
         }
@@ -113,6 +123,27 @@ impl Configs {
         let entries =
             async |node_id| admin.describe_configs(&Resource::Broker(node_id), false).await;
         self.brokers.ask(admin, entries).await
+    }
+
+    async fn confirm_record_loss(
+        &self,
+        admin: &Admin,
+        changes: &[ConfigChange],
+        confirmation: Confirmation,
+    ) -> Result<(), CliError> {
+        if !confirmation.is_needed() || deleting_changes(&[], changes).is_empty() {
+            return Ok(());
+        }
+        let mut losses = BTreeSet::new();
+        for (_, settings) in &self.ask(admin).await?.responses {
+            losses.extend(deleting_changes(settings, changes));
+        }
+        if losses.is_empty() {
+            return Ok(());
+        }
+        let losses = Vec::from_iter(losses).join(" and ");
+        let question = format!("{losses} can delete records of many topics.\nContinue");
+        confirmation.ask(&self.shared.connect, &question)
     }
 
     /// Prints settings, with one row for brokers that have the same value. Returns the number of

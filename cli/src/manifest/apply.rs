@@ -59,9 +59,18 @@ pub fn run(arguments: &Apply, out: &mut impl Write) -> Result<(), CliError> {
     }
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        let changes = arguments.validate(&admin, &manifest).await?;
+        let plan = Plan::new(&admin, &manifest, &arguments.prune).await?;
+        let changes = arguments.validate(&admin, plan.changes, plan.problems).await?;
+        for warning in &plan.warnings {
+            print_stderr(format_args!("warning: {}", arguments.locate(warning)));
+        }
+        for loss in &plan.record_losses {
+            let warning =
+                Problem { line: loss.line, message: format!("can delete {}", loss.message) };
+            print_stderr(format_args!("warning: {}", arguments.locate(&warning)));
+        }
         if !arguments.dry_run {
-            arguments.confirm_deletions(&changes)?;
+            arguments.confirm_deletions(&changes, &plan.record_losses)?;
         }
         // Printed at the end, so that a closed pipe cannot stop the changes halfway.
         let mut done = Vec::new();
@@ -102,8 +111,12 @@ impl Apply {
     }
 
     /// Returns the changes to make, if the controller would accept all of them.
-    async fn validate(&self, admin: &Admin, manifest: &Manifest) -> Result<Vec<Change>, CliError> {
-        let Plan { changes, mut problems } = Plan::new(admin, manifest, &self.prune).await?;
+    async fn validate(
+        &self,
+        admin: &Admin,
+        changes: Vec<(Option<usize>, Change)>,
+        mut problems: Vec<Problem>,
+    ) -> Result<Vec<Change>, CliError> {
         for (line, change) in &changes {
             match await_controller(admin, change.send(admin, true)).await {
                 Err(CliError::Client(error)) if error.code().is_some() => {
@@ -123,11 +136,13 @@ impl Apply {
         Ok(changes.into_iter().map(|(_, change)| change).collect())
     }
 
-    fn confirm_deletions(&self, changes: &[Change]) -> Result<(), CliError> {
+    fn confirm_deletions(&self, changes: &[Change], losses: &[Problem]) -> Result<(), CliError> {
         let lines = changes.iter().flat_map(Change::describe);
         let deletions: Vec<String> = lines
             .filter(|(action, _)| *action == Action::Delete)
-            .map(|(_, what)| printable(what))
+            .map(|(_, what)| what)
+            .chain(losses.iter().map(|loss| loss.message.clone()))
+            .map(printable)
             .collect();
         if deletions.is_empty() {
             return Ok(());

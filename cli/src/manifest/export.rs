@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, ValueEnum};
+use milena_admin::acls::{check_operations, find_mistake};
 use milena_admin::format::setting::with_unit;
 use milena_client::admin::{
     Acl, AclFilter, AclPatternType, AclPermission, AclResourceType, Admin, QuotaEntity, Quotas,
@@ -13,7 +14,7 @@ use milena_protocol::error_code::ErrorCode;
 
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
 use crate::connect::{Connect, block_on};
-use crate::output::CliError;
+use crate::output::{CliError, print_stderr};
 
 /// The arguments of `milena export`.
 #[derive(Args, Clone, Debug)]
@@ -60,16 +61,23 @@ pub fn run(arguments: &Export, out: &mut impl Write) -> Result<(), CliError> {
 }
 
 async fn write_topics(admin: &Admin, text: &mut Vec<u8>) -> Result<(), CliError> {
-    for topic in admin.list_topics().await? {
+    for state::TopicState { topic, replication_factor } in state::topics(admin).await? {
         // Brokers create these themselves, but do not mark all of them as internal.
         if topic.is_internal || topic.name.starts_with("__") {
             continue;
         }
         writeln!(text, "\n[[topic]]\nname = {}", quote(&topic.name))?;
         writeln!(text, "partitions = {}", topic.partitions.len())?;
-        writeln!(text, "replication_factor = {}", state::replication_factor(&topic))?;
-        let overrides = state::overrides(admin, &topic.name).await;
-        for (key, value) in overrides.map_err(needs(READ_SETTINGS))? {
+        writeln!(text, "replication_factor = {}", replication_factor.end())?;
+        if replication_factor.start() != replication_factor.end() {
+            print_stderr(format_args!(
+                "warning: if {} is being reassigned, its replication_factor is too high; checking \
+                 that needs the controller, and DESCRIBE on the cluster",
+                topic.name
+            ));
+        }
+        let settings = state::settings(admin, &topic.name).await.map_err(needs(READ_SETTINGS))?;
+        for (key, value) in state::overrides(&settings) {
             let value = with_unit(&key, &value).unwrap_or(value);
             writeln!(text, "config.{} = {}", quote(&key), quote(&value))?;
         }
@@ -82,12 +90,15 @@ fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> Result<(), CliError> {
     acls.sort();
     let mut entries: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for acl in acls {
+        let is_verbatim = needs_verbatim(&acl);
         let Acl { principal, resource_type, resource_name, pattern, permission, host, operation } =
             acl;
         let entry = (principal, resource_type, resource_name, pattern, permission, host);
-        entries.entry(entry).or_default().push(quote(&operation.name().to_ascii_lowercase()));
+        let operation = quote(&operation.name().to_ascii_lowercase());
+        entries.entry((entry, is_verbatim)).or_default().push(operation);
     }
-    for ((principal, resource_type, name, pattern, permission, host), operations) in entries {
+    for ((entry, is_verbatim), operations) in entries {
+        let (principal, resource_type, name, pattern, permission, host) = entry;
         writeln!(text, "\n[[acl]]\nprincipal = {}", quote(&principal))?;
         writeln!(text, "operations = [{}]", operations.join(", "))?;
         let name = quote(&name);
@@ -108,8 +119,24 @@ fn write_acls(mut acls: Vec<Acl>, text: &mut Vec<u8>) -> Result<(), CliError> {
         if host != WILDCARD {
             writeln!(text, "host = {}", quote(&host))?;
         }
+        if is_verbatim {
+            writeln!(text, "verbatim = true")?;
+        }
     }
     Ok(())
+}
+
+/// Whether `apply` would reject or change an ACL that the Kafka API has accepted.
+fn needs_verbatim(acl: &Acl) -> bool {
+    find_mistake(acl).is_some()
+        || check_operations(acl.resource_type, &[acl.operation]).is_err()
+        || match acl.resource_type {
+            AclResourceType::Cluster => acl.pattern == AclPatternType::Prefixed,
+            AclResourceType::User => {
+                acl.resource_name != WILDCARD && !acl.resource_name.contains(':')
+            }
+            _ => false,
+        }
 }
 
 fn write_quota(entity: &QuotaEntity, limits: &Quotas, text: &mut Vec<u8>) -> Result<(), CliError> {

@@ -1,15 +1,18 @@
 //! Reads and validates a manifest: the TOML file that declares topics, ACLs and quotas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
-use milena_admin::acls::{Grant, parse_host, parse_principal};
+use milena_admin::acls::{Grant, check_denials, find_mistake, parse_host, parse_principal};
 use milena_admin::format::setting::{missing_unit_warning, parse_size, remove_unit};
 use milena_auth::text;
-use milena_client::admin::{Acl, AclOperation, AclResourceType, QuotaEntity, QuotaSubject, Quotas};
-use milena_protocol::acl::CLUSTER_NAME;
+use milena_client::admin::{
+    Acl, AclOperation, AclPatternType, AclPermission, AclResourceType, QuotaEntity, QuotaSubject,
+    Quotas,
+};
+use milena_protocol::acl::{CLUSTER_NAME, WILDCARD};
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
@@ -46,6 +49,8 @@ pub struct DeclaredTopic {
     pub replication_factor: Option<i16>,
     /// The settings, without units.
     pub config: BTreeMap<String, String>,
+    /// The settings whose unit seems to be missing.
+    pub missing_units: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -82,6 +87,7 @@ struct AclEntry {
     prefixed: bool,
     deny: bool,
     host: Option<String>,
+    verbatim: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -129,12 +135,16 @@ pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
                 let added = add_setting(key.into_inner(), value, &mut config);
                 problems.extend(added.err().map(|message| Problem::at(line, message)));
             }
+            let mut missing_units = BTreeSet::new();
             for (key, value) in &mut config {
-                let warning = missing_unit_warning(key, value);
-                manifest.warnings.extend(warning.map(|message| Problem::at(line, message)));
+                if let Some(warning) = missing_unit_warning(key, value) {
+                    manifest.warnings.push(Problem::at(line, warning));
+                    missing_units.insert(key.clone());
+                }
                 *value = remove_unit(key, value).unwrap_or_else(|_| value.clone());
             }
-            let topic = DeclaredTopic { line, partitions, replication_factor, config };
+            let topic =
+                DeclaredTopic { line, partitions, replication_factor, config, missing_units };
             if let Some(first) = topics.insert(name.clone(), topic) {
                 let message = format!("topic {name} is already declared in line {}", first.line);
                 problems.push(Problem::at(line, message));
@@ -147,7 +157,12 @@ pub fn parse(text: &str) -> Result<Manifest, Vec<Problem>> {
         for entry in entries {
             let line = line_of(entry.span().start);
             match entry.get_ref().acls() {
-                Ok(found) => acls.extend(found.into_iter().map(|acl| (acl, line))),
+                Ok(found) => {
+                    let mistake = found.iter().find_map(find_mistake);
+                    let mistake = mistake.filter(|_| !entry.get_ref().verbatim);
+                    manifest.warnings.extend(mistake.map(|message| Problem::at(line, message)));
+                    acls.extend(found.into_iter().map(|acl| (acl, line)));
+                }
                 Err(message) => problems.push(Problem::at(line, message)),
             }
         }
@@ -215,11 +230,6 @@ fn add_setting(
 
 impl AclEntry {
     fn acls(&self) -> Result<Vec<Acl>, String> {
-        let principal = parse_principal(&self.principal)?;
-        let host = self.host.as_deref().map(parse_host).transpose()?;
-        if self.deny && (self.producer || self.consumer) {
-            return Err("deny needs operations instead of producer or consumer".to_owned());
-        }
         let mut operations = Vec::new();
         for name in &self.operations {
             operations.push(AclOperation::from_name(name).ok_or_else(|| {
@@ -227,9 +237,24 @@ impl AclEntry {
                 format!("unknown operation {name:?}; the operations are {}", known.join(", "))
             })?);
         }
-        if self.users.iter().any(|user| user != "*" && !user.contains(':')) {
-            return Err("write users as principals, such as \"User:alice\"".to_owned());
+        if (self.deny || self.verbatim) && (self.producer || self.consumer) {
+            let key = if self.deny { "deny" } else { "verbatim" };
+            return Err(format!("{key} needs operations instead of producer or consumer"));
         }
+        if self.resources().iter().any(|(_, name)| name.is_empty()) {
+            return Err("a resource name cannot be empty; \"*\" stands for all".to_owned());
+        }
+        let acls = match self.verbatim {
+            true => self.verbatim_acls(&operations),
+            false => self.checked_acls(&operations)?,
+        };
+        if acls.is_empty() {
+            return Err("an ACL needs operations, producer = true or consumer = true".to_owned());
+        }
+        Ok(acls)
+    }
+
+    fn resources(&self) -> Vec<(AclResourceType, &str)> {
         let mut resources = Vec::new();
         for (resource_type, names) in [
             (AclResourceType::Topic, &self.topics),
@@ -241,13 +266,19 @@ impl AclEntry {
             resources.extend(names.iter().map(|name| (resource_type, name.as_str())));
         }
         resources.extend(self.cluster.then_some((AclResourceType::Cluster, CLUSTER_NAME)));
-        if resources.iter().any(|(_, name)| name.is_empty()) {
-            return Err("a resource name cannot be empty; \"*\" stands for all".to_owned());
+        resources
+    }
+
+    fn checked_acls(&self, operations: &[AclOperation]) -> Result<Vec<Acl>, String> {
+        let principal = parse_principal(&self.principal)?;
+        let host = self.host.as_deref().map(parse_host).transpose()?;
+        if self.users.iter().any(|user| user != "*" && !user.contains(':')) {
+            return Err("write users as principals, such as \"User:alice\"".to_owned());
         }
         let grant = Grant {
             principal: &principal,
-            resources,
-            operations: &operations,
+            resources: self.resources(),
+            operations,
             producer: self.producer,
             consumer: self.consumer,
             is_prefixed: self.prefixed,
@@ -255,10 +286,27 @@ impl AclEntry {
             host: host.as_deref(),
         };
         let acls = grant.acls()?;
-        if acls.is_empty() {
-            return Err("an ACL needs operations, producer = true or consumer = true".to_owned());
-        }
+        check_denials(&acls).map_err(|mistake| {
+            format!("{mistake}\n        if you mean exactly this name, add `verbatim = true`")
+        })?;
         Ok(acls)
+    }
+
+    /// Returns the ACLs as they are written, like the Kafka API.
+    fn verbatim_acls(&self, operations: &[AclOperation]) -> Vec<Acl> {
+        let pattern =
+            if self.prefixed { AclPatternType::Prefixed } else { AclPatternType::Literal };
+        let permission = if self.deny { AclPermission::Deny } else { AclPermission::Allow };
+        let mut acls = Vec::new();
+        for (resource_type, name) in self.resources() {
+            acls.extend(operations.iter().map(|operation| Acl {
+                pattern,
+                permission,
+                host: self.host.as_deref().unwrap_or(WILDCARD).to_owned(),
+                ..Acl::allow(&self.principal, *operation, resource_type, name)
+            }));
+        }
+        acls
     }
 }
 

@@ -1,16 +1,18 @@
 //! Compares a manifest with a cluster, and lists the changes that make them equal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use clap::ValueEnum;
 use milena_client::ClientError;
-use milena_client::admin::{Acl, AclFilter, Admin, NewTopic, QuotaEntity, Quotas};
-use milena_client::metadata::Topic;
+use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
+use milena_protocol::error_code::ErrorCode;
 
 use super::change::{Change, ValueChange};
 use super::file::{DeclaredTopic, Manifest, Problem};
-use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, needs};
+use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, TopicState, needs};
 use crate::output::CliError;
+use crate::record_loss::can_delete_records;
 
 /// The most ACLs in one request, well below the controller's limit of records per operation.
 const MAX_ACLS: usize = 1_000;
@@ -18,7 +20,8 @@ const MAX_ACLS: usize = 1_000;
 /// What may be deleted if the manifest omits it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Prune {
-    /// Topics with all their records, except those whose name starts with an underscore.
+    /// Topics with all their records, except the topics for audit events and client metrics, and
+    /// those whose name starts with an underscore.
     Topics,
     /// The settings of the topics in the file, which return to their defaults.
     Configs,
@@ -35,6 +38,10 @@ pub struct Plan {
     pub changes: Vec<(Option<usize>, Change)>,
     /// The differences that cannot be removed.
     pub problems: Vec<Problem>,
+    /// The new settings that can delete records of existing topics.
+    pub record_losses: Vec<Problem>,
+    /// What could not be checked.
+    pub warnings: Vec<Problem>,
 }
 
 impl Plan {
@@ -67,9 +74,9 @@ impl Plan {
         declared: &BTreeMap<String, DeclaredTopic>,
         prune: &[Prune],
     ) -> Result<(), ClientError> {
-        let listed = admin.list_topics().await?;
-        let existing: BTreeMap<&str, &Topic> =
-            listed.iter().map(|topic| (&*topic.name, &**topic)).collect();
+        let listed = state::topics(admin).await?;
+        let existing: BTreeMap<&str, &TopicState> =
+            listed.iter().map(|state| (&*state.topic.name, state)).collect();
         let prunes_configs = prune.contains(&Prune::Configs);
         for (name, wanted) in declared {
             let line = Some(wanted.line);
@@ -87,15 +94,8 @@ impl Plan {
             if wanted.config.is_empty() && !prunes_configs {
                 continue;
             }
-            match state::overrides(admin, name).await {
-                Ok(old) => {
-                    let mut settings = differences(&old, &wanted.config, prunes_configs);
-                    settings.retain(|setting| !is_only_respelled(setting));
-                    if !settings.is_empty() {
-                        let topic = name.clone();
-                        self.changes.push((line, Change::Configure { topic, settings }));
-                    }
-                }
+            match state::settings(admin, name).await {
+                Ok(current) => self.compare_settings(name, wanted, &current, prunes_configs),
                 Err(error) if error.code().is_some() => {
                     let message = needs(READ_SETTINGS)(error).to_string();
                     self.problems.push(Problem::at(wanted.line, message));
@@ -104,18 +104,61 @@ impl Plan {
             }
         }
         if prune.contains(&Prune::Topics) {
-            for (name, topic) in existing {
-                // By convention, such topics belong to tools, as `_schemas` does.
-                if !topic.is_internal && !name.starts_with('_') && !declared.contains_key(name) {
-                    self.changes.push((None, Change::DeleteTopic(name.to_owned())));
-                }
-            }
+            // By convention, topics with an underscore belong to tools, as `_schemas` does.
+            let omitted = existing.into_iter().filter(|(name, state)| {
+                !state.topic.is_internal && !name.starts_with('_') && !declared.contains_key(*name)
+            });
+            self.prune_topics(admin, omitted.map(|(name, _)| name).collect()).await?;
         }
         Ok(())
     }
 
-    fn compare_counts(&mut self, name: &str, wanted: &DeclaredTopic, topic: &Topic) {
-        let from = topic.partitions.len();
+    async fn prune_topics(&mut self, admin: &Admin, omitted: Vec<&str>) -> Result<(), ClientError> {
+        if omitted.is_empty() {
+            return Ok(());
+        }
+        let kept = match state::topics_of_brokers(admin).await {
+            Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+                let message = "recognizing the audit topic needs DESCRIBE_CONFIGS on the cluster";
+                self.warnings.push(Problem { line: None, message: message.to_owned() });
+                BTreeSet::new()
+            }
+            kept => kept?,
+        };
+        let deleted = omitted.into_iter().filter(|name| !kept.contains(*name));
+        self.changes.extend(deleted.map(|name| (None, Change::DeleteTopic(name.to_owned()))));
+        Ok(())
+    }
+
+    fn compare_settings(
+        &mut self,
+        topic: &str,
+        wanted: &DeclaredTopic,
+        current: &[ConfigEntry],
+        prunes: bool,
+    ) {
+        let mut settings = differences(&state::overrides(current), &wanted.config, prunes);
+        settings.retain(|setting| !is_only_respelled(setting));
+        for ValueChange { name, new, .. } in &settings {
+            if !can_delete_records(current, name, new.as_deref()) {
+                continue;
+            }
+            let new = new.as_deref().unwrap_or("its default");
+            let loss = format!("records of topic {topic}, through {name} = {new}");
+            if wanted.missing_units.contains(name) {
+                let message = format!("this would delete {loss}; write the value with its unit");
+                self.problems.push(Problem::at(wanted.line, message));
+            }
+            self.record_losses.push(Problem::at(wanted.line, loss));
+        }
+        if !settings.is_empty() {
+            let change = Change::Configure { topic: topic.to_owned(), settings };
+            self.changes.push((Some(wanted.line), change));
+        }
+    }
+
+    fn compare_counts(&mut self, name: &str, wanted: &DeclaredTopic, state: &TopicState) {
+        let from = state.topic.partitions.len();
         if let Some(to) = wanted.partitions {
             let count = usize::try_from(to).unwrap_or(0);
             if count > from {
@@ -127,9 +170,9 @@ impl Plan {
                 self.problems.push(Problem::at(wanted.line, message));
             }
         }
-        let replicas = state::replication_factor(topic);
+        let replicas = state.replication_factor.end();
         if let Some(factor) = wanted.replication_factor
-            && usize::try_from(factor) != Ok(replicas)
+            && !usize::try_from(factor).is_ok_and(|it| state.replication_factor.contains(&it))
         {
             let message = format!(
                 "topic {name} has replication factor {replicas}; changing it reassigns partitions, \
@@ -163,17 +206,30 @@ impl Plan {
         existing: &BTreeSet<Acl>,
         prunes: bool,
     ) {
-        let added: Vec<Acl> =
-            declared.keys().filter(|acl| !existing.contains(*acl)).cloned().collect();
+        // Removing an ACL also removes those with another spelling of its host.
+        let present: BTreeSet<Acl> = existing.iter().map(with_canonical_host).collect();
+        let wanted: BTreeSet<Acl> = declared.keys().map(with_canonical_host).collect();
+        let is_missing = |acl: &&Acl| !present.contains(&with_canonical_host(acl));
+        let added: Vec<Acl> = declared.keys().filter(is_missing).cloned().collect();
         for acls in added.chunks(MAX_ACLS) {
             self.changes.push((None, Change::AddAcls(acls.to_vec())));
         }
-        let removed: Vec<Acl> =
-            existing.iter().filter(|acl| prunes && !declared.contains_key(*acl)).cloned().collect();
+        let is_pruned = |acl: &&Acl| prunes && !wanted.contains(&with_canonical_host(acl));
+        let removed: Vec<Acl> = existing.iter().filter(is_pruned).cloned().collect();
         for acls in removed.chunks(MAX_ACLS) {
             self.changes.push((None, Change::RemoveAcls(acls.to_vec())));
         }
     }
+}
+
+fn with_canonical_host(acl: &Acl) -> Acl {
+    let (address, bits) = acl.host.split_at(acl.host.find('/').unwrap_or(acl.host.len()));
+    let host = match address.parse::<IpAddr>() {
+        Ok(address) if bits.is_empty() => address.to_canonical().to_string(),
+        Ok(address) => format!("{address}{bits}"),
+        Err(_) => acl.host.clone(),
+    };
+    Acl { host, ..acl.clone() }
 }
 
 fn differences<T: Clone + PartialEq>(

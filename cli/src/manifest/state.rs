@@ -1,11 +1,14 @@
 //! Reads the parts of a cluster that a manifest can declare.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use milena_client::ClientError;
-use milena_client::admin::{Admin, ConfigSource, Resource};
-use milena_client::metadata::Topic;
+use milena_client::admin::{Admin, ConfigEntry, ConfigSource, Resource};
+use milena_client::metadata::{Partition, Topic};
 
+use crate::outage::await_controller;
 use crate::output::CliError;
 
 /// The permission to read a topic's settings.
@@ -15,22 +18,72 @@ pub const READ_ACLS: &str = "DESCRIBE on the cluster";
 /// The permission to read quotas.
 pub const READ_QUOTAS: &str = "DESCRIBE_CONFIGS on the cluster";
 
-/// Returns the settings that a topic overrides, except those that a throttled reassignment sets
-/// while it runs.
-pub async fn overrides(
-    admin: &Admin,
-    topic: &str,
-) -> Result<BTreeMap<String, String>, ClientError> {
-    let entries = admin.describe_configs(&Resource::Topic(topic.to_owned()), false).await?;
-    let own = entries.into_iter().filter(|entry| {
-        entry.source == ConfigSource::Topic && !entry.name.ends_with(".throttled.replicas")
-    });
-    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+/// The broker settings that name a topic which the brokers create and write to.
+const BROKER_TOPIC_KEYS: [&str; 2] = ["milena.audit.topic", "milena.client.metrics.topic"];
+
+/// A topic in the cluster.
+pub struct TopicState {
+    pub topic: Arc<Topic>,
+    /// The lowest number of replicas of a partition, once its reassignment is complete. It is a
+    /// single number, unless replicas are out of sync and the reassignments cannot be listed.
+    pub replication_factor: RangeInclusive<usize>,
 }
 
-/// Returns the lowest number of replicas, because a partition has more during a reassignment.
-pub fn replication_factor(topic: &Topic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0)
+/// Lists the topics. During a reassignment, a partition has its old and its new replicas.
+pub async fn topics(admin: &Admin) -> Result<Vec<TopicState>, ClientError> {
+    let mut topics = admin.list_topics().await?;
+    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let (mut targets, mut is_certain) = (BTreeMap::new(), true);
+    // A reassignment completes as soon as its replicas are in sync.
+    if partitions.any(|partition| partition.isr.len() < partition.replicas.len()) {
+        // One can start or complete while the topics are listed.
+        let before = await_controller(admin, admin.reassignments()).await.ok();
+        topics = admin.list_topics().await?;
+        let after = match before {
+            Some(_) => await_controller(admin, admin.reassignments()).await.ok(),
+            None => None,
+        };
+        is_certain = after.is_some();
+        for moving in before.into_iter().chain(after).flatten() {
+            targets.insert((moving.topic.clone(), moving.partition), moving.target().len());
+        }
+    }
+    let states = topics.into_iter().map(|topic| {
+        let count = |partition: &Partition| {
+            let target = targets.get(&(topic.name.to_string(), partition.index));
+            target.copied().unwrap_or(partition.replicas.len())
+        };
+        let most = topic.partitions.iter().map(count).min().unwrap_or(0);
+        let in_sync = topic.partitions.iter().map(|partition| partition.isr.len()).min();
+        let least = if is_certain { most } else { in_sync.unwrap_or(0).min(most) };
+        TopicState { topic, replication_factor: least..=most }
+    });
+    Ok(states.collect())
+}
+
+/// Returns the topics that the running brokers write audit events and client metrics to.
+pub async fn topics_of_brokers(admin: &Admin) -> Result<BTreeSet<String>, ClientError> {
+    let mut topics = BTreeSet::new();
+    for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
+        for key in BROKER_TOPIC_KEYS {
+            topics.extend(admin.broker_setting(broker.node_id, key).await?);
+        }
+    }
+    Ok(topics)
+}
+
+/// Returns all settings of a topic.
+pub async fn settings(admin: &Admin, topic: &str) -> Result<Vec<ConfigEntry>, ClientError> {
+    admin.describe_configs(&Resource::Topic(topic.to_owned()), false).await
+}
+
+/// Selects the settings that a topic overrides, except those that a throttled reassignment sets
+/// while it runs.
+pub fn overrides(settings: &[ConfigEntry]) -> BTreeMap<String, String> {
+    let own = settings.iter().filter(|entry| {
+        entry.source == ConfigSource::Topic && !entry.name.ends_with(".throttled.replicas")
+    });
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
 }
 
 /// Returns a conversion of errors that names a permission after a denial.

@@ -7,9 +7,11 @@ use milena_client::admin::{Admin, ConfigChange, Resource};
 use serde_json::json;
 
 use crate::cluster::drain::ProgressReporter;
+use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, print_failure, write_json};
+use crate::record_loss::deleting_changes;
 use crate::setting::{setting, topic_setting};
 use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 
@@ -43,12 +45,15 @@ pub struct Alter {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub fn run(arguments: &Alter, out: &mut impl Write) -> Result<(), CliError> {
     let changes = arguments.config_changes();
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
+        arguments.confirm_record_loss(&admin, &changes).await?;
         let mut failed = false;
         for name in &arguments.names {
             match arguments.alter(&admin, name, &changes, out).await {
@@ -74,6 +79,29 @@ impl Alter {
         let subtract =
             subtract.iter().cloned().map(|(key, value)| ConfigChange::Subtract(key, value));
         set.chain(unset).chain(append).chain(subtract).collect()
+    }
+
+    /// Asks once for all topics, before any is changed.
+    async fn confirm_record_loss(
+        &self,
+        admin: &Admin,
+        changes: &[ConfigChange],
+    ) -> Result<(), CliError> {
+        if changes.is_empty() || !self.confirmation.is_needed() {
+            return Ok(());
+        }
+        let mut losses = Vec::new();
+        for name in &self.names {
+            let settings = admin.describe_configs(&Resource::Topic(name.clone()), false).await;
+            // Without the current values, each limit counts as a lower one.
+            let deleting = deleting_changes(&settings.unwrap_or_default(), changes);
+            losses
+                .extend(deleting.iter().map(|it| format!("{it} can delete records of {name}.\n")));
+        }
+        if losses.is_empty() {
+            return Ok(());
+        }
+        self.confirmation.ask(&self.connect, &format!("{}Continue", losses.concat()))
     }
 
     /// Changes one topic.

@@ -37,7 +37,14 @@ fn destructive_commands_stop_unless_the_user_agrees() {
     shell.out("topic create t");
     let file = shell.write("none.toml", "topic = []");
     let prune = format!("apply -f {} --prune topics", file.display());
+    let file = shell.write("short.toml", "[[topic]]\nname = 't'\nconfig.retention.ms = '1h'");
+    let shorten = format!("apply -f {}", file.display());
     for line in [
+        shorten.as_str(),
+        "topic alter t --set retention.ms=1h",
+        "topic alter t --set retention.bytes=1GB",
+        "topic alter t --append cleanup.policy=compact",
+        "cluster config set log.retention.ms=7",
         "topic delete t",
         "topic trim t --all",
         "group delete g",
@@ -69,4 +76,14 @@ fn a_typed_yes_or_the_option_confirms() {
     assert!(succeeded, "{shown}");
     let (succeeded, shown) = on_terminal(&shell, "topic delete b --yes", "n\n");
     assert!(succeeded && !shown.contains("[y/N]"), "{shown}");
+}
+
+#[test]
+fn a_setting_that_deletes_no_records_needs_no_confirmation() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    for setting in ["retention.ms=8d", "retention.ms=-1", "cleanup.policy=delete", "flush.ms=1"] {
+        let (succeeded, shown) = on_terminal(&shell, &format!("topic alter t -s {setting}"), "n\n");
+        assert!(succeeded, "{setting}: {shown}");
+    }
 }

@@ -6,6 +6,7 @@ mod confirmation;
 mod dead_letters;
 mod decode;
 mod denials;
+mod export_round_trip;
 mod internal_topics;
 mod lock;
 mod loggers;

@@ -155,3 +155,66 @@ fn a_user_applies_and_exports_only_what_is_permitted() {
     let own = succeeded(shell.run_as_bob("export --only topics"));
     assert!(own.contains("bob-1") && !own.contains("orders"), "{own}");
 }
+
+#[test]
+fn a_retention_without_its_unit_deletes_nothing() {
+    let shell = applied();
+    let before = shell.out("export");
+    let apply = |setting: &str| {
+        shell.run_with_input("apply -f - --yes", format!("[[topic]]\nname = 'orders'\n{setting}"))
+    };
+    for setting in ["config.retention.ms = 7", "config.retention.bytes = '500'"] {
+        assert_failed(&apply(setting), 1, &["would delete records of topic orders", "its unit"]);
+    }
+    assert_eq!(shell.out("export"), before);
+    assert_failed(&apply("config.retention.ms = '7ms'"), 0, &["can delete records of topic"]);
+}
+
+#[test]
+fn pruning_keeps_the_audit_topic() {
+    let shell = Shell::start_with(&["milena.audit.topic=audit"]);
+    shell.out("topic create other");
+    until("the audit topic exists", || shell.out("topic list").contains("audit"));
+    let pruned = succeeded(shell.run_with_input("apply -f - --prune topics", "topic = []"));
+    assert_eq!(pruned, "delete  topic other with all its records\n1 change made\n");
+}
+
+#[test]
+fn a_denial_that_cannot_match_is_rejected() {
+    let shell = Shell::start();
+    let apply = |principal: &str, rest: &str| {
+        let file = format!("[[acl]]\nprincipal = '{principal}'\noperations = ['read']\n{rest}");
+        shell.run_with_input("apply -f - --dry-run", file)
+    };
+    for (principal, resource) in [
+        ("a", "topics = ['pii.*']"),
+        ("a", "topics = ['pii.*']\nprefixed = true"),
+        ("a", "topics = ['*']\nprefixed = true"),
+        ("a", "topics = ['a,b']"),
+        ("a", "groups = ['a, b']"),
+        ("user:c", "topics = ['t']"),
+        ("User: d", "topics = ['t']"),
+        ("a, b", "topics = ['t']"),
+        ("team-*", "topics = ['t']"),
+        ("CN=a, O=b", "topics = ['t']"),
+    ] {
+        let denial = format!("{resource}\ndeny = true");
+        assert_failed(&apply(principal, &denial), 2, &["-:1: ", "does not match"]);
+        assert_failed(&apply(principal, resource), 0, &["warning", "does not match"]);
+        assert_eq!(apply(principal, &format!("{denial}\nverbatim = true")).stderr, b"");
+    }
+    for principal in ["*", r"CN=*.example.com,O=A\, Inc.", "ann@example.com"] {
+        succeeded(apply(principal, "topics = ['*', 'a.b']\ndeny = true"));
+    }
+    assert_failed(&shell.run("acl add a read --topic pii.* --deny"), 2, &["does not match"]);
+}
+
+#[test]
+fn pruning_keeps_an_acl_whose_host_has_another_spelling() {
+    let shell = Shell::start();
+    shell.out("acl add a read --topic t --deny --host 2001:db8:0:0:0:0:0:1");
+    until("the ACL exists", || shell.out("acl list").contains("DENY"));
+    let file = "[[acl]]\nprincipal = 'a'\noperations = ['read']\ntopics = ['t']\ndeny = true\n\
+                host = '2001:db8::1'";
+    assert_eq!(succeeded(shell.run_with_input("apply -f - --prune acls", file)), MATCHES);
+}

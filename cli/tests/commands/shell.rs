@@ -26,10 +26,16 @@ pub struct Shell {
 
 impl Shell {
     pub fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Starts a node with further settings, which last until a restart.
+    pub fn start_with(settings: &[&str]) -> Self {
+        let settings = [SETTINGS, settings].concat();
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         fs::create_dir(&data).unwrap();
-        Self { node: Process::launch(Command::new(milena()), &data, SETTINGS), directory }
+        Self { node: Process::launch(Command::new(milena()), &data, &settings), directory }
     }
 
     /// Stops the node, lets `change` modify its data directory, and starts it again.

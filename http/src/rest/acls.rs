@@ -9,6 +9,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
+use milena_admin::acls::check_denials;
 use milena_client::admin::{
     Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
 };
@@ -225,6 +226,7 @@ impl HttpRequestContext {
     /// # Errors
     /// The first failure. Other ACLs may have been created.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), Failure> {
+        check_denials(acls).map_err(Failure::bad_request)?;
         let mut results = self.admin().create_acls(acls).await?.into_iter();
         results.try_for_each(|it| it.map_err(|refused| self.rejection(refused, ALTER_CLUSTER)))
     }
