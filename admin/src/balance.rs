@@ -116,6 +116,8 @@ impl std::fmt::Display for BlockedGoal {
 pub struct BalanceAdvice {
     /// The moves that would balance the cluster, if it is uneven.
     pub plan: Option<String>,
+    /// Whether the balancer carries out that plan by itself.
+    pub is_automatic: bool,
     /// Why drains, rebuilds or the relief of full disks cannot proceed.
     pub blocked: Vec<String>,
 }
@@ -137,7 +139,7 @@ impl BalanceAdvice {
             let megabytes = report.remaining_bytes / 1_000_000;
             format!("{moves} {state}: {megabytes} MB, about {}", format_seconds(time))
         });
-        Self { plan, blocked }
+        Self { is_automatic: plan.is_some() && round.is_enabled(), plan, blocked }
     }
 }
 
@@ -173,6 +175,13 @@ impl BalanceReport {
             blocked: round.plan.obstacles.iter().map(blocked_goal).collect(),
             pinned_topics: round.pinned_topics.clone(),
         }
+    }
+
+    /// Returns the brokers with this [`BrokerBalance::state`].
+    #[must_use]
+    pub fn brokers_in(&self, state: &str) -> Vec<NodeId> {
+        let brokers = self.brokers.iter().filter(|broker| broker.state == state);
+        brokers.map(|broker| NodeId(broker.broker_id)).collect()
     }
 
     #[must_use]
@@ -275,7 +284,9 @@ pub fn is_available(cluster: &ClusterDescription) -> bool {
 pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
     let message = "these brokers have no balancer; it needs a later release of Milena";
     let mut failure = OperationError::Invalid(message.to_owned());
-    for broker in admin.describe_cluster().await?.brokers.iter().filter(|it| !it.is_fenced) {
+    let mut brokers = admin.describe_cluster().await?.brokers;
+    brokers.retain(|broker| !broker.is_fenced);
+    for broker in brokers {
         match status::query(admin, broker.node_id, &BalanceQuery).await {
             Ok(Some(report)) => return Ok(report),
             Ok(None) => {}

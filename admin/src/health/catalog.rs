@@ -343,6 +343,11 @@ pub(super) const UNBALANCED_CLUSTER: FindingKind = FindingKind {
     command: Some("milena cluster balance --dry-run"),
 };
 
+pub(super) const PENDING_BALANCE: FindingKind = FindingKind {
+    advice: "The balancer carries out the plan by itself. The plan shows what it is waiting for.",
+    ..UNBALANCED_CLUSTER
+};
+
 pub(super) const LOW_REPLICATION_FACTOR: FindingKind = FindingKind {
     id: "topics with fewer copies than the cluster can keep",
     one: "1 topic has a lower replication factor than the cluster allows",

@@ -7,7 +7,8 @@ use milena_protocol::ids::NodeId;
 use super::catalog::{
     BLOCKED_BALANCER, BLOCKED_CONSUMERS, CA_WARNINGS, CERTIFICATES, CLOCK_SKEW, FULL_DISKS,
     HELD_DEAD_LETTERS, HUNG_NODES, LONG_TRANSACTIONS, OFFLINE_DIRECTORIES, OFFLINE_LOGS,
-    REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER, ZOOKEEPER_OUTAGES,
+    PENDING_BALANCE, REBALANCING_GROUPS, SLOW_FOLLOWERS, STALLED_NODES, UNBALANCED_CLUSTER,
+    ZOOKEEPER_OUTAGES,
 };
 use super::clocks::skewed_clocks;
 use super::damage::ClusterDamage;
@@ -195,7 +196,10 @@ impl NodeCheck {
                 self.rebalancing_groups.into_finding(&REBALANCING_GROUPS),
                 Finding::new(&BLOCKED_BALANCER, self.balance.blocked),
             ],
-            balance_hint: Finding::new(&UNBALANCED_CLUSTER, Vec::from_iter(self.balance.plan)),
+            balance_hint: Finding::new(
+                if self.balance.is_automatic { &PENDING_BALANCE } else { &UNBALANCED_CLUSTER },
+                Vec::from_iter(self.balance.plan),
+            ),
             faults: self.faults,
         }
     }

@@ -15,6 +15,8 @@ use milena_protocol::partition::TopicPartition;
 
 use super::plan::build_snapshot;
 use super::throttle::ReplicationThrottle;
+use crate::balance;
+use crate::error::OperationError;
 use crate::format::counts::counted;
 use crate::format::node_ids::join_ids;
 use crate::health::outage::{ControllerOutage, await_controller};
@@ -142,8 +144,13 @@ impl ReplicaMigration {
         throttle: &mut Option<ReplicationThrottle>,
         observer: &mut impl MigrationObserver,
     ) -> Result<(), MigrationError> {
+        let drained = match self.goal {
+            PlacementGoal::ReplicationFactor(..) => drained_brokers(admin).await?,
+            _ => Vec::new(),
+        };
         loop {
-            let (seen, moving) = take_snapshot(admin).await?;
+            let (mut seen, moving) = take_snapshot(admin).await?;
+            seen.brokers.retain(|broker| !drained.contains(&broker.id));
             let left = seen.partitions.iter().filter(|found| self.goal.is_pending(found));
             let left: Vec<_> = left.filter(|found| !observer.gives_up(&found.id)).collect();
             if left.is_empty() {
@@ -189,7 +196,7 @@ impl ReplicaMigration {
                 let live = seen.live_brokers().count();
                 format!(
                     "topic {topic} cannot have {} with {}: start another broker, or use a lower \
-                     replication factor",
+                     replication factor. Drained brokers do not count",
                     counted(*count, "replica"),
                     counted(live, "live broker")
                 )
@@ -349,6 +356,18 @@ impl MigrationState {
             refused.map_or(Ok(()), Err)?;
         }
         Ok(())
+    }
+}
+
+/// Returns the brokers that are drained or being drained, as far as the cluster records that.
+async fn drained_brokers(admin: &Admin) -> Result<Vec<NodeId>, MigrationError> {
+    if !balance::is_available(&admin.describe_cluster().await?) {
+        return Ok(Vec::new());
+    }
+    match balance::report(admin).await {
+        Ok(report) => Ok([report.brokers_in("draining"), report.brokers_in("drained")].concat()),
+        Err(OperationError::Client(error)) => Err(error.into()),
+        Err(error) => Err(MigrationError::Cannot(error.to_string())),
     }
 }
 

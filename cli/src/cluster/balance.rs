@@ -4,11 +4,13 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use milena_admin::balance::{self, BalanceCommand, BalanceReport, BrokerBalance, BrokerShare};
+use milena_admin::format::node_ids::join_ids;
 use milena_client::admin::Admin;
 use serde_json::json;
 
 use super::arguments::ClusterArguments;
 use super::balancer_client::{self, ReportPoller, remaining};
+use super::elected::summarize_partitions;
 use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::output::{CliError, counted, format_bytes, write_json};
@@ -77,7 +79,7 @@ async fn show_and_balance(
     arguments: &Balance,
     out: &mut impl Write,
 ) -> Result<(), CliError> {
-    let is_json = arguments.shared.json;
+    let (is_json, mut has_run) = (arguments.shared.json, false);
     let mut report = balance::report(admin).await?;
     if !is_json {
         write_plan(&report, out)?;
@@ -87,15 +89,32 @@ async fn show_and_balance(
         arguments.confirmation.ask(&arguments.shared.connect, &question)?;
         balancer_client::execute(admin, &BalanceCommand::Start).await?;
         report = follow(admin, (!is_json).then_some(&mut *out)).await?;
-        if !is_json {
-            write_obstacles(&report, out)?;
-            writeln!(out, "balancing is complete")?;
-        }
+        has_run = true;
     }
     if is_json {
-        write_json(&report, out)?;
+        return Ok(write_json(&report, out)?);
+    }
+    let offline = offline_partitions(admin).await?;
+    if has_run {
+        write_obstacles(&report, out)?;
+        let is_complete = offline.is_none() && report.blocked.is_empty();
+        let result = if is_complete { "is complete" } else { "has done what it can" };
+        writeln!(out, "balancing {result}")?;
+    }
+    if let Some(offline) = offline {
+        writeln!(out, "offline, and cannot be moved: {offline}; see `milena cluster health`")?;
     }
     Ok(())
+}
+
+/// Summarizes the partitions without a leader, if there are any.
+async fn offline_partitions(admin: &Admin) -> Result<Option<String>, CliError> {
+    let mut offline = Vec::new();
+    for topic in admin.list_topics().await? {
+        let leaderless = topic.partitions.iter().filter(|it| it.leader.is_none());
+        offline.extend(leaderless.map(|it| (topic.name.to_string(), it.index)));
+    }
+    Ok(summarize_partitions(&offline))
 }
 
 /// Waits until the run has ended.
@@ -143,7 +162,12 @@ fn write_plan(report: &BalanceReport, out: &mut impl Write) -> Result<(), CliErr
         writeln!(out)?;
         moves.write("", out)?;
     }
-    let state = if report.is_running { "running" } else { "idle" };
+    let draining = report.brokers_in("draining");
+    let state = match (report.is_running, draining.is_empty()) {
+        (true, _) => "running".to_owned(),
+        (false, false) => format!("draining broker {}", join_ids(&draining)),
+        (false, true) => "idle".to_owned(),
+    };
     writeln!(out, "\nthe balancer is {state}; milena.balance.mode is {}", report.mode)?;
     match (report.planned_moves, report.moves_in_progress) {
         (0, 0) if report.blocked.is_empty() => writeln!(out, "the cluster is balanced")?,

@@ -10,7 +10,7 @@ use milena_client::admin::Admin;
 use tokio::time::{Instant, sleep};
 
 use crate::outage::await_controller;
-use crate::output::{CliError, format_bytes};
+use crate::output::{CliError, format_bytes, print_stderr};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a state must last to be more than one broker's outdated metadata, or a failover.
@@ -21,6 +21,16 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Has the active controller execute a command.
 pub async fn execute(admin: &Admin, command: &BalanceCommand) -> Result<(), CliError> {
     await_controller(admin, balance::execute(admin, command)).await
+}
+
+/// Says what it means that the controller has pinned a topic whose replicas were just assigned.
+pub async fn report_pin(admin: &Admin, topic: &str) {
+    if admin.describe_cluster().await.is_ok_and(|cluster| balance::is_available(&cluster)) {
+        print_stderr(format_args!(
+            "{topic} is pinned: the balancer neither moves it nor rebuilds its replicas after a \
+             broker has died, until you run `milena cluster balance unpin {topic}`"
+        ));
+    }
 }
 
 /// Describes the bytes and the time that remain, after a comma; nothing if there are none.

@@ -122,12 +122,25 @@ pub async fn drain(
     }
     let moving = await_controller(admin, admin.reassignments()).await?;
     let snapshot = build_snapshot(brokers, &topics, &moving);
+    let offline = snapshot.partitions.iter().filter(|it| it.leader.is_none());
+    let offline: Vec<_> = offline.filter(|it| it.replicas.contains(&node)).collect();
+    // The controller would keep the order, and carry it out whenever the broker returns.
+    if let Some(first) = offline.first().filter(|_| !snapshot.is_live(node)) {
+        return Err(CliError::Cannot(format!(
+            "nothing was changed: broker {node} has {} without a leader, such as {}. Start a \
+             broker that has all of their records. If there is none left, delete the topic, or \
+             accept the loss of records with `milena cluster leaders elect --unclean`. Then run \
+             this command again",
+            counted(offline.len(), "partition"),
+            first.id
+        )));
+    }
     let plan = snapshot.plan(&migration.goal, |_| false);
     migration.check(&snapshot, &plan).map_err(CliError::Cannot)?;
     let (may_shrink, throttle) = (leaving.fewer_replicas, leaving.throttle);
     let drain = Drain { may_shrink, throttle, removes, is_complete: false };
     balancer_client::execute(admin, &BalanceCommand::Drain { broker: node.0, drain }).await?;
-    follow_drain(admin, node, removes, progress).await?;
+    follow_drain(admin, node, drain, progress).await?;
     Ok(Drained { moved: plan.moves.len() + plan.shrinking.len(), is_removed: removes })
 }
 
@@ -135,10 +148,10 @@ pub async fn drain(
 async fn follow_drain(
     admin: &Admin,
     node: NodeId,
-    removes: bool,
+    drain: Drain,
     progress: &mut ProgressReporter<'_>,
 ) -> Result<(), CliError> {
-    let mut poller = ReportPoller::new(admin);
+    let (mut poller, removes) = (ReportPoller::new(admin), drain.removes);
     loop {
         let report = poller.next().await?;
         let Some(broker) = report.broker(node) else { return Ok(()) };
@@ -157,7 +170,15 @@ async fn follow_drain(
             _ => None,
         };
         if poller.has_lasted(failure.is_some()) {
-            return Err(CliError::Cannot(failure.unwrap_or_default()));
+            let error = CliError::Cannot(failure.unwrap_or_default());
+            if !removes || broker.state != "draining" {
+                return Err(error);
+            }
+            // A removal that has failed must not happen later by itself.
+            let drain = Drain { removes: false, ..drain };
+            let command = BalanceCommand::Drain { broker: node.0, drain };
+            balancer_client::execute(admin, &command).await?;
+            return Err(error.with_next_step("the node stays until you remove it again"));
         }
         let line = match broker.now.replicas {
             0 if removes => {

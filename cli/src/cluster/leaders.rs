@@ -13,6 +13,7 @@ use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
 
 use super::arguments::ClusterArguments;
+use super::balancer_client::report_pin;
 use super::elected::{SelectedTopic, report_elections, summarize_partitions, topic_partition_json};
 use super::unclean::{self, Unclean};
 use crate::connect::block_on;
@@ -254,6 +255,7 @@ async fn move_to(
         for (topic, partition, outcome) in await_controller(admin, admin.reassign(&moves)).await? {
             outcome.map_err(|refused| refused.of(format!("{topic}-{partition}")))?;
         }
+        report_pin(admin, &wanted.topic).await;
     }
     let places = places(&selected);
     let elected = admin.elect_leaders(Election::Preferred, Some(&places));

@@ -2,7 +2,7 @@
 
 mod arguments;
 mod balance;
-mod balancer_client;
+pub(super) mod balancer_client;
 mod ca;
 mod ca_client;
 mod can_stop;

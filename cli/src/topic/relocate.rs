@@ -7,6 +7,7 @@ use milena_client::admin::Admin;
 use milena_protocol::ids::{NodeId, PartitionIndex};
 use serde_json::json;
 
+use crate::cluster::balancer_client::report_pin;
 use crate::cluster::drain::ProgressReporter;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
@@ -54,7 +55,11 @@ pub fn run(arguments: &Relocate, out: &mut impl Write) -> Result<(), CliError> {
         let throttle = arguments.throttle.map(ReplicationThrottle::new);
         let migration = ReplicaMigration { goal, may_shrink: false };
         let mut progress = ProgressReporter::new(*json, out);
-        Ok::<_, CliError>(migration.run(&admin, throttle, &mut progress).await?)
+        let moved = migration.run(&admin, throttle, &mut progress).await?;
+        if moved > 0 {
+            report_pin(&admin, name).await;
+        }
+        Ok::<_, CliError>(moved)
     })?;
     if *json {
         return Ok(write_json(&json!({ "name": name, "moved": moved }), out)?);

@@ -210,7 +210,8 @@ fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
 
     run(&cluster, "cluster features upgrade milena.version=3");
     let other = topic(&mut cluster.connect(), TOPIC).partitions[0].replica_nodes[0].0 % 3 + 1;
-    run(&cluster, &format!("topic move {TOPIC} --partition 0 --to {other}"));
+    let moved = run(&cluster, &format!("topic move {TOPIC} --partition 0 --to {other}"));
+    assert!(moved.contains("balance unpin orders"), "{moved}");
     let report =
         until_report(&cluster, "the pin", |it| it["pinned_topics"][0] == TOPIC && is_idle(it));
     assert_eq!(counts(&report, "replicas")[3], 0, "{report}");
@@ -220,4 +221,68 @@ fn by_default_the_balancer_only_advises_and_it_respects_assignments() {
     until_report(&cluster, "a plan", |report| report["planned_moves"] != 0);
     assert!(run(&cluster, "cluster balance").contains("balancing is complete"));
     assert_eq!(counts(&until_report(&cluster, "the end", is_idle), "replicas"), [5; 4]);
+}
+
+#[test]
+fn a_failed_removal_does_not_happen_when_the_node_returns() {
+    let mut cluster = three_nodes(1);
+    run(&cluster, "cluster features upgrade milena.version=3");
+    cluster.node(3).kill();
+    until_report(&cluster, "the fencing", |it| it["brokers"][2]["state"] == "down");
+    let plan = run(&cluster, "cluster balance --dry-run");
+    let (has_succeeded, error) = attempt(&cluster, "cluster remove 3");
+    assert!(!has_succeeded, "{error}");
+    cluster.node(3).start();
+    let report = until_report(&cluster, "the return", |it| it["brokers"][2]["state"] != "down");
+    assert_eq!(report["brokers"][2]["state"], "active", "{report}");
+    assert!(error.contains("nothing was changed") && error.contains("--unclean"), "{error}");
+    assert!(plan.contains("offline, and cannot be moved"), "{plan}");
+}
+
+#[test]
+fn a_higher_replication_factor_does_not_fill_a_drained_broker() {
+    let cluster = three_nodes(1);
+    run(&cluster, "cluster features upgrade milena.version=3");
+    run(&cluster, "cluster drain 3");
+    run(&cluster, "topic alter orders --replicas 2");
+    let report = until_report(&cluster, "the new replicas", |it| {
+        counts(it, "replicas").iter().sum::<u64>() == 40
+    });
+    assert_eq!(counts(&report, "replicas"), [20, 20, 0]);
+    let (has_succeeded, error) = attempt(&cluster, "topic alter orders --replicas 3");
+    assert!(!has_succeeded && error.contains("Drained brokers"), "{error}");
+    let moved = run(&cluster, "cluster leaders move orders --to 1");
+    assert!(moved.contains("orders is pinned"), "{moved}");
+}
+
+#[test]
+fn a_cluster_matches_its_export_during_a_drain() {
+    let cluster = three_nodes(1);
+    run(&cluster, "cluster features upgrade milena.version=3");
+    run(&cluster, "topic delete orders");
+    run(&cluster, "topic create single -p 1 -r 1");
+    block_on(async {
+        let client = Client::connect(ClientOptions::new(&addresses(&cluster))).await.unwrap();
+        let producer = Producer::new(client, ProducerOptions::default());
+        for _ in 0..8 {
+            let record = NewRecord::new("single").value(vec![7; 600_000]);
+            producer.send(record).await.unwrap().wait().await.unwrap();
+        }
+    });
+    let exported = run(&cluster, "export --only topics");
+    let replicas = || topic(&mut cluster.connect(), "single").partitions.remove(0).replica_nodes;
+    let mut drain = command(&cluster, &format!("cluster drain {} --throttle 1", replicas()[0]));
+    let mut drain = drain.stdout(Stdio::null()).spawn().unwrap();
+    until_report(&cluster, "the move", |it| it["moves_in_progress"] == 1 && replicas().len() == 2);
+    drain.kill().unwrap();
+    drain.wait().unwrap();
+
+    assert_eq!(run(&cluster, "export --only topics"), exported);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, exported).unwrap();
+    let applied = run(&cluster, &format!("apply -f {}", file.path().display()));
+    assert_eq!(applied, "the cluster already matches the file\n");
+    let plan = run(&cluster, "cluster balance --dry-run");
+    assert!(plan.contains("the balancer is draining broker"), "{plan}");
+    assert_eq!(replicas().len(), 2, "the move has lasted");
 }

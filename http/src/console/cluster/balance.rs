@@ -100,6 +100,7 @@ fn alerts(report: &BalanceReport) -> Markup {
 fn summary(report: &BalanceReport) -> Markup {
     let state = match (report.is_running, report.planned_moves) {
         (true, _) => "Balancing",
+        _ if !report.brokers_in("draining").is_empty() => "Draining",
         (false, 0) if report.blocked.is_empty() => "Balanced",
         (false, _) => "Uneven",
     };
