@@ -11,7 +11,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use milena_protocol::ids::Uuid;
-use milena_protocol::partition::TopicIdPartition;
 
 use self::damaged_chunks::deliver_damaged;
 use self::delivery::{Entry, Trust, deliver, segment_offsets};
@@ -19,7 +18,7 @@ use self::undelivered::LogEntries;
 use super::marks::previous_written_marks;
 use super::names::{METADATA_TOPIC, parse_log_name};
 use super::previous_process::LossWitness;
-use super::topic_id::read_topic_id;
+use super::topic_id::{id_of, read_topic_id};
 use crate::disk::{Disk, is_unsupported};
 use crate::environment::checkpoint_store::CheckpointStore;
 use crate::environment::file_witness::has_fast_writes_guard;
@@ -133,10 +132,6 @@ pub(super) fn replay(
         replayed.old_buffer = buffer::unlink(disk, root)?;
     }
     Ok(replayed)
-}
-
-fn id_of(log: &Path, name: &str) -> Option<TopicIdPartition> {
-    Some(TopicIdPartition::new(read_topic_id(log).ok()??, parse_log_name(name)?.1))
 }
 
 fn entries_of<'a>(logs: &'a mut EntriesByLog, address: &SegmentAddress<'_>) -> &'a mut Vec<Entry> {

@@ -15,7 +15,7 @@ use milena_protocol::partition::TopicIdPartition;
 use milena_protocol::record::run::Batches;
 
 use super::delivery::{Entry, Trust, deliver};
-use super::id_of;
+use crate::directory::topic_id::id_of;
 use crate::disk::file_window::{FileWindow, ReadSource};
 use crate::disk::paths::unused_name;
 use crate::disk::{Disk, OpenMode};

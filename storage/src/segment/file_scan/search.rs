@@ -1,7 +1,7 @@
 //! Searches for the first intact batch after damage.
 //!
-//! A record's value may hold valid batches, which must not become part of the log. Three things tell
-//! them from the log's own:
+//! A record's value may hold valid batches, which must not become part of the log. Three things
+//! tell them from the log's own:
 //!
 //! * If the damaged batch's length leads to another header, nothing within that length counts,
 //!   unless the batch's checksum shows that it ends there.
