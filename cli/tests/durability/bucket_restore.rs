@@ -513,3 +513,26 @@ fn damaged_group_offsets_fail_verify_and_are_saved_again() {
     node.resume();
     until("they are saved again", is_intact);
 }
+
+/// `make_bucket.py` has written the fixture. Most of its records are only in the bucket.
+#[test]
+fn a_bucket_of_format_3_is_read_and_restored_whole() {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/bucket-3.tar.gz");
+    let lines = |from| -> String { (from..30).map(|it| format!("{it}={it},")).collect() };
+    for directory in ["data", "restored"] {
+        let site = Site::new();
+        let mut tar = Command::new("tar");
+        assert!(tar.args(["-xzf", archive, "-C"]).arg(site.path("")).status().unwrap().success());
+        if directory == "restored" {
+            site.restore(directory);
+        }
+        let node = site.start(directory, &[]);
+        assert_eq!(site.records(&node), lines(5), "{directory}");
+        let prices = site.out(&node, "topic consume prices --offset beginning -e --format %o=%s,");
+        assert_eq!(prices, lines(0), "{directory}");
+        assert_eq!(site.out(&node, "topic consume orders --group billing --count 1"), "12\n");
+        for line in ["tier flush", "tier verify"] {
+            site.out(&node, line);
+        }
+    }
+}
