@@ -6,8 +6,8 @@
 //! | time | the timestamp of the first record from there on | now |
 //!
 //! As in other tools, lag counts offsets, including those of compacted records and transaction
-//! markers. The time lag is based on a record that the group would receive at its isolation level,
-//! so a group with only markers left has none.
+//! markers. The time lag is based on a record that the group would receive at its isolation level.
+//! If the search for that record finds none, the group has no lag of either kind.
 
 use std::time::Duration;
 
@@ -35,13 +35,22 @@ pub struct PartitionLag {
     pub age: Option<Duration>,
     /// The records that a share group has yet to process; some after its start offset may be done.
     unprocessed: Option<i64>,
+    /// Whether the offsets that are left are known to hold no record for the group.
+    is_caught_up: bool,
 }
 
 impl PartitionLag {
     /// The progress in a partition whose log has not been looked at.
     #[must_use]
     pub fn new(partition: TopicPartition, committed: Option<Offset>) -> Self {
-        Self { partition, committed, range: None, age: None, unprocessed: None }
+        Self {
+            partition,
+            committed,
+            range: None,
+            age: None,
+            unprocessed: None,
+            is_caught_up: false,
+        }
     }
 
     /// Returns the next offset that the group will read. Without a committed offset the consumer
@@ -55,6 +64,7 @@ impl PartitionLag {
     #[must_use]
     pub fn offsets(&self) -> Option<i64> {
         let unread = self.range.zip(self.next()).map(|(range, next)| (range.end.0 - next.0).max(0));
+        let unread = unread.map(|unread| if self.is_caught_up { 0 } else { unread });
         // A share group's count includes records that have since been deleted.
         unread.into_iter().chain(self.unprocessed).min()
     }
@@ -67,13 +77,14 @@ impl PartitionLag {
 
     /// Sets the offsets that the group may read. Without lag, that also settles the age.
     pub fn set_range(&mut self, range: OffsetRange) {
-        self.range = Some(range);
+        (self.range, self.is_caught_up) = (Some(range), false);
         self.age = (self.offsets() == Some(0)).then_some(Duration::ZERO);
     }
 
     /// Sets the age from the timestamp of the first record that the group would receive; `None` if
     /// there is no such record. A record without a timestamp has no age.
     pub fn set_oldest(&mut self, timestamp: Option<Timestamp>, now: Timestamp) {
+        self.is_caught_up = timestamp.is_none();
         self.age = match timestamp {
             None => Some(Duration::ZERO),
             Some(Timestamp::NONE) => None,

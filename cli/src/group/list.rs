@@ -7,6 +7,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_admin::groups::{self, GroupListing, list_all};
+use milena_broker::os::WallClock;
 use milena_client::admin::{Admin, ListedGroup};
 use milena_client::consumer::Isolation;
 use serde_json::json;
@@ -20,6 +21,8 @@ use crate::table::Table;
 const MAX_REQUESTS: usize = 32;
 /// How long to wait for offsets. Without them, a group is listed without its lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
+/// The largest lag that is checked for being only transaction markers.
+const MAX_MARKER_LAG: i64 = 15;
 
 /// The arguments of `milena group list`.
 #[derive(Args, Clone, Debug)]
@@ -85,6 +88,11 @@ async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
     // One request to each leader for all groups. A failure leaves the ranges unknown.
     let ranges = lag::add_ranges(admin, &mut partitions, Isolation::ReadUncommitted);
     let _ = timeout(LAG_TIMEOUT, ranges).await;
+    // Only a fetch shows whether a small lag is nothing but transaction markers.
+    let is_small = |lag: &&mut PartitionLag| lag.offsets().is_some_and(|it| it <= MAX_MARKER_LAG);
+    let small = partitions.iter_mut().filter(is_small).collect();
+    let ages = lag::add_ages(admin, small, Isolation::ReadUncommitted, WallClock.now());
+    let _ = timeout(LAG_TIMEOUT, ages).await;
     let mut partitions = partitions.into_iter();
     let totals = counts.into_iter().map(|count| {
         let own: Vec<PartitionLag> = partitions.by_ref().take(count).collect();

@@ -276,7 +276,8 @@ fn consumer_lag_is_reported_in_time() {
     }
     shell.out("group seek readers --topic t --to 4");
     let (lag, ..) = behind();
-    assert_eq!((&lag["lag"], &lag["lag_seconds"]), (&json!(1), &json!(0.0)));
+    assert_eq!((&lag["lag"], &lag["lag_seconds"]), (&json!(0), &json!(0.0)));
+    assert_eq!(shell.json("group list --json")[0]["lag"], 0);
     // Deleted records are not part of the lag.
     shell.out("group seek readers --topic t --to 0");
     shell.out("topic trim t -p 0 --before 2");

@@ -150,7 +150,7 @@ fn records_and_topics_that_are_gone_are_no_lag() {
     assert_eq!(rest.get(&rest.at("/consumer-groups/g/lags")).0, 404);
 }
 
-/// Markers and aborted records, which a group never receives, do not count as lag in seconds.
+/// Markers and aborted records, which a group never receives, are no lag on their own.
 /// Neither do records of open transactions.
 #[test]
 fn transactions_count_as_groups_see_them() {
@@ -168,12 +168,12 @@ fn transactions_count_as_groups_see_them() {
     check_age(&rest, uncommitted, now - HOUR_MS);
     // The returning producer aborts its open transaction.
     init_producer(&mut connection, "transaction");
-    assert_eq!(lag(&rest, "")["lag"], 2);
+    assert_eq!(lag(&rest, "")["lag"], 0);
     assert_eq!(lag(&rest, "")["lag_seconds"], 0.0);
     check_age(&rest, uncommitted, now - HOUR_MS);
     // Only the transaction marker is left after it.
     commit_without_membership(&mut connection, "g", ("t", 0, 2));
-    assert_eq!(lag(&rest, uncommitted)["lag"], 1);
+    assert_eq!(lag(&rest, uncommitted)["lag"], 0);
     assert_eq!(lag(&rest, uncommitted)["lag_seconds"], 0.0);
     // A compressed record after both is visible in every isolation level.
     let lz4 = BatchOptions { compression: Compression::Lz4, ..Default::default() };

@@ -85,10 +85,19 @@ impl Admin {
             let reply = reply.ok_or_else(|| missing().of(what()))?;
             Refused::check(reply.error_code, None).map_err(|rejected| rejected.of(what()))?;
             let before = next;
+            let end = match isolation {
+                Isolation::ReadUncommitted => reply.high_watermark,
+                Isolation::ReadCommitted => reply.last_stable_offset,
+            };
             let aborted = AbortedProducers::new(reply, isolation);
             match reply.records.as_ref().and_then(|records| first(records, aborted, &mut next)) {
                 Some(found) => return Ok(Some(found)),
-                // The response was empty.
+                // Records that are being loaded from the remote tier leave the response empty too.
+                None if next == before && next < end => {
+                    let message = Some(format!("offset {next} is not available yet"));
+                    let code = ErrorCode::OFFSET_NOT_AVAILABLE;
+                    return Err(Refused { code, message }.of(what()));
+                }
                 None if next == before => return Ok(None),
                 None => {}
             }
