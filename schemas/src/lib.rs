@@ -3,7 +3,8 @@
 //! Confluent's serializers prefix a key or a value with the id of its schema, or put the id in a
 //! header. A [`decoder::Decoder`] reports which schema it needs. [`topic::TopicRegistry`] finds it
 //! in the topic `_schemas`, to which Confluent's registry and Karapace write every schema, and
-//! [`remote::RemoteRegistry`] through a registry's REST API.
+//! [`remote::RemoteRegistry`] through a registry's REST API. [`filter::Conditions`] selects records
+//! by the fields of their JSON.
 //!
 //! Nothing here has a clock or a socket. Schemas and records are untrusted input: memory grows with
 //! the bytes received and the JSON size limit, never with a length that they declare, and excessive
@@ -12,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod decoder;
+pub mod filter;
 pub mod lookup;
 pub mod payload;
 pub mod remote;
