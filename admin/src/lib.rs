@@ -14,6 +14,7 @@ pub mod format;
 pub mod groups;
 pub mod health;
 pub mod history;
+pub mod key_hash;
 pub mod offsets;
 pub mod reassignment;
 pub mod status;
