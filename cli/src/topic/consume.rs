@@ -12,12 +12,13 @@ use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 use super::filter::RecordFilter;
 use super::format::RecordFormat;
 use super::group_reader::{self, GroupReadOptions};
+use super::last_records;
 use super::position::ConsumePosition;
 use super::record_style::RecordStyle;
 use super::schemas::RecordDecoder;
 use super::share_reader::{self, ShareReadOptions};
 use crate::connect::{Connect, block_on};
-use crate::output::{CliError, print_failure};
+use crate::output::{CliError, print_failure, print_stderr};
 
 /// How long one poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
@@ -141,6 +142,12 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
         }
         missing_partition(arguments, name, topic.partitions.len())?;
     }
+    let starts = match start {
+        Start::BeforeEnd(count @ 1..) => {
+            last_records::find(&client, &keys, count, isolation).await?
+        }
+        _ => BTreeMap::new(),
+    };
     let mut stops: BTreeMap<Key, Offset> = BTreeMap::new();
     for (topic, partition) in &keys {
         if let Some(until) = until
@@ -148,10 +155,12 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
         {
             stops.insert((topic.clone(), *partition), stop);
         }
-        consumer.assign(topic.clone(), *partition, start);
+        let found = starts.get(&(topic.clone(), *partition));
+        consumer.assign(topic.clone(), *partition, found.copied().unwrap_or(start));
     }
     let ends = arguments.exit || until.is_some();
     let mut left = arguments.count.unwrap_or(u64::MAX);
+    let mut may_advise_decoding = !arguments.decode;
     while left > 0 {
         let records = match consumer.poll(POLL).await {
             // The other partitions continue, and this one resumes when it has a leader again.
@@ -170,7 +179,17 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
             if !arguments.filter.matches(record) {
                 continue;
             }
-            manner.write(record, out).await?;
+            let decoded = manner.decode(record).await?;
+            let value = decoded.value.as_deref().map(str::as_bytes).or(record.value.as_deref());
+            if !arguments.filter.matches_value(value) {
+                // The id of a schema follows a zero byte.
+                let has_schema = value.is_some_and(|value| matches!(value, [0, _, _, _, _, ..]));
+                if has_schema && std::mem::take(&mut may_advise_decoding) {
+                    print_stderr("warning: --where skips values with a schema; add --decode");
+                }
+                continue;
+            }
+            manner.write_decoded(record, decoded, out)?;
             left -= 1;
             if left == 0 {
                 break;

@@ -1,27 +1,53 @@
-//! Parses the lines that `milena topic consume --json` prints, for `produce --input json`.
+//! Parses the lines of `produce --input json`: those that `milena topic consume --json` prints, and
+//! those that the console exports.
+
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use milena_client::producer::NewRecord;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+
+use super::exported_record;
 
 /// The most bytes that JSON needs for one byte of a record, as in `\u0000`.
 pub const MAX_EXPANSION: usize = 6;
 
-/// Returns whether a line looks like the output of `topic consume --json`.
+/// Returns whether a line looks like the output of `topic consume --json`, or like an export.
 pub fn is_printed(line: &[u8]) -> bool {
-    line.starts_with(br#"{"headers":["#)
-        && (line.ends_with(br#""tstype":"create"}"#) || line.ends_with(br#""logappend"}"#))
+    line.starts_with(br#"{"topic_name":"#)
+        || line.starts_with(br#"{"headers":["#)
+            && (line.ends_with(br#""tstype":"create"}"#) || line.ends_with(br#""logappend"}"#))
 }
 
 /// Parses a line. The key and the partition of `template` take precedence over those in the line,
-/// and its headers follow those in the line.
+/// and its headers follow those in the line. Returns `None` for a record of an aborted transaction.
 ///
 /// # Errors
 /// A message that names the invalid field.
-pub fn parse(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
+pub fn parse(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>, String> {
+    let record = match is_exported(line) {
+        true => exported_record::parse(line, &template.topic)?,
+        false => Some(parse_printed(line, template)?),
+    };
+    Ok(record.map(|mut record| {
+        record.key = template.key.clone().or(record.key);
+        record.partition = template.partition.or(record.partition);
+        record.headers.extend(template.headers.iter().cloned());
+        record
+    }))
+}
+
+fn is_exported(line: &[u8]) -> bool {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(line).unwrap_or_default();
+    !fields.contains_key("payload")
+        && fields.get("value").is_some_and(|it| it.get() == "null" || it.get().starts_with('{'))
+}
+
+fn parse_printed(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
     let fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
         let column = error.column();
         format!(
@@ -58,9 +84,6 @@ pub fn parse(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
             }
         }
     }
-    record.key = template.key.clone().or(record.key);
-    record.partition = template.partition.or(record.partition);
-    record.headers.extend(template.headers.iter().cloned());
     Ok(record)
 }
 
@@ -88,7 +111,8 @@ fn headers(value: Value) -> Result<Vec<(String, Option<Bytes>)>, String> {
         let (Value::String(name), Some(value)) = (name, items.next()) else {
             return Err(invalid());
         };
-        headers.push((name, bytes("headers", value)?));
+        let value = bytes(&name, value).map_err(|why| format!("header {why}"))?;
+        headers.push((name, value));
     }
     Ok(headers)
 }

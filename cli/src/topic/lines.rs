@@ -40,22 +40,35 @@ impl InputLine {
     }
 }
 
+/// How to read text.
+#[derive(Clone, Copy, Debug)]
+pub struct TextOptions {
+    /// Whether zero bytes are delimiters, and so no sign of UTF-16.
+    pub expects_zero_bytes: bool,
+}
+
 /// Reads standard input on a dedicated thread, until the input ends or the receiver is dropped.
-/// With `is_text`, UTF-16 is converted, a byte-order mark is removed, and CRLF ends a line too.
+/// With `text`, UTF-16 is converted, a byte-order mark is removed, and CRLF ends a line too. So
+/// does CR, in input without LF.
 pub fn read(
     delimiter: &[u8],
     max_bytes: usize,
-    is_text: bool,
+    text: Option<TextOptions>,
 ) -> (mpsc::Receiver<Vec<InputLine>>, JoinHandle<io::Result<()>>) {
     let (lines, queue) = mpsc::channel(CHUNKS);
-    let delimiter = delimiter.to_vec();
+    let mut delimiter = delimiter.to_vec();
     let reader = std::thread::spawn(move || {
         let stdin = io::stdin().lock();
-        let input: Box<dyn Read> =
-            if is_text { Box::new(TextInput::new(stdin)) } else { Box::new(stdin) };
+        let mut input: Box<dyn Read> = match text {
+            Some(text) => Box::new(TextInput::new(stdin, !text.expects_zero_bytes)),
+            None => Box::new(stdin),
+        };
+        if text.is_some() && delimiter == b"\n" {
+            (input, delimiter) = detect_line_end(input, max_bytes)?;
+        }
         let mut lines_of = LineReader::new(input, &delimiter, max_bytes);
         while let Some(mut chunk) = lines_of.chunk()? {
-            if is_text && delimiter == b"\n" {
+            if text.is_some() && delimiter == b"\n" {
                 chunk.iter_mut().for_each(InputLine::remove_carriage_return);
             }
             if lines.blocking_send(chunk).is_err() {
@@ -65,6 +78,19 @@ pub fn read(
         Ok(())
     });
     (queue, reader)
+}
+
+/// Returns the whole input again, and its line end: CR if there is one, but no LF within the length
+/// of a record.
+fn detect_line_end(input: Box<dyn Read>, max_bytes: usize) -> io::Result<(Box<dyn Read>, Vec<u8>)> {
+    let (mut input, mut start) = (BufReader::new(input), Vec::new());
+    let limit = max_bytes + b"\r\n".len();
+    (&mut input).take(limit as u64).read_until(b'\n', &mut start)?;
+    let has_line_feed = start.ends_with(b"\n");
+    let line_end = if !has_line_feed && start.contains(&b'\r') { b"\r" } else { b"\n" };
+    // On a terminal, a read after the end would wait for a second Ctrl-D.
+    let rest = input.take(if has_line_feed || start.len() == limit { u64::MAX } else { 0 });
+    Ok((Box::new(io::Cursor::new(start).chain(rest)), line_end.to_vec()))
 }
 
 struct LineReader<'a, R> {

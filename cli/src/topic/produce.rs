@@ -10,8 +10,11 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use milena_admin::key_hash::KeyHash;
+use milena_broker::os::WallClock;
 use milena_client::ClientError;
 use milena_client::admin::Admin;
+use milena_client::client::Client;
 use milena_client::producer::{Acks, Delivery, NewRecord, Producer, ProducerOptions};
 use milena_protocol::ids::{Offset, PartitionIndex};
 use milena_protocol::record::Compression;
@@ -21,7 +24,8 @@ use tokio::sync::mpsc;
 use super::conditional::{self, target_partition};
 use super::format::separator;
 use super::json_record;
-use super::lines::{self, InputLine};
+use super::lines::{self, InputLine, TextOptions};
+use super::record_kinds::{AcceptedKinds, RecordKind};
 use crate::connect::{Connect, block_on};
 use crate::denial;
 use crate::output::{CliError, counted, print_failure, print_stderr};
@@ -32,6 +36,8 @@ use crate::wait_notice::await_replicas;
 const MAX_PENDING: usize = 10_000;
 /// The maximum number of failures printed; further ones are only counted.
 const MAX_REPORTED_FAILURES: usize = 10;
+/// The largest record that is sent, in bytes. Whether it fits is for the topic to decide.
+const MAX_RECORD_BYTES: usize = 64 << 20;
 
 /// The arguments of `milena topic produce`.
 #[derive(Args, Clone, Debug)]
@@ -41,6 +47,10 @@ pub struct Produce {
     /// The partition to produce to. By default it is chosen by the hash of the key.
     #[arg(short, long)]
     partition: Option<i32>,
+    /// The hash that chooses the partition of a key. Use that of the topic's other producers.
+    #[arg(long, value_name = "HASH", value_enum,
+        conflicts_with_all = ["partition", "expect_offset"])]
+    partitioner: Option<PartitionerArgument>,
     /// The key of every record.
     #[arg(short, long, conflicts_with = "key_delimiter")]
     key: Option<String>,
@@ -86,15 +96,43 @@ pub struct Produce {
 /// The format of standard input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum InputFormat {
-    /// Text, also from Windows: converts UTF-16, and removes a byte-order mark and the CR of CRLF.
+    /// Text, also from Windows: converts UTF-16, removes a byte-order mark, accepts CRLF and CR.
     Text,
     /// Bytes, which are stored unchanged.
     Raw,
-    /// The output of `topic consume --json`, with keys, headers, timestamps and partitions.
+    /// The output of `topic consume --json` or the console's JSON Lines export, with keys,
+    /// headers, timestamps and partitions.
     Json,
 }
 
+/// The hash of keys.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum PartitionerArgument {
+    /// As the Java client does. This is the default.
+    Murmur2,
+    /// As librdkafka, confluent-kafka and kcat do.
+    Crc32,
+    /// As Sarama does.
+    Fnv1a,
+}
+
+impl From<PartitionerArgument> for KeyHash {
+    fn from(argument: PartitionerArgument) -> Self {
+        match argument {
+            PartitionerArgument::Murmur2 => Self::Murmur2,
+            PartitionerArgument::Crc32 => Self::Crc32,
+            PartitionerArgument::Fnv1a => Self::Fnv1a,
+        }
+    }
+}
+
 impl Produce {
+    fn text_options(&self) -> Option<TextOptions> {
+        let mut delimiters = self.key_delimiter.iter().chain(&self.delimiter);
+        let expects_zero_bytes = delimiters.any(|delimiter| delimiter.0.contains(&0));
+        (self.input_format() != InputFormat::Raw).then_some(TextOptions { expects_zero_bytes })
+    }
+
     fn input_format(&self) -> InputFormat {
         let default = if self.delimiter.is_some() { InputFormat::Raw } else { InputFormat::Text };
         self.input.unwrap_or(default)
@@ -146,7 +184,13 @@ pub fn run(arguments: &Produce, out: &mut impl Write) -> Result<(), CliError> {
         return Err(CliError::Usage(message.to_owned()));
     }
     let counts = block_on(produce(arguments, out))?;
-    let ProduceCounts { written, refused, .. } = counts;
+    let ProduceCounts { written, refused, aborted, .. } = counts;
+    if aborted > 0 {
+        print_stderr(format_args!(
+            "{} of aborted transactions skipped",
+            counted(aborted, "record")
+        ));
+    }
     if refused > 0 {
         print_stderr(format_args!("{written} written, {refused} rejected"));
         return Err(CliError::PartialFailure);
@@ -164,12 +208,14 @@ struct ProduceCounts {
     refused: usize,
     /// Sent, but not acknowledged when the command gave up: they may have been written.
     unknown: usize,
+    /// Skipped, because an export marks them as aborted.
+    aborted: usize,
 }
 
 impl ProduceCounts {
     /// Reports the results so far when the command gives up.
     fn print_unfinished(&self) {
-        let Self { written, refused, unknown } = self;
+        let Self { written, refused, unknown, .. } = self;
         if written + refused + unknown == 0 {
             return;
         }
@@ -198,26 +244,29 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         }
         None => None,
     };
-    let max_bytes = options.max_request_bytes;
     let format = arguments.input_format();
     let expansion = if format == InputFormat::Json { json_record::MAX_EXPANSION } else { 1 };
     let delimiter = arguments.delimiter.as_ref().map_or(b"\n".as_slice(), |it| it.0.as_slice());
     // Read input on a separate thread, so that sending continues while the user types.
     let (mut queue, reader) =
-        lines::read(delimiter, options.max_request_bytes * expansion, format != InputFormat::Raw);
+        lines::read(delimiter, MAX_RECORD_BYTES * expansion, arguments.text_options());
     let mut writer = RecordWriter {
         arguments,
         out,
         admin: Admin::new(client.clone()),
-        producer: Producer::new(client, options),
+        producer: Producer::new(client.clone(), options.clone()),
+        client,
+        options,
+        kinds: AcceptedKinds::default(),
         deliveries: Vec::new(),
         number: 0,
         counts: ProduceCounts::default(),
     };
     let template = template(arguments);
     if let Some((partition, expected)) = target {
-        let records = read_batch(arguments, &template, &mut queue, max_bytes).await?;
+        let records = read_batch(arguments, &template, &mut queue, &mut writer.counts).await?;
         join_reader(reader)?;
+        writer.allow_large_records().await?;
         return writer.append_at(partition, expected, records).await;
     }
     let mut sent = Ok(());
@@ -248,28 +297,28 @@ fn join_reader(reader: JoinHandle<io::Result<()>>) -> io::Result<()> {
     reader.join().map_err(|_| io::Error::other("reading standard input failed"))?
 }
 
-/// Reads the whole input, which must be valid and at most `max_bytes` long.
+/// Reads the whole input, which must be valid and fit into a request.
 async fn read_batch(
     arguments: &Produce,
     template: &NewRecord,
     queue: &mut mpsc::Receiver<Vec<InputLine>>,
-    max_bytes: usize,
+    counts: &mut ProduceCounts,
 ) -> Result<Vec<NewRecord>, CliError> {
     let (mut records, mut number, mut total_bytes) = (Vec::new(), 0_u64, 0);
     while let Some(lines) = queue.recv().await {
         for line in lines {
             number += 1;
             let line = match line {
-                InputLine::Whole(line) if total_bytes + line.len() < max_bytes => line,
+                InputLine::Whole(line) if total_bytes + line.len() < MAX_RECORD_BYTES => line,
                 _ => {
                     return Err(CliError::Cannot(format!(
-                        "with --expect-offset, the input must fit into one batch of {max_bytes} \
-                         bytes; nothing was written"
+                        "with --expect-offset, the input must fit into one batch of \
+                         {MAX_RECORD_BYTES} bytes; nothing was written"
                     )));
                 }
             };
             total_bytes += line.len() + 1;
-            let record = parse_line(arguments, template, line).map_err(|why| {
+            let record = parse_line(arguments, template, line, counts).map_err(|why| {
                 CliError::Cannot(format!("record {number}: {why}; nothing was written"))
             })?;
             records.extend(record.map(|record| NewRecord { partition: None, ..record }));
@@ -278,15 +327,18 @@ async fn read_batch(
     Ok(records)
 }
 
-/// Converts a line of the input. Returns `None` for a blank line between JSON records.
+/// Converts a line of the input. Returns `None` for a blank line between JSON records, and for an
+/// aborted record, which it counts.
 fn parse_line(
     arguments: &Produce,
     template: &NewRecord,
     line: Bytes,
+    counts: &mut ProduceCounts,
 ) -> Result<Option<NewRecord>, String> {
     match arguments.input_format() {
         InputFormat::Json if line.trim_ascii().is_empty() => Ok(None),
-        InputFormat::Json => json_record::parse(&line, template).map(Some),
+        InputFormat::Json => json_record::parse(&line, template)
+            .inspect(|record| counts.aborted += usize::from(record.is_none())),
         InputFormat::Text | InputFormat::Raw => Ok(Some(record(arguments, template, line))),
     }
 }
@@ -296,7 +348,10 @@ struct RecordWriter<'a, W> {
     arguments: &'a Produce,
     out: &'a mut W,
     admin: Admin,
+    client: Client,
     producer: Producer,
+    options: ProducerOptions,
+    kinds: AcceptedKinds,
     /// Records in flight, each with its line number.
     deliveries: Vec<(u64, Delivery)>,
     number: u64,
@@ -325,11 +380,11 @@ impl<W: Write> RecordWriter<'_, W> {
             if self.number == 1 && self.arguments.input.is_none() && json_record::is_printed(&line)
             {
                 print_stderr(
-                    "warning: each line is stored as a value; to copy the records that \
-                     `topic consume --json` has printed, use --input json",
+                    "warning: each line is stored as a value; to copy the records of an export \
+                     or of `topic consume --json`, use --input json",
                 );
             }
-            let mut record = match parse_line(self.arguments, template, line) {
+            let mut record = match parse_line(self.arguments, template, line, &mut self.counts) {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
                 Err(why) => {
@@ -340,8 +395,7 @@ impl<W: Write> RecordWriter<'_, W> {
             if self.arguments.repartition {
                 record.partition = None;
             }
-            let sending = self.producer.send(record);
-            match await_replicas(&self.admin, "leaders of the topic", sending).await? {
+            match self.send_record(record).await? {
                 Ok(delivery) => self.deliveries.push((self.number, delivery)),
                 Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
                 Err(error @ ClientError::NoSuchPartition { .. }) if is_json => {
@@ -353,6 +407,43 @@ impl<W: Write> RecordWriter<'_, W> {
             if self.deliveries.len() >= MAX_PENDING {
                 self.settle().await?;
             }
+        }
+        Ok(())
+    }
+
+    async fn send_record(
+        &mut self,
+        mut record: NewRecord,
+    ) -> Result<Result<Delivery, ClientError>, CliError> {
+        let kind = RecordKind::of(&record, WallClock.now());
+        if self.kinds.needs_new_batch(kind) {
+            self.settle().await?;
+        }
+        if size_bound(&record) > self.options.max_request_bytes {
+            self.allow_large_records().await?;
+        }
+        self.kinds.note_sent(kind);
+        let sending = async {
+            if let (Some(hash), Some(key), None) =
+                (self.arguments.partitioner, &record.key, record.partition)
+            {
+                let topic = self.client.topic(&record.topic, self.options.create_topics).await?;
+                record.partition = Some(KeyHash::from(hash).partition(key, topic.partitions.len()));
+            }
+            self.producer.send(record).await
+        };
+        await_replicas(&self.admin, "leaders of the topic", sending).await
+    }
+
+    /// Replaces the producer with one that sends large requests. Until a record needs that,
+    /// requests keep the size that every broker accepts.
+    async fn allow_large_records(&mut self) -> Result<(), CliError> {
+        if self.options.max_request_bytes < MAX_RECORD_BYTES {
+            self.settle().await?;
+            self.options.max_request_bytes = MAX_RECORD_BYTES;
+            self.options.buffer_bytes = MAX_RECORD_BYTES;
+            let larger = Producer::new(self.client.clone(), self.options.clone());
+            std::mem::replace(&mut self.producer, larger).close().await;
         }
         Ok(())
     }
@@ -406,6 +497,7 @@ impl<W: Write> RecordWriter<'_, W> {
 
     fn written(&mut self, partition: PartitionIndex, offset: Offset) -> io::Result<()> {
         self.counts.written += 1;
+        self.kinds.note_written();
         if self.arguments.json {
             let told = json!({ "topic": self.arguments.name, "partition": partition.0,
                 "offset": offset.0 });
@@ -426,6 +518,14 @@ impl<W: Write> RecordWriter<'_, W> {
             _ => {}
         }
     }
+}
+
+/// Returns an upper bound on the size of a record in a batch, in bytes.
+fn size_bound(record: &NewRecord) -> usize {
+    const OVERHEAD_BYTES: usize = 64;
+    let size = |bytes: &Option<Bytes>| OVERHEAD_BYTES + bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|(name, value)| name.len() + size(value));
+    size(&record.key) + size(&record.value) + headers.sum::<usize>()
 }
 
 fn template(arguments: &Produce) -> NewRecord {

@@ -31,10 +31,25 @@ impl RecordStyle {
         record: &ConsumedRecord,
         out: &mut impl Write,
     ) -> Result<(), CliError> {
-        let decoded = match &mut self.decoder {
-            Some(decoder) => decoder.decode(record).await?,
-            None => DecodedRecord::default(),
-        };
+        let decoded = self.decode(record).await?;
+        self.write_decoded(record, decoded, out)
+    }
+
+    /// Decodes the parts of a record that have a schema, if there is a decoder.
+    pub async fn decode(&mut self, record: &ConsumedRecord) -> Result<DecodedRecord, CliError> {
+        match &mut self.decoder {
+            Some(decoder) => decoder.decode(record).await,
+            None => Ok(DecodedRecord::default()),
+        }
+    }
+
+    /// Prints a record with the result of [`RecordStyle::decode`].
+    pub fn write_decoded(
+        &self,
+        record: &ConsumedRecord,
+        decoded: DecodedRecord,
+        out: &mut impl Write,
+    ) -> Result<(), CliError> {
         if self.json {
             return Ok(write_json(record, decoded, out)?);
         }

@@ -1,6 +1,7 @@
 //! The input formats of `topic produce`, the filters of `topic consume`, times, and lag in lists.
 
-use milena_harness::process::broker::until;
+use milena_harness::group_client::{init_producer, write_in_open_transaction};
+use milena_harness::process::broker::{now_ms, until};
 use serde_json::{Value, json};
 
 use crate::shell::{Shell, assert_failed, succeeded, windows_files};
@@ -131,4 +132,100 @@ fn the_group_list_shows_lag_only_for_permitted_topics() {
     until("bob sees the group without its lag", || {
         lags(succeeded(shell.run_as_bob("group list --json"))) == json!([null])
     });
+}
+
+#[test]
+fn consume_filters_by_json_fields() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    let lines = "{\"total\":300,\"items\":[{\"sku\":\"A7\"}]}\ntext\n{\"total\":5}\n";
+    succeeded(shell.run_with_input("topic produce t", lines));
+    let offsets = |filter: &str| shell.out(&format!("topic consume t -e -f %o --where {filter}"));
+    assert_eq!(offsets("$.total>299&&items[0].sku='A7'"), "0");
+    assert_eq!(offsets("total<9 -c 1"), "2");
+    assert_failed(&shell.run("topic consume t -e --where total=>5"), 2, &["at character 6"]);
+}
+
+#[test]
+fn a_negative_offset_counts_records() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    succeeded(shell.run_with_input("topic produce t", "a\nb\nc\n"));
+    let mut connection = shell.node.connect();
+    for id in ["first", "second"] {
+        write_in_open_transaction(&mut connection, id, "t", now_ms());
+        // The returning producer aborts its open transaction.
+        init_producer(&mut connection, id);
+    }
+    for (options, expected) in [
+        ("-o -1", "5"),
+        ("-o -3", "235"),
+        ("-o -6", "01235"),
+        ("-o -0", ""),
+        ("-o -1 --committed", "2"),
+        ("-o -2 --committed", "12"),
+    ] {
+        assert_eq!(
+            shell.out(&format!("topic consume t -e -f %o {options}")),
+            expected,
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn keys_are_hashed_as_other_clients_do_on_request() {
+    let shell = Shell::start();
+    shell.out("topic create t -p 12");
+    for hash in ["murmur2", "crc32", "fnv1a"] {
+        succeeded(
+            shell.run_with_input(&format!("topic produce t -k ann --partitioner {hash}"), hash),
+        );
+    }
+    let consumed = shell.out("topic consume t -e -f %s=%p;");
+    for expected in ["murmur2=2;", "crc32=3;", "fnv1a=8;"] {
+        assert!(consumed.contains(expected), "{consumed}");
+    }
+}
+
+#[test]
+fn a_line_that_the_topic_rejects_does_not_cost_the_others() {
+    let shell = Shell::start();
+    shell.out("topic create t -c cleanup.policy=compact");
+    let line = |number| if number == 100 { "no key\n".to_owned() } else { format!("{number}:v\n") };
+    let output =
+        shell.run_with_input("topic produce t -K :", String::from_iter((1..=200).map(line)));
+    assert_failed(&output, 1, &["record 100:", "199 written, 1 rejected"]);
+    let keys = (1..=200).filter(|number| *number != 100).map(|number| format!("{number},"));
+    assert_eq!(shell.out("topic consume t -e -f %k,"), String::from_iter(keys));
+
+    let lines = r#"{"key":"a","payload":"v"}
+        {"key":"b","payload":"v","ts":4102444800000}
+        {"key":"c","payload":"v"}"#;
+    let output = shell.run_with_input("topic produce t --input json", lines);
+    assert_failed(&output, 1, &["record 2:", "2 written, 1 rejected"]);
+}
+
+#[test]
+fn the_topic_decides_how_large_a_record_may_be() {
+    let shell = Shell::start();
+    shell.out("topic create t -c max.message.bytes=3000000");
+    let lines = format!("a\n{}\n{}\nbb\n", "x".repeat(2_000_000), "x".repeat(4_000_000));
+    let output = shell.run_with_input("topic produce t", lines);
+    assert_failed(&output, 1, &["record 3:", "3 written, 1 rejected"]);
+    assert_eq!(shell.out("topic consume t -e -f %S,"), "1,2000000,2,");
+}
+
+#[test]
+fn carriage_returns_and_unmarked_utf16_give_the_same_records() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    let [_, little, big] = windows_files("k:grün 🦀\nk:b\n");
+    for file in ["k:grün 🦀\rk:b\r".as_bytes(), &little[2..], &big[2..]] {
+        succeeded(shell.run_with_input("topic produce t -K :", file));
+    }
+    assert_eq!(shell.out("topic consume t -e -f %k=%s;"), "k=grün 🦀;k=b;".repeat(3));
+    let [_, unclear, _] = windows_files("日本語の文\n");
+    assert_failed(&shell.run_with_input("topic produce t", &unclear[2..]), 1, &["UTF-16"]);
+    succeeded(shell.run_with_input("topic produce t -K \\x00", "k1\0\n"));
 }
