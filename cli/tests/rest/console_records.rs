@@ -1,6 +1,10 @@
 //! The console's record pages: paging, search, whole records, the live tail, export and produce.
 
-use milena_harness::process::broker::{create_replicated, until};
+use std::process::{Command, Stdio};
+
+use milena_harness::group_client::{init_producer, write_in_open_transaction};
+use milena_harness::milena;
+use milena_harness::process::broker::{create_replicated, now_ms, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::{Reply, Rest, call, call_as};
 use milena_protocol::error_code::ErrorCode;
@@ -61,6 +65,10 @@ fn numbers(page: &str) -> Vec<usize> {
 fn link(page: &str, label: &str) -> Option<String> {
     let (before, _) = page.split_once(&format!("\">{label}</a>"))?;
     Some(before.rsplit_once(RECORDS)?.1.replace("&amp;", "&"))
+}
+
+fn export(rest: &Rest, query: &str) -> Vec<Value> {
+    rest.call("GET", &format!("{RECORDS}/export?{query}"), "").lines()
 }
 
 fn stored(rest: &Rest) -> Value {
@@ -128,18 +136,127 @@ fn the_next_parameter_of_earlier_releases_still_works() {
 }
 
 #[test]
-fn an_exact_key_is_searched_in_its_partition_only() {
-    let rest = start(3);
-    let key = text("ann");
-    produce(&rest, &json!({"key": key, "value": text("#9#")}));
-    for partition in 0..3 {
+fn a_key_is_searched_where_clients_put_it_and_exported_from_everywhere() {
+    let rest = start(12);
+    for partition in 0..12 {
+        let value = text(&format!("#{partition}#"));
         produce(&rest, &json!({"partition_id": partition, "key": text("anna")}));
-        produce(&rest, &json!({"partition_id": partition, "key": key, "value": text("#1#")}));
+        produce(&rest, &json!({"partition_id": partition, "key": text("ann"), "value": value}));
     }
     let found = page(&rest, "?exact_key=ann");
-    assert!(numbers(&found) == [1, 9] && found.contains("2 records of 3"), "{found}");
+    let mut partitions = numbers(&found);
+    partitions.sort_unstable();
+    assert_eq!(partitions, [2, 3, 8], "those of murmur2, CRC-32 and FNV-1a");
     let everywhere = page(&rest, &link(&found, "search all partitions").unwrap());
-    assert!(everywhere.contains("4 records of 7"), "{everywhere}");
+    assert!(everywhere.contains("12 records of 24"), "{everywhere}");
+    assert_eq!(export(&rest, "exact_key=ann").len(), 12);
+}
+
+#[test]
+fn the_form_writes_to_the_partitions_that_hold_the_key() {
+    let rest = start(12);
+    let partitions_of = |value: Value| -> Vec<i64> {
+        let records = export(&rest, "").into_iter().filter(|record| record["value"] == value);
+        records.map(|record| record["partition_id"].as_i64().unwrap()).collect()
+    };
+    // Where librdkafka puts the key, and where no client does.
+    for partition in [3, 0] {
+        produce(&rest, &json!({"partition_id": partition, "key": text("ann"), "value": text("a")}));
+    }
+    assert_eq!(submit(&rest, "", "key=ann&value=b").status, 303);
+    assert_eq!(partitions_of(text("b")), [3]);
+    assert_eq!(submit(&rest, "", "key=ann&tombstone=yes").status, 303);
+    assert_eq!(partitions_of(Value::Null), partitions_of(text("a")));
+}
+
+#[test]
+fn uncommitted_records_are_marked() {
+    let rest = start(1);
+    let mut connection = rest.process.connect();
+    let states = || -> Value {
+        let states =
+            |records: &[Value]| records.iter().map(|it| it["transaction"].clone()).collect();
+        let exported: Value = states(&export(&rest, ""));
+        assert_eq!(exported, states(stored(&rest).as_array().unwrap()));
+        exported
+    };
+    write_in_open_transaction(&mut connection, "first", "orders", now_ms());
+    produce(&rest, &json!({"value": text("plain")}));
+    assert_eq!(states(), json!(["pending", null]));
+    // The returning producer aborts its open transaction.
+    init_producer(&mut connection, "first");
+    write_in_open_transaction(&mut connection, "second", "orders", now_ms());
+    until("the transaction is aborted", || states_of_page(&rest) == (1, 1));
+    assert_eq!(states(), json!(["aborted", null, "pending"]));
+    assert!(page(&rest, "/view?partition=0&offset=0").contains(">aborted<"));
+    assert!(page(&rest, "/export?format=csv").contains(",aborted\r\n"));
+}
+
+/// Returns the numbers of aborted and of pending records on the first page.
+fn states_of_page(rest: &Rest) -> (usize, usize) {
+    let page = page(rest, "");
+    (page.matches(">aborted<").count(), page.matches(">pending<").count())
+}
+
+#[test]
+fn the_command_line_imports_an_export_with_its_bytes() {
+    let rest = start(1);
+    rest.create("copy", 1);
+    let headers = json!([{"name": "h", "value": "/w=="}, {"name": "h", "value": null}]);
+    let binary = json!({"type": "BINARY", "data": "/wA="});
+    produce(&rest, &json!({"key": binary, "value": text("{\"b\": 1.50, \"a\":1e999}")}));
+    produce(&rest, &json!({"key": text(" [1,\n2]"), "headers": headers}));
+    produce(&rest, &json!({"value": text("null")}));
+    let run = |line: &str, input: Stdio| {
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).env("MILENA_BOOTSTRAP", &rest.process.address);
+        let output = command.stdin(input).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        output.stdout
+    };
+    let consume = |topic: &str| {
+        run(&format!("topic consume {topic} -e --committed -f %T|%K|%k|%S|%s|%h"), Stdio::null())
+    };
+    let mut connection = rest.process.connect();
+    write_in_open_transaction(&mut connection, "aborted", "orders", now_ms());
+    init_producer(&mut connection, "aborted");
+    until("the transaction is aborted", || states_of_page(&rest) == (1, 0));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, page(&rest, "/export")).unwrap();
+    run("topic produce copy --input json", file.reopen().unwrap().into());
+    assert_eq!(consume("copy"), consume("orders"));
+}
+
+#[test]
+fn rest_produces_a_record_as_it_returned_it_and_names_a_bad_header() {
+    let rest = start(1);
+    produce(&rest, &json!({"key": text("k"), "value": text("v")}));
+    produce(&rest, &stored(&rest)[0]);
+    assert_eq!(stored(&rest)[1]["value"], text("v"));
+    for (record, expected) in [
+        (json!({"headers": [{"name": "trace", "value": "a b"}]}), "header trace is not base64"),
+        (json!({"key": {"type": "BINARY", "data": "%"}}), "the key is not base64"),
+        (json!({"offset": 7}), "If-Match"),
+    ] {
+        let report = rest.call("POST", &rest.at("/topics/orders/records"), &record.to_string());
+        assert!(report.body.contains(expected), "{report:?}");
+    }
+}
+
+#[test]
+fn a_filter_is_applied_or_rejected() {
+    let rest = start(1);
+    for (total, status) in [(299, "PAID"), (300, "PAID"), (301, "NEW")] {
+        let data = json!({"total": total, "status": status});
+        produce(&rest, &json!({"value": {"type": "JSON", "data": data}}));
+    }
+    let found = export(&rest, "where=$.total+%3E+299+AND+status+%3D+%27PAID%27");
+    assert!(found.len() == 1 && found[0]["offset"] == 1, "{found:?}");
+    let stream = rest.at("/topics/orders/partitions/0/records:stream");
+    for path in [RECORDS, &format!("{RECORDS}/export"), &stream] {
+        let response = rest.call("GET", &format!("{path}?where=status+like+P"), "");
+        assert!(response.status == 400 && response.body.contains("character 8"), "{response:?}");
+    }
 }
 
 #[test]
@@ -194,11 +311,10 @@ fn an_export_has_all_matches_up_to_its_limit() {
     for total in 0..70 {
         produce(&rest, &json!({"value": {"type": "JSON", "data": {"total": total}}}));
     }
-    let export = |query: &str| rest.call("GET", &format!("{RECORDS}/export?{query}"), "").lines();
-    let totals = export("where=total%3E%3D10");
+    let totals = export(&rest, "where=total%3E%3D10");
     let totals = totals.iter().map(|record| record["value"]["data"]["total"].as_i64().unwrap());
     assert_eq!(totals.sum::<i64>(), (10..70).sum::<i64>());
-    assert_eq!(export("limit=4").len(), 4);
+    assert_eq!(export(&rest, "limit=4").len(), 4);
 }
 
 #[test]
@@ -207,8 +323,11 @@ fn csv_cells_are_not_formulas_or_numbers() {
     let time = "2026-01-01T00:00:00Z";
     produce(&rest, &json!({"key": text("007"), "value": text("=1+\"1\""), "timestamp": time}));
     let csv = page(&rest, "/export?format=csv");
-    let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]","""#;
+    let row = r#"0,0,2026-01-01T00:00:00Z,"'007",text,"'=1+""1""",text,"[]","","#;
     assert_eq!(csv.lines().nth(1), Some(row));
+    produce(&rest, &json!({"value": text("x;=2+2; \"@y\t+1\n-1;a-b")}));
+    let csv = page(&rest, "/export?format=csv");
+    assert!(csv.contains("\"x;'=2+2; \"\"'@y\t'+1\n'-1;a-b\""), "{csv}");
 }
 
 #[test]
@@ -290,4 +409,32 @@ fn reading_and_producing_each_need_their_permission() {
         assert_eq!(rest.call("GET", &format!("{RECORDS}{suffix}"), "").status, 403, "{suffix}");
     }
     assert_eq!(submit(&rest, "/tail", "cursor=").status, 403);
+}
+
+#[test]
+fn a_user_with_only_topic_permissions_lands_on_the_topics() {
+    let rest = Rest::start_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "http.authentication=optional",
+    ]);
+    rest.create("orders", 2);
+    let headers = format!("Host: {}\r\nConnection: close\r\nAccept: text/html", rest.address);
+    let visit = || rest.raw(format!("GET /console HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes());
+    assert_eq!(visit().status, 200);
+    let add_acl = |kind: &str, name: &str, principal: &str, operation: &str| {
+        let acl = json!({
+            "resource_type": kind, "resource_name": name, "pattern_type": "LITERAL",
+            "principal": principal, "host": "*", "operation": operation, "permission": "ALLOW",
+        });
+        assert_eq!(rest.call("POST", &rest.at("/acls"), &acl.to_string()).status, 201);
+    };
+    add_acl("TOPIC", "orders", "User:*", "WRITE");
+    add_acl("CLUSTER", "kafka-cluster", "User:admin", "ALL");
+    until("the overview redirects", || visit().status == 303);
+    let topics = rest.call("GET", "/console/topics", "");
+    assert!(topics.status == 200 && topics.body.contains("topics/orders"), "{topics:?}");
+    assert_eq!(rest.call("GET", "/console", "").status, 403, "the refresh of an open page");
+    let tombstone = submit(&rest, "", "key=ann&tombstone=yes");
+    assert!(tombstone.status == 400 && tombstone.body.contains("librdkafka clients use"));
 }

@@ -137,7 +137,17 @@ fn a_csv_export_says_why_a_row_is_not_decoded() {
     let rest = start_with_truncated_record();
     let csv = rest.call("GET", &format!("{RECORDS}/export?format=csv"), "").body;
     let rows: Vec<&str> = csv.lines().collect();
-    assert!(rows[1].ends_with(",\"\"") && rows[2].contains("Value: It does not match"), "{csv}");
+    assert!(rows[1].ends_with(",\"\",") && rows[2].contains("Value: It does not match"), "{csv}");
+}
+
+#[test]
+fn an_export_has_the_stored_bytes_of_decoded_records() {
+    let rest = start_with_truncated_record();
+    let exported = rest.call("GET", &format!("{RECORDS}/export"), "").lines();
+    let topic = exported[0]["topic_name"].as_str().unwrap();
+    let (_, page) = rest.get(&rest.at(&format!("/topics/{topic}/partitions/0/records")));
+    assert_eq!(exported[0]["value"]["type"], "JSON");
+    assert_eq!(exported[0]["value"]["stored"], page["data"][0]["value"]["data"]);
 }
 
 #[test]

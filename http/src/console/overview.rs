@@ -1,5 +1,7 @@
 //! The overview page: the cluster's health, size and traffic.
 
+use axum::http::HeaderMap;
+use axum::http::header::ACCEPT;
 use maud::{Markup, html};
 use milena_admin::history::{Metric, TimeSeries};
 use milena_broker::access::AclResource;
@@ -15,7 +17,7 @@ use super::topics::header::topic_path;
 use super::ui::format::{byte_rate, count, decimal, number};
 use super::ui::{
     ButtonStyle, FormInput, Page, PageResult, Section, Stat, Table, TableQuery, Tone, alert, grid,
-    section, stats, user_link,
+    redirect, section, stats, user_link,
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::TIMEOUT;
@@ -25,7 +27,17 @@ use crate::monitoring::topic_throughput::ClusterRates;
 const BUSIEST_TOPICS: usize = 5;
 
 /// Shows the findings of `milena cluster health`, and the size and traffic of the cluster.
-pub async fn show(context: HttpRequestContext, query: TableQuery) -> PageResult {
+pub async fn show(
+    context: HttpRequestContext,
+    headers: HeaderMap,
+    query: TableQuery,
+) -> PageResult {
+    // The refresh of an open page does not name HTML, and has to report a revoked permission.
+    let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok());
+    let is_visit = accepted.is_some_and(|types| types.contains("text/html"));
+    if is_visit && !context.may_see(AclResource::Cluster) {
+        return Ok(redirect(Section::Topics.path()));
+    }
     let (diagnosis, survey, series, rates) = tokio::join!(
         context.diagnose(TIMEOUT),
         context.query_brokers(TIMEOUT),

@@ -85,7 +85,11 @@ impl Entry {
         };
         match serde_json::from_str::<String>(id.get()) {
             Ok(text) if is_good(&text) => {
-                Ok((text, NewRecord { partition_id, headers, key, value, timestamp }))
+                let (topic_name, offset) = (None, None);
+                Ok((
+                    text,
+                    NewRecord { partition_id, headers, key, value, timestamp, topic_name, offset },
+                ))
             }
             _ => Err(Failure::unprocessable(format!(
                 "{:.200} is not a valid entry id: it must be a string of 1 to {MAX_ID_LENGTH} \

@@ -112,7 +112,9 @@ impl RecordDecoder {
             let encoded = Encoded { topic, is_key, header, bytes: &bytes };
             let shown = match self.decoder.decode(encoded, MAX_JSON_BYTES) {
                 Decoded::Plain => continue,
-                Decoded::Json(version, json) => ShownData::of_json(json, ShownSchema::of(&version)),
+                Decoded::Json(version, json) => {
+                    ShownData::of_json(json, ShownSchema::of(&version), &bytes)
+                }
                 Decoded::DecodeFailure(problem) => data.with_problem(problem),
                 Decoded::Unready(query) => return Some(query),
             };

@@ -11,12 +11,13 @@ use super::filter::{RecordFilter, UndecodedRecord};
 use super::read::ReadRequest;
 use super::record_view::{ShownData, ShownRecord};
 use super::search::SearchRange;
+use super::transactions::Uncommitted;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 
 /// Without the byte-order mark, Excel does not read the file as UTF-8.
-const CSV_HEAD: &str =
-    "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,headers,decode_error\r\n";
+const CSV_HEAD: &str = "\u{feff}partition,offset,timestamp,key,key_format,value,value_format,\
+                        headers,decode_error,transaction\r\n";
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 
@@ -92,7 +93,7 @@ impl Export {
         let mut undecoded: Option<UndecodedRecord> = None;
         let take = |record: ShownRecord| {
             if filter.selects(&record) {
-                format.write(&record, &mut bytes);
+                format.write(record, &mut bytes);
                 *limit -= 1;
             } else if undecoded.is_none() {
                 undecoded = filter.undecoded(&record);
@@ -110,13 +111,18 @@ impl Export {
 }
 
 impl ExportFormat {
-    fn write(self, record: &ShownRecord, output: &mut Vec<u8>) {
+    fn write(self, mut record: ShownRecord, output: &mut Vec<u8>) {
         match self {
             Self::JsonLines => {
-                serde_json::to_writer(&mut *output, record).expect("plain data can be written");
+                record
+                    .key
+                    .iter_mut()
+                    .chain(&mut record.value)
+                    .for_each(ShownData::expose_stored_bytes);
+                serde_json::to_writer(&mut *output, &record).expect("plain data can be written");
                 output.push(b'\n');
             }
-            Self::Csv => output.extend_from_slice(csv_row(record).as_bytes()),
+            Self::Csv => output.extend_from_slice(csv_row(&record).as_bytes()),
         }
     }
 }
@@ -138,7 +144,7 @@ fn csv_row(record: &ShownRecord) -> String {
         .filter_map(|(part, data)| Some(format!("{part}: {}", data.as_ref()?.problem()?)))
         .collect();
     format!(
-        "{},{},{},{},{},{},{}\r\n",
+        "{},{},{},{},{},{},{},{}\r\n",
         record.partition_id,
         record.offset,
         record.timestamp.as_deref().unwrap_or_default(),
@@ -146,6 +152,7 @@ fn csv_row(record: &ShownRecord) -> String {
         cells(record.value.as_ref()),
         csv_cell(&format!("[{}]", headers.join(","))),
         csv_cell(&errors.join(" ")),
+        record.transaction.map_or("", Uncommitted::name),
     )
 }
 
@@ -157,7 +164,22 @@ fn csv_cell(text: &str) -> String {
     let is_boolean = ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
     let is_plain = text.chars().next().is_none_or(|it| it.is_alphabetic() || "{[".contains(it));
     let guard = if is_plain && !is_date && !is_boolean { "" } else { "'" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+    format!("\"{guard}{}\"", guard_inner_formulas(text).replace('"', "\"\""))
+}
+
+/// A spreadsheet that splits at semicolons or tabs ignores the quotes around a cell, and starts
+/// another after each of those and after each line break.
+fn guard_inner_formulas(text: &str) -> String {
+    let (mut guarded, mut is_cell_start) = (String::with_capacity(text.len()), false);
+    for character in text.chars() {
+        if is_cell_start && "=+-@".contains(character) {
+            guarded.push('\'');
+        }
+        let is_ignored = character == '"' || character.is_whitespace();
+        is_cell_start = ";\t\r\n".contains(character) || is_cell_start && is_ignored;
+        guarded.push(character);
+    }
+    guarded
 }
 
 #[cfg(test)]

@@ -1,22 +1,18 @@
 //! Selects records by their key, value, headers and JSON fields.
 
-use std::cmp::Ordering;
-
+use bytes::Bytes;
+use milena_schemas::filter::{Conditions, FieldPath};
 use serde::Serialize;
 
 use super::record_view::{ShownData, ShownRecord};
-use crate::context::error::Failure;
-
-/// The maximum number of conditions in [`RecordFilter::conditions`]. Each parses the value.
-const MAX_CONDITIONS: usize = 16;
-/// Longer operators come first, because they start with shorter ones.
-const OPERATORS: [&str; 7] = ["!=", ">=", "<=", "=", ">", "<", "~"];
 
 /// A filter for records. All conditions must hold; an empty one always does.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordFilter {
     /// The whole key, as stored or as displayed.
     pub exact_key: String,
+    /// The whole key, as stored.
+    pub stored_key: Option<Bytes>,
     /// Text in the key.
     pub key: String,
     /// Text in the value.
@@ -27,7 +23,7 @@ pub struct RecordFilter {
     /// separated by dots: `order.items.0.sku=A7`.
     pub json: String,
     /// Comparisons of fields of a JSON value, such as `total > 100 and state != paid`.
-    pub conditions: String,
+    pub conditions: Conditions,
 }
 
 /// A record that a filter could not be applied to.
@@ -59,20 +55,6 @@ impl RecordFilter {
         *self == Self::default()
     }
 
-    /// Validates the comparisons.
-    ///
-    /// # Errors
-    /// 400 if there are too many, or one names no field.
-    pub fn validate(&self) -> Result<(), Failure> {
-        if self.comparisons().count() > MAX_CONDITIONS {
-            return Err(Failure::bad_request(format!("use at most {MAX_CONDITIONS} conditions")));
-        }
-        if self.comparisons().any(|comparison| comparison.path.is_empty()) {
-            return Err(Failure::bad_request("start each condition with a field: `total > 100`"));
-        }
-        Ok(())
-    }
-
     /// Returns whether a record matches.
     #[must_use]
     pub fn selects(&self, record: &ShownRecord) -> bool {
@@ -102,6 +84,9 @@ impl RecordFilter {
             *key.bytes() == *self.exact_key.as_bytes() || key.text() == self.exact_key.as_str()
         };
         (self.exact_key.is_empty() || record.key.as_ref().is_some_and(is_key))
+            && self.stored_key.as_ref().is_none_or(|wanted| {
+                record.key.as_ref().is_some_and(|key| *key.stored_bytes() == **wanted)
+            })
             && contains(record.key.as_ref(), &self.key)
     }
 
@@ -109,14 +94,7 @@ impl RecordFilter {
         let value = record.value.as_ref();
         contains(value, &self.value)
             && self.selects_field(record)
-            && self.comparisons().all(|comparison| {
-                let found = value.and_then(|value| value.field(comparison.path));
-                found.is_some_and(|found| comparison.holds(&found))
-            })
-    }
-
-    fn comparisons(&self) -> impl Iterator<Item = Comparison<'_>> {
-        self.conditions.split(" and ").filter(|text| !text.trim().is_empty()).map(Comparison::parse)
+            && self.conditions.are_met_by(value.and_then(ShownData::document))
     }
 
     fn selects_headers(&self, record: &ShownRecord) -> bool {
@@ -132,7 +110,8 @@ impl RecordFilter {
         if path.is_empty() {
             return true;
         }
-        let found = record.value.as_ref().and_then(|value| value.field(path));
+        let document = record.value.as_ref().and_then(ShownData::document);
+        let found = document.and_then(|document| FieldPath::lenient(path).text_in(document));
         found.is_some_and(|found| value.is_none_or(|value| found == value))
     }
 }
@@ -143,55 +122,6 @@ fn contains(data: Option<&ShownData>, text: &str) -> bool {
 
 fn name_and_value(condition: &str) -> (&str, Option<&str>) {
     condition.split_once('=').map_or((condition, None), |(name, value)| (name, Some(value)))
-}
-
-/// A condition on one field. Without an operator, the field only has to exist.
-struct Comparison<'a> {
-    path: &'a str,
-    operator: &'static str,
-    operand: &'a str,
-}
-
-impl<'a> Comparison<'a> {
-    fn parse(text: &'a str) -> Self {
-        let found = OPERATORS.into_iter().filter_map(|symbol| Some((text.find(symbol)?, symbol)));
-        let Some((start, operator)) = found.min_by_key(|(start, _)| *start) else {
-            return Self { path: text.trim(), operator: "", operand: "" };
-        };
-        let operand = &text[start + operator.len()..];
-        // Programmers type `==`.
-        let operand = operand.strip_prefix('=').filter(|_| operator == "=").unwrap_or(operand);
-        let operand = operand.trim();
-        let unquoted = operand.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        Self { path: text[..start].trim(), operator, operand: unquoted.unwrap_or(operand) }
-    }
-
-    fn holds(&self, field: &str) -> bool {
-        let order = compare(field, self.operand);
-        match self.operator {
-            "=" => order == Some(Ordering::Equal),
-            "!=" => order != Some(Ordering::Equal),
-            ">" => order.is_some_and(Ordering::is_gt),
-            ">=" => order.is_some_and(Ordering::is_ge),
-            "<" => order.is_some_and(Ordering::is_lt),
-            "<=" => order.is_some_and(Ordering::is_le),
-            "~" => field.contains(self.operand),
-            _ => true,
-        }
-    }
-}
-
-/// Compares as numbers if the operand is one, and otherwise as text.
-fn compare(field: &str, operand: &str) -> Option<Ordering> {
-    // Ids above 2^53 would be equal as floating-point numbers.
-    if let (Ok(field), Ok(operand)) = (field.parse::<i128>(), operand.parse::<i128>()) {
-        return Some(field.cmp(&operand));
-    }
-    let number = |text: &str| text.parse::<f64>().ok().filter(|number| number.is_finite());
-    match number(operand) {
-        Some(operand) => number(field)?.partial_cmp(&operand),
-        None => Some(field.cmp(operand)),
-    }
 }
 
 #[cfg(test)]
@@ -245,7 +175,8 @@ mod tests {
             (false, "missing != 1"),
             (true, "order"),
         ] {
-            let filter = RecordFilter { conditions: conditions.into(), ..RecordFilter::default() };
+            let filter =
+                RecordFilter { conditions: conditions.parse().unwrap(), ..RecordFilter::default() };
             assert_eq!(filter.selects(&record()), expected, "{conditions}");
         }
     }

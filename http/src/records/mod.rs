@@ -16,6 +16,7 @@ pub mod produce;
 pub mod read;
 pub mod record_view;
 pub mod search;
+pub mod transactions;
 
 mod conditional;
 mod json_splitter;

@@ -38,6 +38,10 @@ pub struct NewRecord {
     /// The timestamp in RFC 3339; the current time by default.
     #[schema(format = DateTime)]
     pub timestamp: Option<String>,
+    /// Ignored, so that a record can be produced as it was consumed.
+    pub topic_name: Option<String>,
+    /// Ignored, and only allowed together with `topic_name`.
+    pub offset: Option<i64>,
 }
 
 /// A header of a record.
@@ -89,6 +93,7 @@ impl NewHeader {
     /// # Errors
     /// 400 if it is not base64.
     pub fn bytes(&self) -> Result<Option<Vec<u8>>, Failure> {
+        let decode = |text| decode(text, &format!("the value of header {:.200}", self.name));
         self.value.as_deref().map(decode).transpose()
     }
 }
@@ -119,18 +124,18 @@ impl Data {
         }
     }
 
-    /// Decodes the data.
+    /// Decodes the data. `part` is its name in errors.
     ///
     /// # Errors
     /// 400 if the data does not match its type, 422 if it needs a schema.
-    pub fn payload(&self) -> Result<RecordPayload, Failure> {
+    pub fn payload(&self, part: &str) -> Result<RecordPayload, Failure> {
         let format = self.format()?;
         let Some(data) = self.data.as_deref().map(RawValue::get) else {
             return Ok(RecordPayload { format, bytes: None });
         };
         let bytes = match format {
             Format::Json => data.as_bytes().to_vec(),
-            Format::Binary => decode(&text(data)?)?,
+            Format::Binary => decode(&text(data)?, part)?,
             _ => text(data)?.into_bytes(),
         };
         Ok(RecordPayload { format, bytes: Some(bytes) })
@@ -146,8 +151,10 @@ fn text(data: &str) -> Result<String, Failure> {
     })
 }
 
-fn decode(text: &str) -> Result<Vec<u8>, Failure> {
-    BASE64.decode(text).map_err(|error| Failure::bad_request(format!("not base64: {error}")))
+fn decode(text: &str, part: &str) -> Result<Vec<u8>, Failure> {
+    BASE64
+        .decode(text)
+        .map_err(|error| Failure::bad_request(format!("{part} is not base64: {error}")))
 }
 
 #[cfg(test)]
@@ -156,7 +163,7 @@ mod tests {
 
     fn payload(json: &str) -> Result<RecordPayload, u32> {
         let data: Data = serde_json::from_str(json).expect("data");
-        data.payload().map_err(|failure| failure.into_body().error_code)
+        data.payload("the value").map_err(|failure| failure.into_body().error_code)
     }
 
     /// A value would be stored as other bytes than its sender meant.

@@ -1,5 +1,5 @@
-//! Chooses the partition of a record that does not specify one: by the hash of the key, as in every
-//! Kafka client, or round-robin for records without a key.
+//! Chooses the partition of a record that does not specify one: by the hash of the key, as in the
+//! Java client, or round-robin for records without a key.
 
 use milena_client::producer::partition_of_key;
 

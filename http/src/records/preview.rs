@@ -4,6 +4,7 @@ use milena_client::dead_letters::Origin;
 use milena_protocol::ids::Timestamp;
 
 use super::record_view::{DisplayKind, ShownData, ShownRecord, ShownSchema};
+use super::transactions::Uncommitted;
 
 /// The number of characters that a list keeps of a key or a value.
 pub const PREVIEW_CHARACTERS: usize = 300;
@@ -41,6 +42,7 @@ pub struct RecordPreview {
     pub value: Option<DataPreview>,
     pub header_count: usize,
     pub is_dead_letter: bool,
+    pub transaction: Option<Uncommitted>,
 }
 
 impl RecordPreview {
@@ -53,6 +55,7 @@ impl RecordPreview {
             time: record.time(),
             key: record.key.as_ref().map(preview),
             value: record.value.as_ref().map(preview),
+            transaction: record.transaction,
             header_count: record.headers.len(),
             is_dead_letter: record.headers.iter().any(|header| Origin::has_header(&header.name)),
         }

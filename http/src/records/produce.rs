@@ -211,8 +211,13 @@ impl TopicProducer {
 
     /// Returns the bytes of a record, and the sizes of its key and its value.
     fn decode(&self, record: &NewRecord) -> Result<(RecordContent, [Option<Size>; 2]), Failure> {
-        let key = record.key.as_ref().map(|key| key.payload()).transpose()?;
-        let value = record.value.as_ref().map(|value| value.payload()).transpose()?;
+        if record.offset.is_some() && record.topic_name.is_none() {
+            return Err(Failure::bad_request(
+                "a record cannot choose its offset; for a conditional append, use If-Match",
+            ));
+        }
+        let key = record.key.as_ref().map(|key| key.payload("the key")).transpose()?;
+        let value = record.value.as_ref().map(|value| value.payload("the value")).transpose()?;
         let timestamp = match record.timestamp.as_deref() {
             None => self.call.broker.clock.now(),
             Some(text) => timestamp::read(text).ok_or_else(|| bad_timestamp(text))?,

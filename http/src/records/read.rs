@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use milena_client::consumer::Isolation;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::quota::QuotaKind;
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 
 use super::batch_reader::{BatchRecordReader, SizedRecord};
 use super::record_view::ShownRecord;
+use super::transactions::{TransactionOutcomes, has_transactions};
 use crate::context::error::Failure;
 use crate::context::forwarding::no_response;
 use crate::context::node_identity::FetchConnections;
@@ -84,6 +86,7 @@ pub struct ReadRequest {
     pub max_wait_ms: i32,
     /// Connections to the leaders. Requests that wait need a pool of their own.
     pub leaders: FetchConnections,
+    isolation: Isolation,
 }
 
 impl ReadRequest {
@@ -98,6 +101,7 @@ impl ReadRequest {
             max_wait_ms: self.max_wait_ms,
             min_bytes: 1,
             max_bytes: PAGE_BYTES as i32,
+            isolation_level: self.isolation.number(),
             session_epoch: -1,
             topics: vec![FetchTopic {
                 topic: self.topic.as_str().into(),
@@ -145,6 +149,7 @@ impl HttpRequestContext {
             limit: MAX_LIMIT,
             max_wait_ms: 0,
             leaders: FetchConnections::shared(&self.broker),
+            isolation: Isolation::ReadUncommitted,
         })
     }
 
@@ -203,9 +208,13 @@ impl HttpRequestContext {
         loop {
             let started_at = Instant::now();
             let mut found = self.fetch(wanted).await?;
+            let end = match wanted.isolation {
+                Isolation::ReadUncommitted => found.high_watermark,
+                Isolation::ReadCommitted => found.last_stable_offset,
+            };
             let is_pending = found.error_code.is_none()
                 && found.records.as_ref().is_none_or(|records| records.0.is_empty())
-                && wanted.offset < found.high_watermark.0
+                && wanted.offset < end.0
                 && self.is_tiered(&wanted.topic);
             if !is_pending {
                 return Ok(found);
@@ -216,6 +225,25 @@ impl HttpRequestContext {
             }
             tokio::time::sleep_until(started_at + MAX_RETRY_DELAY).await;
         }
+    }
+
+    /// Fetches records with the outcomes of their transactions. Those take a second fetch, because
+    /// only a `read_committed` one reports them, and it ends at the last stable offset.
+    async fn fetch_with_outcomes(
+        &self,
+        wanted: &ReadRequest,
+    ) -> Result<(FetchPartitionResponse, TransactionOutcomes), Failure> {
+        let all = self.fetch_available(wanted).await?;
+        if !has_transactions(&all) {
+            return Ok((all, TransactionOutcomes::default()));
+        }
+        let isolation = Isolation::ReadCommitted;
+        let again = ReadRequest { isolation, max_wait_ms: 0, ..wanted.clone() };
+        let committed = self.fetch_available(&again).await?;
+        let outcomes = TransactionOutcomes::of(&committed);
+        // The first response may have stable records that the second does not cover.
+        let ends_early = outcomes.known_end.is_some_and(|end| end < committed.last_stable_offset);
+        Ok((if ends_early || !committed.error_code.is_none() { committed } else { all }, outcomes))
     }
 
     /// Returns how long a leader may take to search the logs of a topic.
@@ -251,7 +279,7 @@ impl HttpRequestContext {
     /// If the partition cannot be read at that offset, or its leader does not respond.
     pub async fn read(&self, wanted: &ReadRequest) -> Result<RecordPage, Failure> {
         let security_version = self.broker.metadata.security_version();
-        let partition = self.fetch_available(wanted).await?;
+        let (partition, outcomes) = self.fetch_with_outcomes(wanted).await?;
         if self.broker.metadata.security_version() != security_version {
             self.check(ApiKey::Fetch, (AclOperation::Read, AclResource::Topic(&wanted.topic)))?;
         }
@@ -268,7 +296,7 @@ impl HttpRequestContext {
         };
         let page_of = |shown, large| {
             let ReadRequest { topic, index, limit, .. } = wanted.clone();
-            PageBuilder { topic, index, limit, shown, bytes: 0, large }
+            PageBuilder { topic, index, limit, shown, bytes: 0, large, outcomes: outcomes.clone() }
         };
         let mut page = page_of(shown(), PAGE_BYTES);
         if bytes.is_empty() {
@@ -346,6 +374,7 @@ struct PageBuilder {
     bytes: usize,
     /// The maximum size of the first record, in bytes; later records must fit into a page.
     large: usize,
+    outcomes: TransactionOutcomes,
 }
 
 /// The result of filling a page.
@@ -423,6 +452,7 @@ impl PageBuilder {
     }
 
     fn add_batch(&mut self, batch: &Batch<'_>) -> Result<(), StopReason> {
+        let transaction = self.outcomes.advance(batch);
         // Control records are protocol data, not records of a producer.
         if !batch.attributes().is_control() {
             let mut pieces = BatchRecordReader::of(batch)?;
@@ -440,7 +470,7 @@ impl PageBuilder {
                 let offset = batch.base_offset().0 + i64::from(record.offset_delta);
                 let shown = ShownRecord::of(&self.topic, self.index, batch, &record, offset);
                 self.bytes += shown.bytes();
-                self.shown.records.push(shown);
+                self.shown.records.push(ShownRecord { transaction, ..shown });
                 self.shown.next_offset = offset + 1;
             }
             if self.is_full() {
@@ -482,6 +512,7 @@ mod tests {
             },
             bytes: 0,
             large: PAGE_BYTES,
+            outcomes: TransactionOutcomes::default(),
         };
         let filled = page.fill(batches).map_err(|failure| failure.into_body().message)?;
         let PageOutcome::Whole(shown) = filled else {

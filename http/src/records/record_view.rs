@@ -1,7 +1,6 @@
 //! Records in responses. The encoding of keys and values depends on their content.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -11,19 +10,17 @@ use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::record::Record;
 use milena_schemas::lookup::SchemaVersion;
 use serde::Serialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::json_tokens::tokens;
 use super::new_record::Format;
+use super::transactions::Uncommitted;
 use milena_admin::format::controls::escape_controls;
 use milena_admin::format::timestamp;
 
 /// The deepest nesting of brackets that is returned as JSON.
 const MAX_NESTING: usize = 100;
-/// The largest JSON text that is parsed into a tree, which can take 100 times its size.
-const MAX_TREE_BYTES: usize = 256 << 10;
 /// The overhead of a header in memory and in JSON, beyond its name and value, in bytes.
 const HEADER_BYTES: usize = 64;
 
@@ -45,6 +42,9 @@ pub struct ShownRecord {
     pub key: Option<ShownData>,
     /// The value; null if there is none.
     pub value: Option<ShownData>,
+    /// Present only if a `read_committed` consumer does not receive the record, or may not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<Uncommitted>,
 }
 
 impl ShownRecord {
@@ -76,6 +76,7 @@ impl ShownRecord {
                 .collect(),
             key: record.key.map(ShownData::of),
             value: record.value.map(ShownData::of),
+            transaction: None,
         }
     }
 
@@ -147,6 +148,13 @@ pub struct ShownData {
     /// The stored bytes, if `data` is JSON whose whitespace differs from them.
     #[serde(skip)]
     stored: Option<Box<[u8]>>,
+    /// The stored bytes, if `data` was decoded from them.
+    #[serde(skip)]
+    encoded: Option<Box<[u8]>>,
+    /// In an export, the stored bytes as base64 if `data` differs from them.
+    #[serde(rename = "stored", skip_serializing_if = "Option::is_none")]
+    #[schema(format = Byte)]
+    exposed: Option<String>,
 }
 
 /// What [`ShownData::text`] returns.
@@ -252,15 +260,20 @@ impl ShownData {
     fn of_text(text: &str) -> Self {
         let data = serde_json::value::to_raw_value(text);
         let data = data.expect("a string can be written as JSON");
-        Self { format: Format::String, data, schema: None, stored: None }
+        Self::new(Format::String, data)
     }
 
-    /// Wraps a JSON document that was decoded with a schema.
-    pub fn of_json(json: String, schema: ShownSchema) -> Self {
-        match RawValue::from_string(json) {
-            Ok(data) => Self { format: Format::Json, data, schema: Some(schema), stored: None },
+    fn new(format: Format, data: Box<RawValue>) -> Self {
+        Self { format, data, schema: None, stored: None, encoded: None, exposed: None }
+    }
+
+    /// Wraps a JSON document that was decoded from `encoded` with a schema.
+    pub fn of_json(json: String, schema: ShownSchema, encoded: &[u8]) -> Self {
+        let decoded = match RawValue::from_string(json) {
+            Ok(data) => Self { schema: Some(schema), ..Self::new(Format::Json, data) },
             Err(error) => Self::of_text(&error.to_string()),
-        }
+        };
+        Self { encoded: Some(encoded.into()), ..decoded }
     }
 
     /// Returns the same data, with the reason why it could not be decoded.
@@ -301,19 +314,22 @@ impl ShownData {
         serde_json::from_str(self.data.get()).unwrap_or_default()
     }
 
-    /// Returns the text of the field at a path such as `order.items.0`, or `None` if it is missing
-    /// or the data is not JSON. Parses one level at a time, because a tree of the whole document
-    /// could be huge.
+    /// Returns the data if it is JSON.
     #[must_use]
-    pub fn field(&self, path: &str) -> Option<String> {
-        let document = (self.format == Format::Json).then_some(&*self.data)?;
-        let found = path.split('.').try_fold(document, child)?.get();
-        let tree = (found.len() <= MAX_TREE_BYTES).then(|| serde_json::from_str(found).ok());
-        Some(match tree.flatten() {
-            Some(Value::String(text)) => text,
-            Some(other) => other.to_string(),
-            None => found.to_owned(),
-        })
+    pub fn document(&self) -> Option<&RawValue> {
+        (self.format == Format::Json).then_some(&*self.data)
+    }
+
+    /// Returns the stored bytes, also if the data was decoded.
+    #[must_use]
+    pub fn stored_bytes(&self) -> Cow<'_, [u8]> {
+        self.encoded.as_deref().map_or_else(|| self.bytes(), Cow::Borrowed)
+    }
+
+    /// Adds the stored bytes to the serialized form, if `data` differs from them.
+    pub fn expose_stored_bytes(&mut self) {
+        let bytes = self.encoded.as_ref().or(self.stored.as_ref());
+        self.exposed = bytes.map(|bytes| BASE64.encode(bytes));
     }
 
     /// Chooses the encoding for stored bytes.
@@ -323,29 +339,14 @@ impl ShownData {
         let text = std::str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_control));
         if let Some(json) = text.and_then(document) {
             let stored = (json.get().len() != bytes.len()).then(|| Box::<[u8]>::from(bytes));
-            return Self { format: Format::Json, data: json, schema: None, stored };
+            return Self { stored, ..Self::new(Format::Json, json) };
         }
         let (format, data) = match text {
             Some(text) => (Format::String, serde_json::value::to_raw_value(text)),
             None => (Format::Binary, serde_json::value::to_raw_value(&BASE64.encode(bytes))),
         };
-        Self {
-            format,
-            data: data.expect("a string can be written as JSON"),
-            schema: None,
-            stored: None,
-        }
+        Self::new(format, data.expect("a string can be written as JSON"))
     }
-}
-
-/// Returns an element of an array or a field of an object.
-fn child<'a>(parent: &'a RawValue, name: &str) -> Option<&'a RawValue> {
-    let text = parent.get();
-    if text.trim_start().starts_with('[') {
-        let items: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-        return items.get(name.parse::<usize>().ok()?).copied();
-    }
-    serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?.remove(name)
 }
 
 /// Truncates a text, appending an ellipsis if anything was cut.
@@ -401,6 +402,7 @@ impl ShownRecord {
             }],
             key: Some(ShownData::of(key)),
             value: Some(ShownData::of(value)),
+            transaction: None,
         }
     }
 }

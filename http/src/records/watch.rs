@@ -15,6 +15,7 @@ use futures_util::Stream;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::admission::HeldResponse;
 use milena_protocol::api::ApiKey;
+use milena_schemas::filter::Conditions;
 use serde::{Deserialize, Serialize};
 use tokio::sync::SemaphorePermit;
 use utoipa::IntoParams;
@@ -54,7 +55,8 @@ pub struct StreamQuery {
     #[serde(default)]
     json: String,
     /// Only records whose JSON value meets these conditions, such as `total > 100 and paid = true`.
-    /// The operators are `=`, `!=`, `<`, `<=`, `>`, `>=` and `~` (contains).
+    /// The operators are `=`, `!=`, `<`, `<=`, `>`, `>=` and `~` (contains). Conditions are
+    /// combined with `and`, `or`, `not` and parentheses.
     #[serde(default, rename = "where")]
     conditions: String,
     /// Whether to decode keys and values that reference an Avro or Protobuf schema into JSON. The
@@ -108,8 +110,9 @@ pub async fn watch(
     let Query(query) = query.map_err(Failure::bad_query)?;
     let StreamQuery { offset: start, characters, decode, .. } = query;
     let StreamQuery { exact_key, key, value, header, json, conditions, .. } = query;
-    let filter = RecordFilter { exact_key, key, value, header, json, conditions };
-    filter.validate()?;
+    let conditions = conditions.parse::<Conditions>();
+    let conditions = conditions.map_err(|error| Failure::bad_request(error.to_string()))?;
+    let filter = RecordFilter { exact_key, stored_key: None, key, value, header, json, conditions };
     let PartitionPath { topic_name: topic, partition_id: index, .. } = &at.path;
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse::<i64>().ok());
     let resumed = last.map(|last| last.saturating_add(1));

@@ -101,10 +101,13 @@ pub async fn show(
         (search_form::render(&topic, &input))
         div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
         div #undecoded { (list::undecoded(&topic, found.undecoded.as_ref())) }
-        @if let Some(partition) = selection.partition.filter(|_| selection.is_key_partition) {
+        @if let Some(partitions) = &selection.key_partitions {
+            @let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
             p.quiet {
-                "Searched only partition " (partition.0) ", where Java clients put this key. "
-                "If the producer partitions differently, or partitions were added, "
+                "Searched only where Java, librdkafka and Sarama clients put this key: "
+                @if numbers.len() == 1 { "partition " } @else { "partitions " }
+                (numbers.join(", "))
+                ". If the producer partitions differently, or partitions were added, "
                 a href={ (link) "all_partitions=yes" } { "search all partitions" } "."
             }
         }

@@ -8,7 +8,7 @@ use tokio::sync::SemaphorePermit;
 
 use super::export::attachment;
 use super::json_tree;
-use super::list::{format_time, inline_data, record_path, schema_note};
+use super::list::{format_time, inline_data, record_path, schema_note, transaction_badge};
 use super::selection::{readable_topic, records_path};
 use crate::console::fields::{NameInPath, read_offset, read_partition};
 use crate::console::topics::header::{TopicTab, topic_page};
@@ -109,6 +109,7 @@ fn render(context: &HttpRequestContext, topic: &str, id: Uuid, record: &ShownRec
                 (link_button("Link to this record", &path, ButtonStyle::Small))
                 (link_button("Browse from here", &following, ButtonStyle::Small))
                 span.quiet { (format_time(record.time())) " UTC" }
+                (transaction_badge(record.transaction))
             }
             (part("Key", record.key.as_ref(), "No key", &format!("{path}&download=key")))
             (part("Value", record.value.as_ref(), "Tombstone", &format!("{path}&download=value")))

@@ -68,6 +68,8 @@ pub async fn download(
         _ => return Err(Failure::bad_request("the format must be `jsonl` or `csv`").into()),
     };
     let limit = read_count(input.text("limit"), i32::MAX)?;
+    // A file cannot say that it covers only some partitions.
+    selection.key_partitions = None;
     if selection.start == Start::Newest {
         selection.start = Start::Oldest;
     }

@@ -11,6 +11,7 @@ use crate::context::error::Failure;
 use crate::records::filter::UndecodedRecord;
 use crate::records::preview::{DataPreview, RecordPreview};
 use crate::records::record_view::{DisplayKind, ShownSchema};
+use crate::records::transactions::Uncommitted;
 
 /// The maximum number of partitions that an alert names.
 const MAX_NAMED: usize = 5;
@@ -54,6 +55,17 @@ pub fn schema_note(data: Option<&DataPreview>) -> Markup {
     }
 }
 
+/// Marks a record whose transaction is not committed.
+pub fn transaction_badge(transaction: Option<Uncommitted>) -> Markup {
+    html! {
+        @match transaction {
+            Some(Uncommitted::Aborted) => { (badge(Tone::Danger, "aborted")) " " }
+            Some(Uncommitted::Pending) => { (badge(Tone::Warning, "pending")) " " }
+            None => {}
+        }
+    }
+}
+
 /// Renders the rows. The script loads a record's page into its row when the row is expanded.
 pub fn rows(topic: &str, records: &[RecordPreview]) -> Markup {
     html! {
@@ -68,7 +80,10 @@ pub fn rows(topic: &str, records: &[RecordPreview]) -> Markup {
                         (schema_note(record.key.as_ref()))
                     }
                     span.record-value {
-                        span.clipped { (inline_data(record.value.as_ref(), "tombstone")) }
+                        span.clipped {
+                            (transaction_badge(record.transaction))
+                            (inline_data(record.value.as_ref(), "tombstone"))
+                        }
                         (schema_note(record.value.as_ref()))
                     }
                     span.record-headers {

@@ -6,6 +6,7 @@ pub mod detail;
 mod draft;
 pub mod export;
 mod json_tree;
+mod key_placement;
 pub mod list;
 pub mod produce;
 mod schema_fields;

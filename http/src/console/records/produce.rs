@@ -5,6 +5,7 @@ use milena_protocol::api::ApiKey;
 
 use super::detail::read_record;
 use super::draft::{self, Draft};
+use super::key_placement::KeyPlacement;
 use super::schema_fields;
 use super::selection::{query_of, records_path};
 use crate::console::fields::NameInPath;
@@ -108,8 +109,21 @@ async fn produce(
     let mut draft = Draft::read(input, partition_count)?;
     schema_fields::encode(context, topic, input, &mut draft).await?;
     let Draft { partition, key, value, headers } = draft;
-    let content = RecordContent { timestamp: context.broker.clock.now(), key, value, headers };
+    let mut partitions = Vec::from_iter(partition);
+    if let (None, Some(key)) = (partition, &key) {
+        let placement = KeyPlacement { context, topic, partition_count, key };
+        match value {
+            Some(_) => partitions.extend(placement.newest_partition().await?),
+            None => partitions.extend(placement.tombstone_partitions().await?),
+        }
+    }
     let mut producer = TopicProducer::new(context, topic).await?;
-    producer.append_bytes(partition, content).await?.acknowledged().await?;
+    // Without a known partition, the producer chooses one.
+    for index in 0..partitions.len().max(1) {
+        let (key, value, headers) = (key.clone(), value.clone(), headers.clone());
+        let content = RecordContent { timestamp: context.broker.clock.now(), key, value, headers };
+        let partition = partitions.get(index).copied();
+        producer.append_bytes(partition, content).await?.acknowledged().await?;
+    }
     Ok(())
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::OffsetSpec;
-use milena_client::producer::partition_of_key;
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
 use milena_protocol::ids::{PartitionIndex, Timestamp};
+use milena_schemas::filter::Conditions;
 
 use crate::console::fields::{read_offset, read_partition, read_time};
 use crate::console::topics::header::topic_path;
@@ -68,8 +69,8 @@ impl Start {
 pub struct Selection {
     /// The only partition to read; `None` for all.
     pub partition: Option<PartitionIndex>,
-    /// Whether the hash of the key chose the partition.
-    pub is_key_partition: bool,
+    /// Without `partition`, the only partitions to read: those to which clients hash the key.
+    pub key_partitions: Option<Vec<i32>>,
     partition_count: i32,
     pub start: Start,
     pub filter: RecordFilter,
@@ -82,6 +83,34 @@ pub struct LogRanges {
     pub logs: Vec<SearchRange>,
     /// The partitions whose offsets are unknown.
     pub unavailable: Vec<i32>,
+}
+
+impl LogRanges {
+    /// Looks up the offsets at the leaders, because a follower learns late that a record was
+    /// acknowledged. A local replica stands in for a leader that does not respond.
+    pub async fn look_up(context: &HttpRequestContext, topic: &str, indexes: &[i32]) -> Self {
+        let indexes = indexes.iter().copied();
+        let name = |index: i32| (topic.to_owned(), PartitionIndex(index));
+        let all: Vec<_> = indexes.clone().map(name).collect();
+        let mut known = OffsetRanges::at_leaders(&context.broker, all, RECORDS_TIMEOUT).await;
+        let missing: Vec<_> =
+            indexes.clone().map(name).filter(|key| !known.contains_key(key)).collect();
+        known.extend(OffsetRanges::of(&context.broker, missing, Duration::ZERO).await);
+        let mut ranges = Self::default();
+        for partition in indexes {
+            match known.get(&name(partition)) {
+                Some(log) => {
+                    ranges.logs.push(SearchRange {
+                        partition,
+                        from: log.first.0,
+                        until: log.end.0,
+                    });
+                }
+                None => ranges.unavailable.push(partition),
+            }
+        }
+        ranges
+    }
 }
 
 /// Returns the topic of a request for records. The optional parameter `topic_id` ties the offsets
@@ -128,52 +157,35 @@ impl Selection {
     pub fn read(input: &FormInput, partition_count: i32) -> Result<Self, FormError> {
         let chosen = input.parse("partition", |text| read_partition(text, partition_count))?;
         let raw = |name: &str| input.raw(name).unwrap_or_default().to_owned();
+        let conditions = raw("where").parse::<Conditions>();
         let filter = RecordFilter {
             exact_key: raw("exact_key"),
+            stored_key: None,
             key: raw("key"),
             value: raw("value"),
             header: raw("header"),
             json: raw("json"),
-            conditions: raw("where"),
+            conditions: conditions
+                .map_err(|error| FormError::invalid("where", error.to_string()))?,
         };
-        filter.validate().map_err(|failure| FormError::at("where", failure))?;
-        let is_key_partition = chosen.is_none()
-            && partition_count > 1
+        let is_narrowed = chosen.is_none()
             && !filter.exact_key.is_empty()
             && input.text("all_partitions").is_empty();
-        let partition = if is_key_partition {
-            Some(partition_of_key(filter.exact_key.as_bytes(), partition_count as usize))
-        } else {
-            chosen
-        };
+        let likely = likely_partitions(filter.exact_key.as_bytes(), partition_count as usize);
+        let key_partitions = (is_narrowed && likely.len() < partition_count as usize)
+            .then(|| likely.into_iter().map(|index| index.0).collect());
         let start = Start::read(input)?;
-        Ok(Self { partition, is_key_partition, partition_count, start, filter })
+        Ok(Self { partition: chosen, key_partitions, partition_count, start, filter })
     }
 
-    /// Looks up the offsets at the leaders, because a follower learns late that a record was
-    /// acknowledged. A local replica stands in for a leader that does not respond.
+    /// Looks up the offsets of the selected partitions.
     pub async fn ranges(&self, context: &HttpRequestContext, topic: &str) -> LogRanges {
-        let indexes = self.partition.map_or(0..self.partition_count, |only| only.0..only.0 + 1);
-        let name = |index: i32| (topic.to_owned(), PartitionIndex(index));
-        let all: Vec<_> = indexes.clone().map(name).collect();
-        let mut known = OffsetRanges::at_leaders(&context.broker, all, RECORDS_TIMEOUT).await;
-        let missing: Vec<_> =
-            indexes.clone().map(name).filter(|key| !known.contains_key(key)).collect();
-        known.extend(OffsetRanges::of(&context.broker, missing, Duration::ZERO).await);
-        let mut ranges = LogRanges::default();
-        for partition in indexes {
-            match known.get(&name(partition)) {
-                Some(log) => {
-                    ranges.logs.push(SearchRange {
-                        partition,
-                        from: log.first.0,
-                        until: log.end.0,
-                    });
-                }
-                None => ranges.unavailable.push(partition),
-            }
-        }
-        ranges
+        let indexes = match (self.partition, &self.key_partitions) {
+            (Some(only), _) => vec![only.0],
+            (None, Some(likely)) => likely.clone(),
+            (None, None) => (0..self.partition_count).collect(),
+        };
+        LogRanges::look_up(context, topic, &indexes).await
     }
 
     /// Returns the part of each log from the start on, which is empty for [`Start::Newest`]. A
