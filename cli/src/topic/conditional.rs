@@ -57,6 +57,12 @@ pub async fn append(
         Err(AppendAtError::Conflict(conflict)) => {
             Err(CliError::Conflict(format!("{conflict}; nothing was written")))
         }
+        Err(AppendAtError::Client(error)) if error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE) => {
+            Err(CliError::Cannot(format!(
+                "with --expect-offset, the input must fit into one batch; nothing was written: \
+                 {error}"
+            )))
+        }
         Err(AppendAtError::Client(error)) => Err(error.into()),
         Err(error) => Err(CliError::Cannot(error.to_string())),
     }
