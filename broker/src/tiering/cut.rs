@@ -46,12 +46,19 @@ pub(super) async fn start_follower(
 /// transactions that are open at the bucket's end have lost their outcome, and are aborted.
 pub(super) async fn restart_leader(
     tiering: &Tiering,
-    log: &RemoteLog,
+    log: &Arc<RemoteLog>,
     writer: &mut TierWriter,
     (epoch, diverged): (LeaderEpoch, Offset),
 ) -> Result<(), TieringError> {
     let manifest = Arc::clone(writer.manifest());
-    let cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
+    let mut cut = load_cut(tiering, log, &manifest, manifest.objects.last()).await?;
+    if log.partition.is_blank() && log.partition.reader().offsets().log_end_offset == cut.end {
+        // It may have a trim that the manifest lacks. A start that is only assumed falls first.
+        let (shared, stored) = (Arc::clone(log), Arc::clone(&manifest));
+        on_disk(move || shared.recover_epochs(&stored)).await?;
+        let own_start = log.partition.reader().offsets().log_start_offset;
+        cut.log_start_offset = cut.log_start_offset.max(own_start);
+    }
     let diverged =
         first_unbacked(tiering, log, &manifest).await?.map_or(diverged, |it| it.min(diverged));
     let mut open = cut.producers.producers();

@@ -46,6 +46,36 @@ fn deleted_records_go_at_once_and_their_objects_follow() {
 }
 
 #[test]
+fn a_trim_to_the_end_of_the_bucket_survives_a_kill_before_the_manifest_has_it() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    tiered.set_store_away(true);
+    assert_eq!(tiered.delete_records(2), 2);
+    tiered.cluster.node(1).kill();
+    tiered.set_store_away(false);
+    tiered.cluster.node(1).start();
+    assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 2));
+    tiered.until_offloaded();
+    assert_eq!(tiered.offset(EARLIEST), 2);
+}
+
+#[test]
+fn a_log_that_has_lost_the_start_of_its_tiers_is_not_taken_for_a_trimmed_one() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1, 2]));
+    tiered.until_offloaded();
+    let node = tiered.cluster.node(1);
+    node.stop();
+    std::fs::remove_file(node.directory().join("t-0/milena-tier-start")).unwrap();
+    node.start();
+    assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 0));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+}
+
+#[test]
 fn retention_removes_objects_by_time_and_by_size() {
     let tiered = Tiered::start(1, &[]);
     tiered.create(&OFFLOADED);
