@@ -197,8 +197,8 @@ impl TierLeader {
         // An empty log starts where the bucket does, even if all records have expired. But one
         // whose records were deleted before their upload must not use their offsets again.
         let own_end = log.partition.reader().offsets().log_end_offset;
-        let keeps_end =
-            own_end > manifest.end_offset || (own_end > Offset::ZERO && tiering.overrules_rival());
+        let keeps_end = own_end > manifest.end_offset
+            || (own_end > Offset::ZERO && tiering.overrules_rival(log));
         if log.partition.is_blank() && manifest.end_offset > Offset::ZERO && !keeps_end {
             return cut::restart_leader(tiering, log, writer, (epoch, Offset::ZERO)).await;
         }
@@ -210,7 +210,7 @@ impl TierLeader {
         let (found, is_later) = relate(log, &manifest).await?;
         let end = log.partition.reader().offsets().log_end_offset;
         let offset = match found {
-            _ if tiering.overrules_rival() => {
+            _ if tiering.overrules_rival(log) => {
                 return cut::abort_uploaded_transactions(log, writer, epoch).await;
             }
             Reconciliation::StaleStart if end < manifest.end_offset => end,
@@ -315,7 +315,7 @@ impl TierLeader {
             Verdict::Continue => {
                 let offsets = partition.reader().offsets();
                 let auditor = Auditor::new(offsets.local_start_offset < manifest.end_offset);
-                if tiering.overrules_rival() && offsets.log_start_offset < manifest.log_start {
+                if tiering.overrules_rival(log) && offsets.log_start_offset < manifest.log_start {
                     let (first, last) = (offsets.log_start_offset, manifest.log_start.plus(-1));
                     let loss = format!("a second writer has deleted offsets {first} to {last}");
                     let partition = Arc::clone(&partition);
@@ -323,6 +323,7 @@ impl TierLeader {
                 }
                 on_disk(move || Ok(partition.raise_log_start(manifest.log_start)?)).await?;
                 log.partition.tier().note_reconciled(epoch);
+                log.state.lock().is_compared = true;
                 (self.is_reconciled, self.auditor) = (true, auditor);
             }
             Verdict::AdoptBucket => {
@@ -472,7 +473,7 @@ async fn judge(
         leadership_start: log.partition.leadership_start(),
         is_starting: !log.partition.tier().is_reconciled(epoch),
         may_overwrite,
-        overrules_copy: tiering.overrules_rival(),
+        overrules_copy: tiering.overrules_rival(log),
         prefers_availability: !tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE),
     };
     let (log, manifest) = (Arc::clone(log), Arc::clone(manifest));

@@ -30,6 +30,8 @@ struct Identity {
     created_at: Option<u64>,
     #[serde(default)]
     token_ids: Vec<u64>,
+    #[serde(default)]
+    distrusts_bucket: bool,
 }
 
 impl Identity {
@@ -42,7 +44,12 @@ impl Identity {
             inode: metadata.ino(),
             created_at: created.map(|since| since.as_millis() as u64),
             token_ids: Vec::new(),
+            distrusts_bucket: false,
         })
+    }
+
+    fn read(file: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(file).ok()?).ok()
     }
 
     fn is_same_directory(&self, other: &Self) -> bool {
@@ -60,6 +67,7 @@ pub(super) struct DirectoryOrigin {
     is_copy: AtomicBool,
     /// Whether the file describes the original, which has another bucket.
     is_file_foreign: bool,
+    distrusts_bucket: AtomicBool,
 }
 
 impl DirectoryOrigin {
@@ -67,17 +75,18 @@ impl DirectoryOrigin {
     /// of its token. Blocks.
     pub(super) fn inspect(directory: &Path, url: &str) -> (Self, Vec<u64>) {
         let (directory, url) = (directory.to_owned(), url.to_owned());
-        let is_copy = AtomicBool::new(false);
-        let mut this = Self { directory, url, is_copy, is_file_foreign: false };
-        let stored = fs::read(this.file()).ok();
-        let stored = stored.and_then(|bytes| serde_json::from_slice::<Identity>(&bytes).ok());
-        match (stored, Identity::of(&this.directory, &this.url)) {
+        let (is_copy, distrusts_bucket) = (AtomicBool::new(false), AtomicBool::new(false));
+        let mut this = Self { directory, url, is_copy, is_file_foreign: false, distrusts_bucket };
+        match (Identity::read(&this.file()), Identity::of(&this.directory, &this.url)) {
             // With a bucket of its own a copy may write, but it remains a copy for the first one.
             (Some(stored), Ok(own)) if !stored.is_same_directory(&own) => {
                 this.is_copy.store(stored.url == own.url, Ordering::Release);
                 this.is_file_foreign = stored.url != own.url;
             }
-            (Some(stored), _) if stored.url == this.url => return (this, stored.token_ids),
+            (Some(stored), _) if stored.url == this.url => {
+                this.distrusts_bucket.store(stored.distrusts_bucket, Ordering::Release);
+                return (this, stored.token_ids);
+            }
             _ => this.accept(),
         }
         (this, Vec::new())
@@ -87,6 +96,25 @@ impl DirectoryOrigin {
         self.is_copy.load(Ordering::Acquire)
     }
 
+    /// Whether it has taken the token from another directory, and has partitions that it has yet
+    /// to compare with what that one has left in the bucket.
+    pub(super) fn distrusts_bucket(&self) -> bool {
+        self.distrusts_bucket.load(Ordering::Acquire)
+    }
+
+    /// The next [`Self::persist_ids`] makes this durable.
+    pub(super) fn begin_distrust(&self) {
+        self.distrusts_bucket.store(true, Ordering::Release);
+    }
+
+    /// Has no effect if the file cannot be written. Blocks.
+    pub(super) fn end_distrust(&self) {
+        self.distrusts_bucket.store(false, Ordering::Release);
+        if Identity::read(&self.file()).is_some_and(|it| !self.persist_ids(it.token_ids)) {
+            self.begin_distrust();
+        }
+    }
+
     /// Whether an operator has deleted the file. Blocks.
     pub(super) fn is_confirmed(&self) -> bool {
         self.file().try_exists().is_ok_and(|exists| !exists)
@@ -94,6 +122,7 @@ impl DirectoryOrigin {
 
     /// Makes this directory the original. Blocks.
     pub(super) fn accept(&self) {
+        self.distrusts_bucket.store(false, Ordering::Release);
         self.write(Vec::new());
         self.is_copy.store(false, Ordering::Release);
     }
@@ -105,7 +134,8 @@ impl DirectoryOrigin {
 
     fn write(&self, token_ids: Vec<u64>) -> bool {
         let written = Identity::of(&self.directory, &self.url).and_then(|own| {
-            let text = serde_json::to_string(&Identity { token_ids, ..own })?;
+            let distrusts_bucket = self.distrusts_bucket();
+            let text = serde_json::to_string(&Identity { token_ids, distrusts_bucket, ..own })?;
             private_file::replace(&self.file(), &text)
         });
         if let Err(error) = &written {

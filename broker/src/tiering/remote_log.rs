@@ -55,6 +55,9 @@ pub(super) struct RemoteLogState {
     pub(super) audit: Option<TieringError>,
     /// Why the leader cannot delete objects.
     pub(super) delete_error: Option<TieringError>,
+    /// Whether a leader has made the bucket a prefix of this log, since the process has started or
+    /// has taken the token from another directory.
+    pub(super) is_compared: bool,
     /// The records below this offset are uploaded without delay.
     pub(super) flush_end: Offset,
     /// The offset at which a reader met damage.

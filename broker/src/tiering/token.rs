@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_cluster::configs::broker_keys;
+use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::tier::{BucketOwner, TokenHolder, TokenStep, WriterToken};
+use milena_protocol::ids::NodeId;
+use milena_protocol::partition::TopicIdPartition;
 use milena_tier::TierError;
 use milena_tier::backup::StoredToken;
 use milena_tier::store::Store;
@@ -14,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::origin::{TokenCheck, TokenState};
 use super::planted::TieringBug;
+use super::remote_log::RemoteLog;
 use super::state::{Bucket, Tiering};
 use crate::system::{blocking, entropy};
 
@@ -94,10 +97,29 @@ impl Tiering {
         }
     }
 
-    /// Whether the logs count instead of what another directory has done to the bucket.
-    pub(super) fn overrules_rival(&self) -> bool {
-        self.token_flag(|token| &token.has_displaced)
-            && self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET)
+    /// Whether a log counts instead of what another directory has done to the bucket.
+    pub(super) fn overrules_rival(&self, log: &RemoteLog) -> bool {
+        let distrusts = self.bucket().is_ok_and(|bucket| bucket.origin.distrusts_bucket());
+        (distrusts && !log.state.lock().is_compared)
+            || (self.token_flag(|token| &token.has_displaced)
+                && self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET))
+    }
+
+    /// Whether each tiered partition of this node is compared, or is up to another leader.
+    fn has_compared_all(&self) -> bool {
+        let is_compared = |key: TopicIdPartition| {
+            let log = self.partitions.read().get(&key).cloned();
+            log.is_some_and(|log| log.state.lock().is_compared)
+        };
+        self.resolve(|resolver| {
+            TopicTiering::topics(resolver).all(|topic| {
+                topic.partitions().all(|(partition, it)| {
+                    !it.replicas.contains(&self.node)
+                        || ![self.node, NodeId::NONE].contains(&it.leader)
+                        || is_compared(TopicIdPartition { topic_id: topic.id(), partition })
+                })
+            })
+        })
     }
 
     pub(super) fn holds_token(&self) -> bool {
@@ -134,7 +156,13 @@ impl Tiering {
         let (token, may_overwrite) =
             (stored.token, self.setting(broker_keys::MILENA_TIER_OVERWRITE_BUCKET));
         match holder.decide(time, token, may_overwrite) {
-            TokenStep::Keep => return Ok(true),
+            TokenStep::Keep => {
+                if bucket.origin.distrusts_bucket() && self.has_compared_all() {
+                    let origin = Arc::clone(&bucket.origin);
+                    let _ = blocking::spawn(move || origin.end_distrust()).await;
+                }
+                return Ok(true);
+            }
             TokenStep::Wait => {}
             TokenStep::Challenge => {
                 let id = token.unwrap_or_default().id;
@@ -145,6 +173,9 @@ impl Tiering {
                 let is_foreign = token.is_some_and(|it| it.id != 0 && !holder.knows(it));
                 if is_foreign && may_overwrite {
                     bucket.token.has_displaced.store(true, Ordering::Release);
+                    let logs: Vec<_> = self.partitions.read().values().cloned().collect();
+                    logs.iter().for_each(|log| log.state.lock().is_compared = false);
+                    bucket.origin.begin_distrust();
                 }
                 let id = persist_new_id(bucket, holder, token).await;
                 stored.replace(store, WriterToken { id, is_challenged: false }).await?;

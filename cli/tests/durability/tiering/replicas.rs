@@ -1,5 +1,6 @@
 //! Replicas that start at the end of the bucket.
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -457,4 +458,52 @@ fn records_accepted_on_an_old_copy_of_the_disk_are_not_mistaken_for_uploaded_one
     tiered.until_offloaded();
     assert!(consume(&mut tiered.connect(), 1) == accepted);
     assert!(tiered.elected().directory().join("t-0/lost-records").exists());
+}
+
+/// Replaces what is in a directory, which itself stays the same.
+fn replace_contents(from: &Path, to: &Path) {
+    for path in std::fs::read_dir(to).unwrap().map(|entry| entry.unwrap().path()) {
+        std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path)).unwrap();
+    }
+    let mut copy = Command::new("cp");
+    assert!(copy.arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+}
+
+#[test]
+fn an_original_that_restarts_while_it_overwrites_the_bucket_adopts_nothing_of_its_snapshot() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&[("remote.storage.enable", "true"), ("retention.ms", "-1")]);
+    tiered.write(batch(&[1]));
+    until("the upload", || tiered.offset(LATEST_TIERED) == 0);
+    let (manifest, first) = (tiered.folder().join("manifest"), tiered.objects().remove(0));
+    let (node, original) = (tiered.cluster.node(1), tempfile::tempdir().unwrap());
+    let directory = node.directory().to_owned();
+    node.stop();
+    replace_contents(&directory, original.path());
+    // This run is the snapshot's.
+    node.start();
+    tiered.write(batch(&[2]));
+    assert_eq!(tiered.delete_records(1), 1);
+    until("the snapshot's changes", || tiered.offset(LATEST_TIERED) == 1 && !first.exists());
+    tiered.cluster.node(1).stop();
+    replace_contents(original.path(), &directory);
+
+    // An unreadable manifest delays the comparison.
+    let stored = std::fs::read(&manifest).unwrap();
+    std::fs::write(&manifest, "damaged").unwrap();
+    tiered.cluster.node(1).start();
+    until("the conflict", || tiered.problems().contains("a second writer"));
+    let overwrite = [("milena.tier.overwrite.bucket", "true")];
+    assert_eq!(alter(&mut tiered.connect(), BROKER, "", &overwrite), ErrorCode::NONE);
+    until("the token", || !tiered.problems().contains("a second writer"));
+    tiered.cluster.node(1).kill();
+    std::fs::write(&manifest, stored).unwrap();
+    tiered.cluster.node(1).start();
+    let identity = || std::fs::read_to_string(directory.join("bucket-writer")).unwrap();
+    until("the comparison", || {
+        tiered.output(&["tier", "flush"]).status.success()
+            && !identity().contains("\"distrusts_bucket\":true")
+    });
+    assert_eq!((tiered.offset(EARLIEST), tiered.write(batch(&[3]))), (0, 1));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
 }
