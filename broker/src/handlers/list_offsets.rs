@@ -2,7 +2,8 @@
 //!
 //! Sentinels: −1 latest, −2 earliest, −3 the record with the largest timestamp, −4 earliest local,
 //! −5 latest tiered, −6 earliest not yet tiered. Searches by timestamp cover both tiers, also for
-//! −3, for which Kafka searches only the disk.
+//! −3, for which Kafka searches only the disk. Only leaders respond, except to −4 with the
+//! debugging replica id, with which a leader asks its followers after tiering is switched off.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::broker::Broker;
 use crate::broker::resolve::{self, TopicKey};
 use crate::replicas::partition::Partition;
 use crate::request::RequestContext;
-use crate::security::AclOperation;
+use crate::security::{AclOperation, AclResource};
 use crate::tiering::{TimestampSearch, Wanted};
 
 const LATEST: i64 = -1;
@@ -27,6 +28,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+const DEBUGGING_REPLICA: i32 = -2;
 
 /// An offset with the timestamp and the leader epoch of its record.
 type TimestampedOffset = (Timestamp, Offset, LeaderEpoch);
@@ -57,9 +59,16 @@ pub async fn handle(
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::with_capacity(request.topics.len());
     // Each search has the position of its response.
     let (mut searches, mut pending) = (Vec::new(), Vec::new());
+    let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA;
+    let (operation, cluster) = (AclOperation::ClusterAction, AclResource::Cluster);
+    let is_broker =
+        is_debugging && broker.security.authorizer.allows(context.origin(), operation, cluster);
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        let allowed = resolve::check(&broker, &context, AclOperation::Describe, &topic.name);
+        let allowed = match is_broker {
+            true => Ok(()),
+            false => resolve::check(&broker, &context, AclOperation::Describe, &topic.name),
+        };
         for requested in topic.partitions {
             let index = requested.partition_index;
             let key = (topic.name.clone(), index);
@@ -77,6 +86,7 @@ pub async fn handle(
                     version: context.version,
                     committed_only: request.isolation_level == 1,
                     is_consumer: request.replica_id.0 == -1,
+                    is_debugging,
                 };
                 look.find(&topic.name, &requested).and_then(|it| look.look_up(it, &requested))
             };
@@ -125,6 +135,7 @@ struct OffsetLookup {
     version: i16,
     committed_only: bool,
     is_consumer: bool,
+    is_debugging: bool,
 }
 
 impl OffsetLookup {
@@ -146,6 +157,13 @@ impl OffsetLookup {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         let topic = resolve::existing_topic(&self.broker, TopicKey::Name(topic))?;
+        if self.is_debugging && requested.timestamp.0 == EARLIEST_LOCAL {
+            let partition = self.broker.replicas.hosting(&topic.id, requested.partition_index)?;
+            // Otherwise the start of a follower's disk may still move.
+            if !partition.is_tiered() && !partition.may_lack_records() {
+                return Ok(partition);
+            }
+        }
         let partition = self.broker.replicas.leading(&topic.id, requested.partition_index)?;
         partition.check_epoch(requested.current_leader_epoch)?;
         Ok(partition)
@@ -191,8 +209,7 @@ impl OffsetLookup {
             }
             EARLIEST_PENDING_UPLOAD => {
                 let start = offsets.log_start_offset;
-                let is_all_pending = partition.reader().uploaded_end().is_some()
-                    && start == offsets.local_start_offset;
+                let is_all_pending = partition.is_tiered() && start == offsets.local_start_offset;
                 let end = tiering.tiered_end(&partition).map(|(end, _)| end.max(start));
                 let first = end.or(is_all_pending.then_some(start));
                 first.filter(|first| *first < offsets.log_end_offset).map_or(NOT_FOUND, at)

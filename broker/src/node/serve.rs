@@ -295,7 +295,8 @@ fn start_background_tasks(
     tasks.spawn("reachability", reachability::check_other_brokers(broker.clone()));
     tasks::spawn(orphaned_tokens::expire_orphaned_tokens(broker.clone()));
     maintenance::spawn_tasks(logs, tasks);
-    tasks.spawn("tiering", crate::tiering::drive_partitions(broker.tiering.clone()));
+    let peers = broker.peers.questions.apart();
+    tasks.spawn("tiering", crate::tiering::drive_partitions(broker.tiering.clone(), peers));
     let reporter = broker.clone();
     tasks.spawn("directory assignments", async move {
         let (replicas, controller) = (&reporter.replicas, &reporter.controllers.active);

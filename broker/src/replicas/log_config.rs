@@ -18,6 +18,9 @@ use milena_storage::{
 
 use super::replication_quotas::ThrottledReplicaCache;
 
+/// The local retention of a log whose tiering is being switched off.
+pub(super) const KEEP_ON_DISK: LocalRetention = LocalRetention { bytes: -1, ms: -1 };
+
 /// A topic's effective configuration.
 #[derive(Clone, Debug)]
 pub struct TopicConfig {
@@ -25,6 +28,8 @@ pub struct TopicConfig {
     pub leader: LeaderSettings,
     /// Whether the topic is tiered, or its objects in the remote tier are to be deleted.
     pub uses_remote_tier: bool,
+    /// Whether they are to be deleted. Its logs then count as tiered until their tasks end that.
+    pub is_switched_off: bool,
     /// Whether it has `remote.storage.enable=true` in a cluster without a bucket.
     pub is_tiering_ignored: bool,
     /// The partitions that followers fetch from this broker at a limited rate.
@@ -114,6 +119,10 @@ fn resolve(
             ms: tiering.local_retention_ms,
         }),
     };
+    let is_switched_off = TopicTiering::of_switched_off(resolver, topic).is_some();
+    if is_switched_off {
+        log.local_retention = Some(KEEP_ON_DISK);
+    }
     let mut leader = LeaderSettings {
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),
         max_lag: resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS),
@@ -127,6 +136,7 @@ fn resolve(
     TopicConfig {
         uses_remote_tier: log.local_retention.is_some()
             || resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE),
+        is_switched_off,
         is_tiering_ignored: TopicTiering::is_ignored(resolver, topic),
         log,
         leader,

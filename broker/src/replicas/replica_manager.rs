@@ -360,6 +360,7 @@ impl ReplicaManager {
         for topic in image.topics().filter(|topic| changed(topic)) {
             let config = self.configs.topic(image, topic.name());
             for partition in self.registry.of_topic(topic.id()) {
+                partition.tier().set_switched_off(config.is_switched_off);
                 partition.configure(config.log.clone(), config.leader);
                 // Partitions whose records are all synced have lanes of their own.
                 self.lanes.reassign_lane(&partition);

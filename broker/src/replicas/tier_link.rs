@@ -32,6 +32,7 @@ impl TierChanges {
 #[derive(Debug)]
 pub struct TierLink {
     is_managed: AtomicBool,
+    is_switched_off: AtomicBool,
     needs_cut: AtomicBool,
     leader_start: AtomicI64,
     has_followed: AtomicBool,
@@ -45,6 +46,7 @@ impl Default for TierLink {
     fn default() -> Self {
         Self {
             is_managed: AtomicBool::new(false),
+            is_switched_off: AtomicBool::new(false),
             needs_cut: AtomicBool::new(false),
             leader_start: AtomicI64::new(Offset::NONE.0),
             has_followed: AtomicBool::new(false),
@@ -66,6 +68,15 @@ impl TierLink {
     /// Returns the previous value.
     pub(super) fn set_managed(&self, is_managed: bool) -> bool {
         self.is_managed.swap(is_managed, Ordering::AcqRel)
+    }
+
+    pub(super) fn is_switched_off(&self) -> bool {
+        self.is_switched_off.load(Ordering::Acquire)
+    }
+
+    /// Call it before the log gets that configuration.
+    pub(super) fn set_switched_off(&self, is_switched_off: bool) {
+        self.is_switched_off.store(is_switched_off, Ordering::Release);
     }
 
     /// Notes that the leader has referred this follower to the bucket, for the records before

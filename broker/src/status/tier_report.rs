@@ -122,6 +122,6 @@ fn find_problems(broker: &Broker, partitions: &[PartitionTierStatus]) -> TierPro
         };
         problems.uploads.insert(name(), reason);
     }
-    problems.uploads.extend(broker.tiering.short_replicas());
+    problems.uploads.extend(broker.tiering.unfinished_switch_offs());
     problems
 }

@@ -10,6 +10,8 @@ use super::follower::TierFollower;
 use super::leader::TierLeader;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
+use super::switch_off;
+use crate::peers::BrokerConnectionPool;
 use crate::system::log_suppressor::LogSuppressor;
 use crate::system::tasks;
 
@@ -21,7 +23,8 @@ const CACHE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Starts and wakes the tasks of partitions as their roles and settings change, until the runtime
 /// shuts down.
-pub async fn drive_partitions(tiering: Arc<Tiering>) {
+pub async fn drive_partitions(tiering: Arc<Tiering>, peers: BrokerConnectionPool) {
+    tiering.peers.get_or_init(|| peers);
     if let Ok(bucket) = tiering.bucket() {
         let reader = bucket.reader.clone();
         tasks::spawn(async move {
@@ -91,7 +94,7 @@ async fn step(
     let partition = &log.partition;
     let settings = tiering.topic_settings(partition);
     // The partition gets a new configuration shortly after the image, and then wakes this task.
-    let is_settled = settings.is_some() == partition.reader().uploaded_end().is_some()
+    let is_settled = settings.is_some() == partition.is_tiered()
         && tiering.replicas.image().topic_by_id(partition.topic_id()).is_some();
     if !is_settled {
         leader.iter_mut().for_each(TierLeader::give_up_compaction);
@@ -101,7 +104,10 @@ async fn step(
         *leader = None;
         return match settings {
             Some(settings) => follower.step(tiering, log, settings).await,
-            None => Ok(Duration::MAX),
+            None => {
+                *follower = TierFollower::default();
+                switch_off::follow(tiering, log).await
+            }
         };
     };
     *follower = TierFollower::default();
@@ -131,9 +137,9 @@ fn note_result(log: &RemoteLog, failure: Option<&TieringError>, warning: &Shared
     if partition.is_retired() {
         return;
     }
-    if matches!(error, TieringError::ShortReplica { .. }) {
+    if error.delays_switch_off() {
         if before.as_ref() != Some(error) {
-            tracing::error!(%partition, %error, "a failover would delete records");
+            tracing::warn!(%partition, %error, "switching tiering off is delayed");
         }
     } else if error.is_damage() || error.is_conflict() {
         if before.as_ref() != Some(error) {

@@ -23,11 +23,13 @@ pub(super) enum TieringError {
     SecondWriter,
     /// The bucket and the log have different records at this offset.
     Contradicted(Offset),
-    /// Tiering is off, and a follower lacks these offsets of its leader.
+    /// Tiering is off, and a replica has these offsets only in the bucket.
     ShortReplica {
         node: NodeId,
         offsets: Range<Offset>,
     },
+    /// Tiering is off, and it is unknown what the disk of this replica has.
+    SilentReplica(NodeId),
 }
 
 impl TieringError {
@@ -42,13 +44,19 @@ impl TieringError {
             | Self::Log(_)
             | Self::SecondWriter
             | Self::Contradicted(_)
-            | Self::ShortReplica { .. } => false,
+            | Self::ShortReplica { .. }
+            | Self::SilentReplica(_) => false,
         }
     }
 
     /// Whether an operator must decide between the log and the bucket.
     pub(super) fn is_conflict(&self) -> bool {
         matches!(self, Self::SecondWriter | Self::Contradicted(_))
+    }
+
+    /// Whether tiering is off, and the objects stay for a replica.
+    pub(super) fn delays_switch_off(&self) -> bool {
+        matches!(self, Self::ShortReplica { .. } | Self::SilentReplica(_))
     }
 
     /// The error for a reader at `offset`. Clients retry both kinds, and are never reset.
@@ -79,10 +87,15 @@ impl fmt::Display for TieringError {
             ),
             Self::ShortReplica { node, offsets: Range { start, end } } => write!(
                 f,
-                "tiering is off, and broker {node} lacks offsets {start} to {}, which are deleted \
-                 if it leads; remove that replica and add it again, or give them up by deleting \
-                 the records before offset {end}",
+                "tiering is off, but the objects stay because broker {node} lacks offsets {start} \
+                 to {}; let a replica that has them lead, then remove this one and add it again, \
+                 or give them up by deleting the records before offset {end}",
                 end.plus(-1)
+            ),
+            Self::SilentReplica(node) => write!(
+                f,
+                "tiering is off, but the objects stay until broker {node} is in sync, and has \
+                 reported where its disk starts"
             ),
             Self::Missing(Range { start, end }) => write!(
                 f,

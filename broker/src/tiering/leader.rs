@@ -21,9 +21,8 @@ use super::error::{TieringError, on_disk};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
-use super::switch_off::SwitchOff;
 use super::upload::Uploader;
-use super::{compare, cut};
+use super::{compare, cut, switch_off};
 use crate::system::clock::WallClock;
 use crate::system::entropy;
 
@@ -53,7 +52,8 @@ pub(super) struct TierLeader {
     retained_at: Option<Instant>,
     swept_at: Instant,
     delete_failed_at: Option<Instant>,
-    switched_off: Option<SwitchOff>,
+    /// When it has emptied the bucket, while tiering is off.
+    cleared_at: Option<Instant>,
 }
 
 impl TierLeader {
@@ -71,7 +71,7 @@ impl TierLeader {
             retained_at: None,
             swept_at: Instant::now(),
             delete_failed_at: None,
-            switched_off: None,
+            cleared_at: None,
         }
     }
 
@@ -93,7 +93,7 @@ impl TierLeader {
             self.compactor.give_up();
         }
         if settings.is_some() {
-            self.switched_off = None;
+            self.cleared_at = None;
         }
         let result = match settings {
             Some(_) if log.partition.tier().awaited_epoch().is_some() => {
@@ -347,38 +347,54 @@ impl TierLeader {
         Ok(())
     }
 
-    /// Empties the bucket after tiering was switched off, and then watches the followers.
+    /// Empties the bucket after tiering was switched off.
     async fn stay_off(
         &mut self,
         tiering: &Tiering,
         log: &Arc<RemoteLog>,
     ) -> Result<Duration, TieringError> {
-        if self.switched_off.as_ref().is_none_or(|it| it.cleared_at.elapsed() >= IDLE_PAUSE) {
-            let uploaded_end = self.clear(tiering, log).await?;
-            let new = || SwitchOff::new(tiering, log, uploaded_end);
-            self.switched_off.get_or_insert_with(new).cleared_at = Instant::now();
-        }
-        let Some(switched_off) = &mut self.switched_off else { return Ok(IDLE_PAUSE) };
-        Ok(switched_off.check_followers(log).await?.unwrap_or(IDLE_PAUSE))
-    }
-
-    /// Deletes the objects of a partition whose tiering is turned off, and returns their end.
-    async fn clear(&mut self, tiering: &Tiering, log: &RemoteLog) -> Result<Offset, TieringError> {
         (self.is_reconciled, self.compactor) = (false, Compactor::default());
         (self.uploader, self.has_second_writer) = (Uploader::default(), false);
-        let Ok(bucket) = tiering.bucket() else { return Ok(Offset::ZERO) };
-        let _turn = tiering.admit(0).await;
-        if self.writer.is_none() && log.reload(&*bucket.store).await?.sequence == 0 {
-            return Ok(Offset::ZERO);
+        if self.cleared_at.is_none_or(|at| at.elapsed() >= IDLE_PAUSE) {
+            if !self.clear(tiering, log).await? {
+                return Ok(switch_off::CONFIRM_PAUSE);
+            }
+            self.cleared_at = Some(Instant::now());
+        }
+        switch_off::set_reads_bucket(log, false).await.map(|()| IDLE_PAUSE)
+    }
+
+    /// Deletes the objects that no replica needs. Returns whether those were all.
+    async fn clear(
+        &mut self,
+        tiering: &Tiering,
+        log: &Arc<RemoteLog>,
+    ) -> Result<bool, TieringError> {
+        let has_prefix = switch_off::has_remote_prefix(log);
+        if !has_prefix && tiering.bucket().is_err() {
+            return Ok(true);
+        }
+        let (store, turn) = (&*tiering.bucket()?.store, tiering.admit(0).await);
+        if !has_prefix && self.writer.is_none() && log.reload(store).await?.sequence == 0 {
+            return Ok(true);
         }
         let writer = self.claim(tiering, log).await?;
-        let uploaded_end = writer.manifest().end_offset;
+        // Followers that do not respond must not delay the uploads of other partitions.
+        drop(turn);
+        if !switch_off::release_objects(tiering, log, writer).await? {
+            return Ok(false);
+        }
+        let _turn = tiering.admit(0).await;
+        if tiering.topic_settings(&log.partition).is_some() {
+            return Ok(false);
+        }
         // The manifest says nothing about the log with which tiering may resume.
         let keeps_start = TieringBug::StaleStartDeletes.is_planted();
         let log_start = if keeps_start { writer.manifest().log_start } else { Offset::ZERO };
         writer.commit(&Change::Clear { log_start }).await?;
+        switch_off::set_reads_bucket(log, false).await?;
         writer.sweep(WallClock.now()).await?;
-        log.delete_removed(writer).await.map(|()| uploaded_end)
+        log.delete_removed(writer).await.map(|()| true)
     }
 
     fn fence(&self, tiering: &Tiering) -> Fence {

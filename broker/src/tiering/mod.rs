@@ -18,7 +18,7 @@
 //! | `compaction` | compacts the objects in the bucket |
 //! | `follower` | learns what is uploaded, so that local retention can remove it |
 //! | `cut` | continues a log at the end of the bucket |
-//! | `switch_off` | reports the replicas that lack records once the bucket is emptied |
+//! | `switch_off` | keeps the objects that a replica needs after tiering is switched off |
 //! | `repair` | reads uploaded batches for the repair of a local segment |
 //! | `error` | why a step has failed |
 //! | `planted` | the bugs that a simulation must find |

@@ -8,8 +8,8 @@ pub enum TieringBug {
     EmptyLeaderCuts,
     /// A manifest keeps its start while tiering is off, and later imposes it on the log.
     StaleStartDeletes,
-    /// A new replica skips the uploaded records that its leader has on the disk.
-    ReplicaSkipsUploaded,
+    /// A leader empties the bucket without asking its followers what their disks lack.
+    SwitchOffIgnoresFollowers,
     /// Equal leader epochs are taken for equal records.
     EpochsProveRecords,
     /// Compaction passes transactions whose marker is not uploaded.

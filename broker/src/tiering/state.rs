@@ -1,7 +1,7 @@
 //! The object store of a node, and the tiered partitions of its broker.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use milena_cluster::configs::{
     ConfigKey, ConfigResolver, ConfigValue, HIDDEN, StaticValues, TopicTiering, broker_keys,
@@ -21,6 +21,7 @@ use super::origin::{DirectoryOrigin, TokenState};
 use super::quota::TransferQuota;
 use super::remote_log::RemoteLog;
 use crate::config::Config;
+use crate::peers::BrokerConnectionPool;
 use crate::replicas::ReplicaManager;
 use crate::replicas::partition::Partition;
 use crate::telemetry::tier_status::PartitionTierStatus;
@@ -49,6 +50,8 @@ pub struct Tiering {
     pub(super) node: NodeId,
     static_values: StaticValues,
     pub(super) replicas: Arc<ReplicaManager>,
+    /// Set before the first task of a partition starts.
+    pub(super) peers: OnceLock<BrokerConnectionPool>,
     bucket: Option<Bucket>,
     pub(super) partitions: RwLock<HashMap<TopicIdPartition, Arc<RemoteLog>>>,
     pub(super) copy_quota: TransferQuota,
@@ -75,6 +78,7 @@ impl Tiering {
             node,
             static_values: config.static_values().clone(),
             replicas,
+            peers: OnceLock::new(),
             bucket: url.map(|url| open_bucket(&url, config)).transpose()?,
             partitions: RwLock::default(),
             copy_quota: TransferQuota::default(),
@@ -129,7 +133,7 @@ impl Tiering {
     #[must_use]
     pub fn status(&self) -> Vec<PartitionTierStatus> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
-        let tiered = logs.iter().filter(|log| log.partition.reader().uploaded_end().is_some());
+        let tiered = logs.iter().filter(|log| log.partition.is_tiered());
         let describe = |log: &Arc<RemoteLog>| {
             let local = self.topic_settings(&log.partition).map(|it| it.local_retention_bytes);
             let limits = (self.retention_bytes(&log.partition), local.unwrap_or(-1));
@@ -140,11 +144,11 @@ impl Tiering {
         all
     }
 
-    /// The led partitions of which a failover would delete records, each with the reason.
+    /// The led partitions that keep their objects for a replica, each with the reason.
     #[must_use]
-    pub fn short_replicas(&self) -> Vec<(String, String)> {
+    pub fn unfinished_switch_offs(&self) -> Vec<(String, String)> {
         let describe = |log: &Arc<RemoteLog>| match &log.state.lock().error {
-            Some(error @ TieringError::ShortReplica { .. }) => {
+            Some(error) if error.delays_switch_off() => {
                 let name = format!("{}-{}", log.partition.topic(), log.partition.index());
                 Some((name, error.to_string()))
             }
@@ -169,7 +173,7 @@ impl Tiering {
     #[must_use]
     pub fn checkpoints(&self) -> Vec<Checkpoint> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
-        let is_led = |it: &Partition| it.is_leading() && it.reader().uploaded_end().is_some();
+        let is_led = |it: &Partition| it.is_leading() && it.is_tiered();
         let led = logs.iter().filter(|log| is_led(&log.partition));
         let mut all: Vec<_> = led.map(|log| log.checkpoint(self.state_saved_at())).collect();
         all.sort_by_key(|checkpoint| checkpoint.partition);

@@ -1,65 +1,177 @@
-//! Reports the followers that lack records which switching tiering off has left on their leader.
+//! Ends tiering without losing a record that is on the disk of only some replicas.
 //!
-//! Each replica keeps what is on its own disk. A follower has less if it has freed its disk sooner,
-//! or has skipped uploaded records, and a log starts where its leader's does. So if that follower
-//! leads, the records are deleted everywhere.
+//! A disk starts later than others if it was freed sooner, or has skipped uploaded records, and a
+//! log starts where its leader's does. So the switch itself moves no log start, and every replica
+//! keeps reading the bucket. The leader asks all replicas where their disks start, raises the log
+//! start by [`start_without_tiering`], and clears the manifest once every disk has the rest.
+//! Nothing else is stored, so the next leader simply asks again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::configs::topic_keys;
-use milena_protocol::ids::Offset;
-use tokio::time::Instant;
+use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::tier::{Change, ReplicaDisk, start_without_tiering};
+use milena_protocol::api::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_tier::TierWriter;
 
+use super::cut;
 use super::error::{TieringError, on_disk};
+use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
+use crate::system::clock::WallClock;
 
-const CHECK_PAUSE: Duration = Duration::from_secs(1);
-/// Within this time, every in-sync follower has reported the start of its disk.
-const REPORT_TIME: Duration = Duration::from_secs(60);
+/// The pause of a leader until its followers have confirmed its log start.
+pub(super) const CONFIRM_PAUSE: Duration = Duration::from_millis(200);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// With these, every replica responds to ListOffsets with the start of its disk.
+const DEBUGGING_REPLICA: NodeId = NodeId(-2);
+const EARLIEST_LOCAL: Timestamp = Timestamp(-4);
+const LIST_OFFSETS_VERSION: i16 = 8;
 
-#[derive(Debug)]
-pub(super) struct SwitchOff {
-    pub(super) cleared_at: Instant,
-    started_at: Instant,
-    /// A follower that starts later has applied retention a little earlier than its leader.
-    watched_end: Offset,
+/// Whether the log starts before its disk.
+pub(super) fn has_remote_prefix(log: &RemoteLog) -> bool {
+    let offsets = log.partition.reader().offsets();
+    offsets.log_start_offset < offsets.local_start_offset
 }
 
-impl SwitchOff {
-    /// `uploaded_end` is the end that the bucket had, which only its first clearing finds.
-    pub(super) fn new(tiering: &Tiering, log: &RemoteLog, uploaded_end: Offset) -> Self {
-        let has_retention = tiering.resolve(|resolver| {
-            let topic = log.partition.topic();
-            resolver.topic(topic, topic_keys::CLEANUP_POLICY).delete
-                && (resolver.topic(topic, topic_keys::RETENTION_MS) >= 0
-                    || resolver.topic(topic, topic_keys::RETENTION_BYTES) >= 0)
-        });
-        let watched_end = if has_retention { uploaded_end } else { Offset(i64::MAX) };
-        Self { cleared_at: Instant::now(), started_at: Instant::now(), watched_end }
+pub(super) async fn set_reads_bucket(
+    log: &RemoteLog,
+    reads_bucket: bool,
+) -> Result<(), TieringError> {
+    let partition = Arc::clone(&log.partition);
+    if partition.reader().uploaded_end().is_some() == reads_bucket {
+        return Ok(());
     }
+    on_disk(move || {
+        partition.set_reads_bucket(reads_bucket);
+        Ok(())
+    })
+    .await
+}
 
-    /// Returns the time until the next check, if one is needed.
-    ///
-    /// # Errors
-    /// [`TieringError::ShortReplica`] if a failover would delete records.
-    pub(super) async fn check_followers(
-        &mut self,
-        log: &RemoteLog,
-    ) -> Result<Option<Duration>, TieringError> {
-        let partition = Arc::clone(&log.partition);
-        let shortest = on_disk(move || Ok(partition.shortest_follower())).await?;
-        let start = log.partition.reader().offsets().log_start_offset;
-        let is_settled = self.started_at.elapsed() >= REPORT_TIME;
-        if is_settled {
-            self.watched_end = self.watched_end.min(shortest.map_or(start, |(_, start)| start));
-        }
-        match shortest {
-            Some((node, later)) if start < later.min(self.watched_end) => {
-                Err(TieringError::ShortReplica { node, offsets: start..later })
-            }
-            _ => Ok((start < self.watched_end).then_some(CHECK_PAUSE)),
-        }
+/// A follower's step. Returns the time until the next one.
+pub(super) async fn follow(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+) -> Result<Duration, TieringError> {
+    let cut = log.partition.tier().take_cut_request();
+    if cut.is_none() && log.partition.reader().uploaded_end().is_none() {
+        return Ok(Duration::MAX);
     }
+    // Retention passes no segment that counts as uploaded.
+    let shared = Arc::clone(log);
+    on_disk(move || shared.distrust_bucket()).await?;
+    let _turn = tiering.admit(0).await;
+    if let Some(leader_start) = cut {
+        set_reads_bucket(log, true).await?;
+        let manifest = log.reload(&*tiering.bucket()?.store).await?;
+        cut::start_follower(tiering, log, &manifest, leader_start).await?;
+    } else if !has_remote_prefix(log) {
+        // Compaction on the disk must wait, or tiering could resume with values in the bucket
+        // whose tombstones are gone.
+        let has_objects = match tiering.bucket() {
+            Ok(bucket) => !log.reload(&*bucket.store).await?.objects.is_empty(),
+            Err(_) => false,
+        };
+        set_reads_bucket(log, has_objects).await?;
+    }
+    Ok(tiering.setting(broker_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS))
+}
+
+/// Raises a leader's log start as far as the disks allow. Returns whether the manifest may be
+/// cleared.
+///
+/// # Errors
+/// Also if a replica needs objects, or has not reported.
+pub(super) async fn release_objects(
+    tiering: &Tiering,
+    log: &Arc<RemoteLog>,
+    writer: &mut TierWriter,
+) -> Result<bool, TieringError> {
+    let (partition, manifest) = (Arc::clone(&log.partition), Arc::clone(writer.manifest()));
+    let shared = Arc::clone(log);
+    on_disk(move || shared.distrust_bucket()).await?;
+    let is_expired = confirmed_start(log).await? >= Some(manifest.end_offset);
+    if (is_expired || manifest.objects.is_empty()) && !has_remote_prefix(log) {
+        return Ok(true);
+    }
+    let starts = local_starts(tiering, log).await?;
+    let settings = tiering.resolve(|it| TopicTiering::of_switched_off(it, partition.topic()));
+    let Some(settings) = settings else { return Ok(false) };
+    let offsets: Vec<Offset> = starts.iter().map(|(_, start)| *start).collect();
+    on_disk(move || {
+        let reader = partition.reader();
+        let own_start = reader.offsets().local_start_offset;
+        let describe = |local_start: Offset| ReplicaDisk {
+            local_start,
+            later_bytes: reader.bytes_between(local_start.max(own_start), Offset(i64::MAX)),
+        };
+        let disks: Vec<ReplicaDisk> = offsets.into_iter().map(describe).collect();
+        let start = start_without_tiering(&manifest, &disks, settings, WallClock.now());
+        if start > reader.offsets().log_start_offset {
+            tracing::info!(%partition, %start, "tiering is off; deleting the earlier records");
+        }
+        Ok(partition.raise_log_start(start)?)
+    })
+    .await?;
+    let log_start = log.partition.reader().offsets().log_start_offset;
+    if confirmed_start(log).await? < Some(log_start) {
+        return Ok(false);
+    }
+    let short = starts.into_iter().filter(|(_, start)| *start > log_start);
+    let Some((node, local_start)) = short.max_by_key(|(_, start)| *start) else { return Ok(true) };
+    let _turn = tiering.admit(0).await;
+    writer.commit(&Change::Expire { log_start }).await?;
+    log.delete_removed(writer).await?;
+    Err(TieringError::ShortReplica { node, offsets: log_start..local_start })
+}
+
+/// The log start that the followers have confirmed; `None` if this broker does not lead.
+async fn confirmed_start(log: &RemoteLog) -> Result<Option<Offset>, TieringError> {
+    let partition = Arc::clone(&log.partition);
+    on_disk(move || Ok(partition.low_watermark().ok())).await
+}
+
+/// Where the disk of each replica starts. One that is not in sync may yet continue at a cut.
+async fn local_starts(
+    tiering: &Tiering,
+    log: &RemoteLog,
+) -> Result<Vec<(NodeId, Offset)>, TieringError> {
+    let (image, partition) = (tiering.replicas.image(), &log.partition);
+    let placed = image.partition(partition.topic_id(), partition.index());
+    let placed = placed.ok_or(TieringError::SilentReplica(tiering.node))?;
+    let mut starts = Vec::new();
+    for node in placed.replicas.iter().copied().filter(|node| *node != tiering.node) {
+        if TieringBug::SwitchOffIgnoresFollowers.is_planted() {
+            break;
+        }
+        let start = match placed.isr.contains(&node) {
+            true => ask_local_start(tiering, log, node).await,
+            false => None,
+        };
+        starts.push((node, start.ok_or(TieringError::SilentReplica(node))?));
+    }
+    starts.push((tiering.node, partition.reader().offsets().local_start_offset));
+    Ok(starts)
+}
+
+async fn ask_local_start(tiering: &Tiering, log: &RemoteLog, node: NodeId) -> Option<Offset> {
+    let partitions = vec![ListOffsetsPartition {
+        partition_index: log.partition.index(),
+        timestamp: EARLIEST_LOCAL,
+        ..Default::default()
+    }];
+    let request = ListOffsetsRequest {
+        replica_id: DEBUGGING_REPLICA,
+        topics: vec![ListOffsetsTopic { name: log.partition.topic().clone(), partitions }],
+        ..Default::default()
+    };
+    let asking = tiering.peers.get()?.ask(node, &request, LIST_OFFSETS_VERSION);
+    let response = tokio::time::timeout(REPORT_TIMEOUT, asking).await.ok()??;
+    let found = response.topics.first()?.partitions.first()?;
+    found.error_code.is_none().then_some(found.offset)
 }

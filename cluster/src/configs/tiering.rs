@@ -78,10 +78,19 @@ impl TopicTiering {
     /// Returns the settings of a topic, or `None` if it is not tiered. Internal topics never are.
     #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
-        let is_tiered = Self::has_bucket(resolver.image)
-            && resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE)
-            && !INTERNAL_TOPICS.contains(&topic);
-        if !is_tiered {
+        resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE).then(|| Self::read(resolver, topic))?
+    }
+
+    /// Returns the settings of a topic that is not tiered, and whose objects are to be deleted.
+    #[must_use]
+    pub fn of_switched_off(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
+        let is_off = resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE)
+            && !resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE);
+        is_off.then(|| Self::read(resolver, topic))?
+    }
+
+    fn read(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
+        if !Self::has_bucket(resolver.image) || INTERNAL_TOPICS.contains(&topic) {
             return None;
         }
         let overrides = resolver.image.config(&ConfigResource::topic(Text::from(topic)))?;

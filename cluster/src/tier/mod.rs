@@ -16,6 +16,7 @@ mod registry;
 mod saved_cluster;
 mod saved_topic;
 mod schedule;
+mod switch_off;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -36,5 +37,6 @@ pub(crate) use registry::{failure_record, replicas_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};
+pub use switch_off::{ReplicaDisk, start_without_tiering};
 pub use token::{TokenHolder, TokenStep, WriterToken};
 pub use verdict::{Impasse, LeaderStanding, Verdict, judge};

@@ -91,3 +91,17 @@ fn a_log_that_is_trimmed_beyond_the_bucket_keeps_its_end_over_a_restart() {
         assert_eq!(violation(simulation(seed).env("BUCKET_ACTIONS", actions)), None);
     }
 }
+
+#[test]
+fn no_failover_deletes_what_a_replica_has_skipped_before_tiering_is_switched_off() {
+    for actions in [
+        "write,flush,add-replicas,pause,pause,off,elect,write,verify,stop,write,kill",
+        "write,flush,add-replicas,pause,pause,elect,off,pause,write,verify,on,write",
+        "write,flush,add-replicas,off,write,elect,kill,pause",
+    ] {
+        // Their replicas skip, with two nodes and with three.
+        for seed in [1, 43] {
+            assert_eq!(violation(simulation(seed).env("BUCKET_ACTIONS", actions)), None);
+        }
+    }
+}

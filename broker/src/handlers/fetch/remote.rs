@@ -11,7 +11,7 @@ use milena_storage::{LogOffsets, ReadLimit};
 
 use super::*;
 use crate::replicas::error_codes::read_code;
-use crate::tiering::{RemoteRead, TieredSlice, TieringBug};
+use crate::tiering::{RemoteRead, TieredSlice};
 
 impl FetchOperation {
     /// Completes `found` from the remote tier, without waiting for it. Returns the local start if
@@ -81,9 +81,6 @@ impl FetchOperation {
     }
 
     fn lets_followers_skip(&self, partition: &Partition) -> bool {
-        if TieringBug::ReplicaSkipsUploaded.is_planted() {
-            return true;
-        }
         let image = self.broker.metadata.image();
         let resolver = self.broker.resolver(&image);
         resolver.broker(broker_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)

@@ -1,13 +1,14 @@
 //! What tiering does to a partition: it moves the log start, and continues the log at a cut.
 
 use milena_cluster::replica::LeaderInput;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{
-    ActiveProducer, AppendContext, AppendError, AppendOrigin, Log, LogCut, StartHandle,
+    ActiveProducer, AppendContext, AppendError, AppendOrigin, Log, LogConfig, LogCut, StartHandle,
     StorageError,
 };
 
+use super::super::log_config::KEEP_ON_DISK;
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, is_blank};
 use super::super::tier_link::TierLink;
@@ -43,12 +44,20 @@ impl Partition {
         self.leadership.epoch_start()
     }
 
-    /// The follower whose log starts last, with that offset, if this broker leads.
+    /// Whether the topic is tiered, as far as this replica has been told.
     #[must_use]
-    pub fn shortest_follower(&self) -> Option<(NodeId, Offset)> {
-        let state = self.state.lock(Work::Describe);
-        let starts = state.leader().ok()?.followers().map(|(id, it)| (id, it.log_start_offset));
-        starts.max_by_key(|(_, start)| *start)
+    pub fn is_tiered(&self) -> bool {
+        self.reader.uploaded_end().is_some() && !self.tier.is_switched_off()
+    }
+
+    /// Sets whether a log whose tiering is switched off can start before its disk. Blocks.
+    pub fn set_reads_bucket(&self, reads_bucket: bool) {
+        let mut state = self.state.lock(Work::ChangeRole);
+        if self.tier.is_switched_off() {
+            let local_retention = reads_bucket.then_some(KEEP_ON_DISK);
+            let config = LogConfig { local_retention, ..LogConfig::clone(&state.log.config()) };
+            state.log.set_config(config);
+        }
     }
 
     /// Whether the log is empty and knows of no earlier record.
@@ -86,9 +95,7 @@ impl Partition {
     /// Whether this replica would have to compare its log with the bucket before it may lead with
     /// a log that is in doubt.
     pub(in crate::replicas) fn is_unchecked_against_bucket(&self, epoch: LeaderEpoch) -> bool {
-        self.reader.uploaded_end().is_some()
-            && !self.tier.is_cleared(epoch)
-            && self.own_epoch() != Some(epoch)
+        self.is_tiered() && !self.tier.is_cleared(epoch) && self.own_epoch() != Some(epoch)
     }
 
     /// Raises the log start, at most to the high watermark. Blocks.

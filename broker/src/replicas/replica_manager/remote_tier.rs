@@ -40,7 +40,7 @@ impl ReplicaManager {
             self.shared.tier_changes().note(hosted.key());
         }
         if let Some(epoch) = hosted.tier().awaited_epoch()
-            && config.log.local_retention.is_none()
+            && !hosted.is_tiered()
         {
             self.stop_awaiting_bucket(hosted, epoch);
         }

@@ -338,6 +338,7 @@ impl ReplicaManager {
         let (topic, topic_id, index) = (topic.name().clone(), topic.id(), *index);
         let identity = PartitionIdentity { topic, topic_id, index, directory_id };
         let hosted = Arc::new(Partition::host(identity, log, Arc::clone(&self.shared)));
+        hosted.tier().set_switched_off(config.is_switched_off);
         hosted.tier().set_managed(config.uses_remote_tier);
         Self::warn_if_not_tiered(&hosted, config);
         // No leader wrote such an epoch. The other replicas have the records undamaged.

@@ -287,28 +287,70 @@ fn a_new_replica_has_the_records_that_remain_when_tiering_is_switched_off() {
     assert_eq!(tiered.alter(&[("local.retention.bytes", "500000")]), ErrorCode::NONE);
     until("local retention", || tiered.offset(EARLIEST_LOCAL) == 3);
     assert_eq!(rebuild(&mut tiered), Some(3));
-    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 3)), [3, 4]);
 }
 
-#[test]
-fn a_follower_that_lacks_records_after_tiering_is_switched_off_is_reported() {
+const OFF: [(&str, &str); 2] =
+    [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+
+/// Returns the leader, and the follower that is elected next, whose disk lacks offsets 0 and 1.
+fn with_a_short_follower() -> (Tiered, i32, i32) {
     let settings = ["min.insync.replicas=1", "follower.fetch.last.tiered.offset.enable=true"];
     let mut tiered = Tiered::start(3, &settings);
     tiered.create(&[OFFLOADED[0], ("local.retention.bytes", "1000000"), OFFLOADED[2]]);
     tiered.write(batch(&[1, 2]));
     until("the upload", || tiered.offset(LATEST_TIERED) == 1);
-    let short = rebuild_follower(&mut tiered);
-    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    let (leader, short) = (tiered.elected().id, rebuild_follower(&mut tiered));
+    assert_eq!(first_segment(tiered.cluster.node(short)), Some(2));
+    (tiered, leader, short)
+}
+
+#[test]
+fn the_objects_stay_after_tiering_is_switched_off_until_every_disk_has_their_records() {
+    let (mut tiered, _, short) = with_a_short_follower();
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
     let report = format!("broker {short} lacks offsets 0 to 1");
     until("a report", || tiered.problems().contains(&report));
+    assert_eq!(tiered.objects().len(), 1);
     assert_eq!(rebuild_follower(&mut tiered), short);
     until("the whole log", || first_segment(tiered.cluster.node(short)) == Some(0));
-    until("no problem", || tiered.problems().is_empty());
+    until("an empty bucket", || tiered.objects().is_empty() && tiered.problems().is_empty());
+}
+
+#[test]
+fn a_short_follower_that_is_elected_after_tiering_is_switched_off_deletes_nothing() {
+    let (mut tiered, leader, short) = with_a_short_follower();
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.cluster.node(short).stop();
+    until_in_sync(&tiered, 2);
+    tiered.cluster.node(short).start();
+    until_in_sync(&tiered, 3);
+    tiered.cluster.node(leader).stop();
+    assert_eq!((tiered.elected().id, tiered.write(batch(&[3]))), (short, 2));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    // A replica that is new meanwhile starts where this leader's disk does.
+    std::fs::remove_dir_all(tiered.cluster.node(leader).directory().join("t-0")).unwrap();
+    tiered.cluster.node(leader).start();
+    until_in_sync(&tiered, 3);
+    until("a report", || tiered.problems().contains("lacks offsets 0 to 1"));
+    tiered.cluster.node(short).stop();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    tiered.cluster.node(short).start();
+    until_in_sync(&tiered, 3);
+    assert_eq!(tiered.delete_records(2), 2);
+    until("an empty bucket", || tiered.objects().is_empty());
+}
+
+#[test]
+fn local_retention_ends_the_wait_for_a_short_follower() {
+    let (tiered, ..) = with_a_short_follower();
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    assert_eq!(tiered.alter(&[("local.retention.ms", "1")]), ErrorCode::NONE);
+    until("an empty bucket", || tiered.objects().is_empty());
+    assert_eq!(tiered.offset(EARLIEST), 2);
 }
 
 /// Replaces the log of a follower, and returns its id.
@@ -331,8 +373,7 @@ fn no_replica_skips_the_records_of_a_topic_that_keeps_them_on_its_disks() {
     tiered.write(batch(&[1, 2]));
     until("the upload", || tiered.offset(LATEST_TIERED) == 1);
     let (leader, new) = (tiered.elected().id, rebuild_follower(&mut tiered));
-    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
-    assert_eq!(tiered.alter(&off), ErrorCode::NONE);
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
     until("an empty bucket", || tiered.objects().is_empty());
     tiered.cluster.node(leader).stop();
     assert_eq!(first_segment(tiered.cluster.node(new)), Some(0));

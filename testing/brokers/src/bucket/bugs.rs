@@ -8,8 +8,8 @@ pub enum BucketBug {
     EmptyLeaderCuts,
     /// The start of a manifest from before tiering was switched off deletes new records.
     StaleStartDeletes,
-    /// A new replica skips the uploaded records that the leader has on its disk.
-    ReplicaSkipsUploaded,
+    /// Switching tiering off deletes the objects that a follower has skipped.
+    SwitchOffIgnoresFollowers,
     /// A node takes the uploads of its copy for its own.
     CopyGoesUnnoticed,
     /// A cluster adopts the empty directory below an unmounted file system.
@@ -28,7 +28,7 @@ impl BucketBug {
     pub const ALL: [Self; 9] = [
         Self::EmptyLeaderCuts,
         Self::StaleStartDeletes,
-        Self::ReplicaSkipsUploaded,
+        Self::SwitchOffIgnoresFollowers,
         Self::CopyGoesUnnoticed,
         Self::EmptyMountIsAdopted,
         Self::PutsLackChecksums,
@@ -42,7 +42,7 @@ impl BucketBug {
         match self {
             Self::EmptyLeaderCuts => "empty-leader-cuts",
             Self::StaleStartDeletes => "stale-start-deletes",
-            Self::ReplicaSkipsUploaded => "replica-skips-uploaded",
+            Self::SwitchOffIgnoresFollowers => "switch-off-ignores-followers",
             Self::CopyGoesUnnoticed => "copy-goes-unnoticed",
             Self::EmptyMountIsAdopted => "empty-mount-is-adopted",
             Self::PutsLackChecksums => "puts-lack-checksums",
@@ -62,7 +62,9 @@ impl BucketBug {
             Self::StaleStartDeletes => {
                 ("write,write,flush,trim,pause,off,pause,pause,restore,write,on,pause", 1)
             }
-            Self::ReplicaSkipsUploaded => ("write,flush,add-replicas,pause,off,elect", 2),
+            Self::SwitchOffIgnoresFollowers => {
+                ("write,flush,add-replicas,pause,pause,off,pause,elect,pause", 2)
+            }
             Self::CopyGoesUnnoticed => ("write,short-retention,flush,clone,write,pause", 1),
             Self::EmptyMountIsAdopted => ("write,empty-mount,short-retention,write,flush", 1),
             Self::PutsLackChecksums => ("short-retention,corrupt-puts,write,flush,write", 1),
@@ -81,7 +83,7 @@ impl BucketBug {
         match self {
             Self::EmptyLeaderCuts => Some(TieringBug::EmptyLeaderCuts),
             Self::StaleStartDeletes => Some(TieringBug::StaleStartDeletes),
-            Self::ReplicaSkipsUploaded => Some(TieringBug::ReplicaSkipsUploaded),
+            Self::SwitchOffIgnoresFollowers => Some(TieringBug::SwitchOffIgnoresFollowers),
             Self::CopyGoesUnnoticed => Some(TieringBug::EpochsProveRecords),
             Self::CompactsUndecided => Some(TieringBug::CompactsUndecided),
             Self::SnapshotIsTrusted => Some(TieringBug::SnapshotIsTrusted),

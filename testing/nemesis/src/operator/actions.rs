@@ -82,6 +82,10 @@ impl<S: Site> Operator<'_, S> {
             let mut topic = NewTopic::new(name)
                 .config("retention.ms", retention_ms.to_string())
                 .config("cleanup.policy", if index == COMPACTED { "compact" } else { "delete" });
+            if self.plan.skips_uploaded() {
+                // Replicas skip only with a local retention. No run reaches this one.
+                topic = topic.config("local.retention.bytes", "1000000000");
+            }
             let count = if self.plan.is_replicated { nodes } else { 1 };
             topic.assignment.push((index..index + count).map(|it| node_id(it % nodes)).collect());
             TOPIC_SETTINGS.into_iter().fold(topic, |it, (name, value)| it.config(name, value))
@@ -225,13 +229,21 @@ impl<S: Site> Operator<'_, S> {
                 model.switch_off();
             }
         }
+        self.give_up_skipped();
         Ok(())
     }
 
     async fn set_local_retention(&mut self, step: Step, is_short: bool) -> Result<(), Failure> {
         self.alter(step, local_retention(is_short)).await?;
         step.topics().for_each(|topic| self.workload.models[topic].has_short_retention = is_short);
+        self.give_up_skipped();
         Ok(())
+    }
+
+    fn give_up_skipped(&mut self) {
+        if self.plan.skips_uploaded() {
+            self.workload.models.iter_mut().for_each(TopicModel::give_up_skipped);
+        }
     }
 
     async fn trim(&mut self, step: Step) {

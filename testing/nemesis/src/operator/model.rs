@@ -59,6 +59,8 @@ pub(super) struct TopicModel {
     /// The log reaches at least this far.
     end: i64,
     flushed_end: i64,
+    /// The end that the log had when tiering was last switched off.
+    tiered_end: i64,
     /// The records up to this timestamp may be in the bucket only.
     released_until: i64,
     /// The bucket may hold another log's records, until a flush has passed this offset.
@@ -124,6 +126,14 @@ impl TopicModel {
         let released = self.known.iter().rfind(|(_, it)| it.0.timestamp <= self.released_until);
         self.trim(released.map_or(0, |(offset, _)| offset + 1));
         (self.is_tiered, self.flushed_end) = (false, 0);
+        self.tiered_end = self.end;
+    }
+
+    /// Without tiering, a short local retention deletes the records that a replica has skipped.
+    pub(super) fn give_up_skipped(&mut self) {
+        if !self.is_tiered && self.has_short_retention {
+            self.trim(self.tiered_end);
+        }
     }
 
     pub(super) fn confirm_flush(&mut self) {
@@ -166,6 +176,7 @@ impl TopicModel {
             };
         }
         (self.start, self.end, self.flushed_end) = (self.start.min(end), end, end);
+        self.tiered_end = 0;
         (self.contested_end, self.released_until) = ((!self.is_tiered).then_some(0), now);
         Ok(())
     }

@@ -157,6 +157,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether new replicas skip what is uploaded. A reassignment could then remove the last disk
+    /// that has a record, which switching tiering off rightly deletes.
+    pub(super) fn skips_uploaded(&self) -> bool {
+        self.seed % 3 == 1 && self.steps.iter().all(|step| step.action != Action::Reassign)
+    }
+
     /// The remainders of the seed select the cluster, so that consecutive seeds cover every kind.
     /// A list of `actions` such as `write,off:plain,restore` replaces those of the seed.
     ///
@@ -202,6 +208,7 @@ impl Plan {
             format!("log.dirs={}", data.display()),
             format!("milena.tier.wait.for.store={}", self.waits_for_store),
             format!("milena.tier.upload.interval.ms={}", self.upload_interval_ms),
+            format!("follower.fetch.last.tiered.offset.enable={}", self.skips_uploaded()),
         ];
         own.into_iter().chain(SETTINGS.map(str::to_owned)).collect()
     }

@@ -132,7 +132,7 @@ impl<'a> RepairSources<'a> {
             }
             failures.replicas.extend(failure.map(|failure| (replica, failure)));
         }
-        if self.partition.reader().uploaded_end().is_some() {
+        if self.partition.is_tiered() {
             (repair, failures.remote) = self.copy_uploaded(repair).await?;
         }
         let source = repair.can_commit().then(|| "the remote tier".to_owned());
