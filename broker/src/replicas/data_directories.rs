@@ -32,7 +32,7 @@ pub(super) struct DataDirectories {
     pub(super) failures: DiskFailures,
     /// The directory of the metadata log, if it is not one of `all`. It gets no partitions.
     pub(super) of_metadata: Option<Arc<LogDirectory>>,
-    /// Unopened logs without another replica, whose length nothing here records.
+    /// Unopened logs whose length nothing here records.
     unrecorded: Mutex<HashSet<TopicIdPartition>>,
 }
 
@@ -44,14 +44,28 @@ impl DataDirectories {
         Self { failures, all, full_disks, of_metadata: None, unrecorded }
     }
 
-    /// Notes a partition's only replica that predates this process, in the directory `named`. If
-    /// its log is missing and that directory or its marks are too, no other replica can show what
-    /// it had, so [`Self::open_log`] counts its records as lost.
-    pub(super) fn note_only_replica(&self, log: TopicIdPartition, named: Option<Uuid>) {
-        // Apache Kafka names the zero id for replicas that predate directory ids.
-        let is_disk_gone = named.is_some_and(|id| id != Uuid::ZERO && self.is_missing(id));
-        if is_disk_gone || self.all.iter().any(|directory| directory.has_lost_marks()) {
+    /// Notes a replica that predates this process, in the directory `named`. If that directory or
+    /// its marks are gone and the log is missing, [`Self::open_log`] marks it as having lost an
+    /// unknown number of records.
+    pub(super) fn note_expected(&self, log: TopicIdPartition, named: Option<Uuid>) {
+        let is_unrecorded = match named.and_then(|id| self.find(id)) {
+            Some(directory) => directory.lacks_marks(),
+            None => self.is_gone(named) || self.all.iter().all(|it| it.lacks_marks()),
+        };
+        if is_unrecorded {
             self.unrecorded.lock().insert(log);
+        }
+    }
+
+    /// Whether the metadata names a real directory that this process does not have. Apache Kafka
+    /// names the zero id for replicas that predate directory ids.
+    fn is_gone(&self, named: Option<Uuid>) -> bool {
+        named.is_some_and(|id| id != Uuid::ZERO && self.is_missing(id))
+    }
+
+    fn seal_marks_if_all_recorded(&self) {
+        if self.unrecorded.lock().is_empty() {
+            self.all.iter().for_each(|directory| directory.seal_marks());
         }
     }
 
@@ -104,19 +118,28 @@ impl DataDirectories {
             // Its newest records may be in the write buffer or sync journal of that directory.
             located.directory.doubt_moved_log(topic, id)?;
         }
+        // The replica has been here, and then in a directory that is gone.
+        let is_superseded = is_expected
+            && named != Some(Uuid::LOST_DIRECTORY)
+            && self.is_gone(named)
+            && located.as_ref().is_some_and(|it| !it.is_orphan && it.directory.has_marks_of(id));
+        let is_unrecorded = self.unrecorded.lock().contains(&id);
         let is_orphan = located.as_ref().is_some_and(|located| located.is_orphan);
         let named = named.and_then(|id| self.find(id)).or_else(|| self.emptiest(is_cordoned));
         let named = named.expect("a broker has at least one data directory");
         if is_expected && located.is_none() {
             named.replace_missing_log(topic, topic_id, index)?;
         }
-        let is_replaced = located.is_none();
         let mut directory = located.map_or(Arc::clone(named), |located| located.directory);
         for other in self.all.iter().filter(|other| is_expected && other.id() != directory.id()) {
             directory.take_marks_from(other, topic, id);
         }
-        let open =
-            |directory: &LogDirectory| directory.open_log(topic, topic_id, index, config.clone());
+        let open = |directory: &LogDirectory| {
+            if is_unrecorded {
+                directory.doubt_missing_log(topic, index)?;
+            }
+            directory.open_log(topic, topic_id, index, config.clone())
+        };
         let mut log = match open(&directory) {
             // The topic was deleted and recreated while this node was down, or the log's topic id
             // is damaged.
@@ -138,9 +161,12 @@ impl DataDirectories {
             }
             opened => opened?,
         };
-        let is_unrecorded = self.unrecorded.lock().remove(&id);
-        if is_unrecorded && is_replaced {
+        if is_superseded {
             log.mark_tail_lost()?;
+        }
+        if is_unrecorded {
+            self.unrecorded.lock().remove(&id);
+            self.seal_marks_if_all_recorded();
         }
         let partition = PartitionName(topic, index);
         for repair in log.repairs_at_open() {
@@ -216,6 +242,7 @@ impl DataDirectories {
     /// Quarantines the unopened logs that this broker does not keep. Nothing is deleted, so that an
     /// operator can inspect them.
     pub(super) fn quarantine_stray_logs(&self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
+        self.seal_marks_if_all_recorded();
         for directory in &self.all {
             for (name, index) in directory.unopened() {
                 if is_kept(&name, index) || name == METADATA_TOPIC {

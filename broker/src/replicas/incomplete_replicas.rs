@@ -19,6 +19,8 @@ pub(super) struct TrackedReplica {
     pub(super) has_reported_loss: bool,
     /// Where its log ended before the loss, while it compares the logs.
     pub(super) former_end: Option<Offset>,
+    /// Whether it has lost its whole log, and with it records of unknown number.
+    pub(super) has_lost_all: bool,
 }
 
 impl TrackedReplica {
@@ -29,6 +31,7 @@ impl TrackedReplica {
             proposed_at: None,
             has_reported_loss: false,
             former_end: None,
+            has_lost_all: false,
         }
     }
 }

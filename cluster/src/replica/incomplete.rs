@@ -144,6 +144,19 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         }
     }
 
+    /// Whether committed records may be lost if this replica has lost its whole log: as many
+    /// replicas as acknowledge a record are empty or have not reported their logs.
+    #[must_use]
+    pub fn may_lack_every_copy(&self, partition: &PartitionImage, min_isr: usize) -> bool {
+        let has_log = |id: &&NodeId| {
+            self.followers.get(id).is_some_and(|FollowerLog { summary, .. }| {
+                summary.extent.last_epoch.max(summary.followed_epoch) != LeaderEpoch::NONE
+            })
+        };
+        let count = partition.replicas.len();
+        count - partition.replicas.iter().filter(has_log).count() >= min_isr.min(count)
+    }
+
     /// Decides by metadata that includes the broker's current registration. With `allows_unclean`
     /// (`unclean.leader.election.enable`) it does not wait for brokers that are down.
     #[must_use]

@@ -8,6 +8,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 
 use super::LogDirectory;
 use super::names::is_valid_name;
+use super::replay::delivery::segment_offsets;
 use super::replay::was_active;
 use crate::error::{OpenLogError, StorageError};
 use crate::log::evidence::{IncompleteLog, LOST_RECORDS};
@@ -73,12 +74,45 @@ impl LogDirectory {
         self.had_fast_writes || previous.is_some_and(|it| !it.is_synced)
     }
 
-    /// Returns whether the marks of the previous process are gone, so that a log without any may
-    /// have had records.
+    /// Returns whether the directory had no complete marks when it was opened, so that a log
+    /// without any may have had records. Earlier releases have checkpoints instead.
     #[must_use]
-    pub fn has_lost_marks(&self) -> bool {
-        let had_marks = self.previous.as_ref().is_some_and(|it| !it.is_of_earlier_release());
-        (had_marks || self.has_damaged_witness) && !self.registry.environment.marks.was_sealed
+    pub fn lacks_marks(&self) -> bool {
+        let is_earlier = self.previous.as_ref().is_some_and(|it| it.is_of_earlier_release());
+        !is_earlier && !self.registry.environment.marks.was_sealed
+    }
+
+    /// Records for the next process that a log without marks has had no records. Call it once every
+    /// expected log is open or marked as incomplete.
+    pub fn seal_marks(&self) {
+        let environment = &self.registry.environment;
+        // On a full disk the next process only doubts more.
+        let _ = environment.marks.seal(&*environment.disk);
+    }
+
+    /// Marks a closed log that has no segment as having lost an unknown number of records. Blocks.
+    ///
+    /// # Errors
+    /// When the disk fails or is full.
+    pub fn doubt_missing_log(
+        &self,
+        topic: &str,
+        index: PartitionIndex,
+    ) -> Result<(), StorageError> {
+        let environment = &self.registry.environment;
+        let (disk, path) = (&*environment.disk, self.log_path(topic, index));
+        // Opening the log reports a directory that cannot be listed.
+        if !segment_offsets(disk, &path).is_ok_and(|segments| segments.is_empty()) {
+            return Ok(());
+        }
+        let marked = IncompleteLog::mark_lost_tail(disk, &path).map(drop);
+        environment.check_io("mark a log as incomplete", marked)
+    }
+
+    /// Returns whether this directory has marks of a log, which a log that was copied here lacks.
+    #[must_use]
+    pub fn has_marks_of(&self, log: TopicIdPartition) -> bool {
+        self.registry.environment.marks.marks(log).highest().is_some()
     }
 
     /// Marks a closed log as possibly missing its newest records, because it was moved here after
@@ -90,7 +124,7 @@ impl LogDirectory {
     pub fn doubt_moved_log(&self, topic: &str, log: TopicIdPartition) -> Result<(), StorageError> {
         let environment = &self.registry.environment;
         let (disk, path) = (&*environment.disk, self.log_path(topic, log.partition));
-        let is_known = environment.marks.marks(log).highest().is_some()
+        let is_known = self.has_marks_of(log)
             || environment.checkpoints.marks(topic, log.partition) != Default::default();
         if is_known || !was_active(disk, &path) {
             return Ok(());
@@ -117,13 +151,9 @@ impl LogDirectory {
     }
 
     /// Drops the checkpoints of logs that are not here and not expected, so that a later log of the
-    /// same name does not seem to have lost records. For the next process, a log without marks has
-    /// then had none.
+    /// same name does not seem to have lost records.
     pub fn forget_absent_logs(&self, is_expected: impl Fn(&str, PartitionIndex) -> bool) {
-        let environment = &self.registry.environment;
-        // On a full disk the next process only doubts more.
-        let _ = environment.marks.seal(&*environment.disk);
-        let checkpoints = &environment.checkpoints;
+        let checkpoints = &self.registry.environment.checkpoints;
         let absent = {
             let (known, futures) = (self.known.lock(), self.futures.lock());
             checkpoints.logs(|key| !known.contains_key(key) && !futures.contains_key(key))

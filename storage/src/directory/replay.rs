@@ -31,7 +31,7 @@ use crate::log::evidence::IncompleteLog;
 use crate::segment::SegmentFileKind;
 
 mod damaged_chunks;
-mod delivery;
+pub(super) mod delivery;
 pub(crate) mod salvage;
 pub(crate) mod undelivered;
 

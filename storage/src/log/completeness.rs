@@ -107,13 +107,19 @@ impl Log {
         self.persist_incomplete_mark()
     }
 
-    /// As [`Self::mark_incomplete`], for a log that replaces a lost one of unknown length.
+    /// As [`Self::mark_incomplete`], for a log that may have been longer by an unknown number of
+    /// records.
     ///
     /// # Errors
     /// Fails if the mark cannot be written. It still applies to this process.
     pub fn mark_tail_lost(&mut self) -> Result<(), StorageError> {
         self.incomplete.get_or_insert_default().is_tail_lost = true;
         self.persist_incomplete_mark()
+    }
+
+    /// Notes that another replica has whatever a lost tail of unknown length had.
+    pub fn forget_lost_tail(&mut self) {
+        self.incomplete.iter_mut().for_each(|incomplete| incomplete.is_tail_lost = false);
     }
 
     /// As [`Self::mark_incomplete`], before the caller truncates records that the log should have.

@@ -1,6 +1,6 @@
 //! Keeps the offsets of lost records from being given to other records.
 
-use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, Timestamp};
 use milena_protocol::record::batch::patch;
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 
@@ -10,11 +10,11 @@ use crate::index::leader_epochs::LeaderEpochHistory;
 use crate::index::producers::ActiveProducer;
 use crate::log::writer::Log;
 
-/// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the number
-/// of uncompressed records that a write buffer or sync journal of the default size can hold.
-const UNKNOWN_TAIL_OFFSETS: i64 = 100_000_000;
-
 impl Log {
+    /// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the
+    /// uncompressed records that a write buffer or sync journal of the default size can hold.
+    pub const UNKNOWN_TAIL_OFFSETS: i64 = 100_000_000;
+
     /// Extends an [incomplete](Self::incomplete) log to its former end with a batch without
     /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had
     /// read the lost records would otherwise miss the next ones. If that end is unknown, it skips
@@ -29,13 +29,13 @@ impl Log {
     ) -> Result<(), AppendError> {
         let Some(incomplete) = self.incomplete else { return Ok(()) };
         let end = self.log_end_offset().max(incomplete.expected_end.unwrap_or(Offset::ZERO));
-        let unknown = if incomplete.is_tail_lost { UNKNOWN_TAIL_OFFSETS } else { 0 };
+        let unknown = if incomplete.is_tail_lost { Self::UNKNOWN_TAIL_OFFSETS } else { 0 };
         self.skip_to(end.plus(unknown), epoch, now)
     }
 
     /// Extends the log over offsets that may be lost, and aborts its open transactions.
     /// An abort marker may be among the lost records, and the producer's next commit would then
-    /// expose the aborted ones.
+    /// expose the aborted ones. The producers are fenced, so that none commits the rest of one.
     ///
     /// # Errors
     /// When the disk fails or is full, or the log has a later epoch.
@@ -51,8 +51,8 @@ impl Log {
         for (producer, offset) in open.iter().zip(self.log_end_offset().0..end.0) {
             let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
             let (kind, coordinator) = (ControlType::Abort, coordinator_epoch.max(0));
-            let marker =
-                end_transaction_marker(kind, producer_id, producer_epoch, coordinator, now);
+            let fencing = ProducerEpoch(producer_epoch.0.saturating_add(1));
+            let marker = end_transaction_marker(kind, producer_id, fencing, coordinator, now);
             let mut marker = marker.expect("a marker has one small record").to_vec();
             patch::place(&mut marker, Offset(offset), epoch);
             self.append_as_follower(&marker, now)?;

@@ -11,13 +11,15 @@ use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{IncompleteLog, Log};
 
 use super::super::replica_state::ReplicaState;
-use super::super::role::{FollowerState, ReplicaRole, position};
+use super::super::role::{FollowerState, ReplicaRole, is_blank, position};
 use super::Partition;
 use crate::system::clock::WallClock;
 use crate::system::thread_work::Work;
 
 /// Ends the line of a loss that concerns the partition, and not only this replica.
 const LOST_EVERYWHERE: &str = "no replica had them";
+/// The replica that takes over knows which ones.
+const ABORTED_ELSEWHERE: &str = " (open transactions are aborted)";
 
 impl Partition {
     /// Whether its log may lack committed records, so that it must not lead.
@@ -84,6 +86,11 @@ impl Partition {
             tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
         }
         state.log_changed();
+    }
+
+    /// Notes that another replica has all committed records of a log that was lost whole.
+    pub(crate) fn forget_lost_tail(&self) {
+        self.state.lock(Work::ChangeRole).log.forget_lost_tail();
     }
 
     /// Counts committed records that a restart of the machine has taken as lost.
@@ -206,15 +213,16 @@ impl Partition {
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
         let aborted = is_own_log.then(|| describe_aborted(log));
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
-            let aborted = aborted.as_deref().unwrap_or(" (open transactions are aborted)");
+            let aborted = aborted.as_deref().unwrap_or(ABORTED_ELSEWHERE);
             let last = end.plus(-1);
             format!("offsets {best_end} to {last} are lost, and any later ones{aborted}")
         });
         let tail = (is_tail_lost && end.is_none()).then(|| {
+            let other = if is_blank(log) { ABORTED_ELSEWHERE } else { "" };
             format!(
                 "offsets from {best_end} on may be lost with the write buffer, the sync journal or \
                  the log's directory{}",
-                aborted.as_deref().unwrap_or_default()
+                aborted.as_deref().unwrap_or(other)
             )
         });
         start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));

@@ -12,6 +12,7 @@ use milena_cluster::replica::incomplete::{
 };
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
+use milena_storage::{IncompleteLog, Log};
 
 use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
@@ -45,7 +46,11 @@ impl ReplicaManager {
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
         let awaits_bucket = hosted.is_unchecked_against_bucket(partition.leader_epoch);
-        let expected_end = hosted.incomplete().and_then(|it| it.expected_end);
+        let IncompleteLog { expected_end, is_tail_lost, .. } =
+            hosted.incomplete().unwrap_or_default();
+        let is_whole_log_lost = is_tail_lost && hosted.is_blank();
+        let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
+        let mut has_other_copy = false;
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
             let tracked = replicas.entry(key).or_insert_with(new);
@@ -59,6 +64,11 @@ impl ReplicaManager {
             let is_comparing =
                 matches!(action, IncompleteAction::WaitFor(_) | IncompleteAction::HandOver { .. });
             tracked.former_end = expected_end.filter(|_| is_comparing);
+            has_other_copy = !tracked.machine.may_lack_every_copy(partition, min_isr);
+            // A log that is reported later may still have the records.
+            let is_decided = min_isr <= 1 || !matches!(action, IncompleteAction::WaitFor(_));
+            tracked.has_lost_all =
+                is_whole_log_lost && is_comparing && is_decided && !has_other_copy;
             match action {
                 IncompleteAction::HandOver { .. } if is_due => {
                     (tracked.proposed_at, tracked.has_reported_loss) = (Some(now), true);
@@ -69,6 +79,11 @@ impl ReplicaManager {
             }
             (action, is_new, is_due, has_reported_loss)
         });
+        let ends_comparison =
+            matches!(action, IncompleteAction::HandOver { .. } | IncompleteAction::Lead);
+        if is_whole_log_lost && has_other_copy && ends_comparison {
+            hosted.forget_lost_tail();
+        }
         if is_new && is_after_power_loss {
             log_action_after_power_loss(hosted, &action);
         } else if is_new {
@@ -132,7 +147,9 @@ impl ReplicaManager {
         let former_end = self.incomplete.with(|replicas| {
             let tracked = replicas.get_mut(&key)?;
             tracked.machine.note_fetch(partition, follower, log);
-            tracked.former_end.filter(|_| epoch == partition.leader_epoch)
+            let unknown_end = follower_end.0.saturating_add(Log::UNKNOWN_TAIL_OFFSETS);
+            let end = tracked.former_end.max(tracked.has_lost_all.then_some(Offset(unknown_end)));
+            end.filter(|_| epoch == partition.leader_epoch)
         });
         former_end.filter(|end| *end > follower_end)
     }

@@ -103,9 +103,9 @@ impl ReplicaManager {
                     }
                     Some(hosted) => self.remove(&hosted),
                     None if is_kept => {
-                        if are_expected && !was_unopened && partition.replicas.len() == 1 {
+                        if are_expected && !was_unopened {
                             let named = partition.directory_of(self.node);
-                            self.directories.note_only_replica(assignment.key(), named);
+                            self.directories.note_expected(assignment.key(), named);
                         }
                         to_open.push(assignment);
                     }

@@ -58,15 +58,22 @@ fn a_lost_write_buffer_of_the_only_replica_fails_the_health_check() {
 
 #[test]
 fn the_only_replica_that_is_lost_with_its_marks_fails_the_health_check() {
-    let mut cluster = split(1, &[]);
-    fill(&cluster, "orders", &[]);
-    cluster.node(2).kill();
-    fs::remove_dir_all(log_of(&mut cluster, 2, "orders")).unwrap();
-    let disk = cluster.node(2).directory().to_owned();
-    delete_checkpoints(&disk);
-    files_ending(&disk, "-marks").iter().for_each(|path| fs::remove_file(path).unwrap());
-    cluster.node(2).start();
-    until_reported(&cluster, "offsets from 0 on may be lost");
+    for is_directory_left in [false, true] {
+        let mut cluster = split(1, &[]);
+        fill(&cluster, "orders", &[]);
+        cluster.node(2).kill();
+        let log = log_of(&mut cluster, 2, "orders");
+        fs::remove_dir_all(&log).unwrap();
+        let disk = cluster.node(2).directory().to_owned();
+        if is_directory_left {
+            fs::create_dir(&log).unwrap();
+            fs::remove_file(disk.join("loss-witness")).unwrap();
+        }
+        delete_checkpoints(&disk);
+        files_ending(&disk, "-marks").iter().for_each(|path| fs::remove_file(path).unwrap());
+        cluster.node(2).start();
+        until_reported(&cluster, "offsets from 0 on may be lost");
+    }
 }
 
 #[test]
@@ -74,9 +81,7 @@ fn the_only_replica_on_an_empty_disk_fails_the_health_check() {
     let mut cluster = split(1, &["broker.session.timeout.ms=3000"]);
     fill(&cluster, "orders", &[("unclean.leader.election.enable", "true")]);
     cluster.node(2).stop();
-    let disk = cluster.node(2).directory().to_owned();
-    fs::remove_dir_all(&disk).unwrap();
-    fs::create_dir(&disk).unwrap();
+    empty_disk(&mut cluster, 2);
     cluster.node(2).start();
     until_reported(&cluster, "offsets from 0 on may be lost");
 }
@@ -228,27 +233,69 @@ fn a_replica_that_takes_over_does_not_reuse_the_offsets_that_the_leader_has_lost
     cluster.node(3).start();
     cluster.node(2).start();
     until_reported(&cluster, "offsets 20 to 24 are lost");
-    let mut offset = None;
+    assert_eq!(next_offset(&cluster), RECORDS + 5);
+}
+
+/// Stops all brokers, and starts them again with an empty disk for broker 3, the last in sync.
+fn replace_disk_of_last_leader(min_isr: &str) -> Cluster {
+    let mut cluster = split(2, &[min_isr, "broker.session.timeout.ms=3000"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 3);
+    empty_disk(&mut cluster, 3);
+    cluster.node(2).start();
+    cluster.node(3).start();
+    cluster
+}
+
+fn empty_disk(cluster: &mut Cluster, node: i32) {
+    let disk = cluster.node(node).directory();
+    fs::remove_dir_all(disk).unwrap();
+    fs::create_dir(disk).unwrap();
+}
+
+/// Writes a record, and returns its offset.
+fn next_offset(cluster: &Cluster) -> i64 {
+    let mut accepted = None;
     until("a record is acknowledged", || {
         let mut sent =
             cluster.brokers().map(|it| produce(&mut it.connect(), "orders", batch(&[1]), -1));
-        offset = sent.find(|it| it.error_code.is_none());
-        offset.is_some()
+        accepted = sent.find(|it| it.error_code.is_none());
+        accepted.is_some()
     });
-    assert_eq!(offset.unwrap().base_offset.0, RECORDS + 5);
+    accepted.unwrap().base_offset.0
 }
 
 #[test]
-fn the_last_known_leader_on_an_empty_disk_hands_over() {
-    let mut cluster = split(2, &["min.insync.replicas=1", "broker.session.timeout.ms=3000"]);
-    fill(&cluster, "orders", &[]);
-    stop_brokers(&mut cluster, 3);
-    let disk = cluster.node(3).directory().to_owned();
-    fs::remove_dir_all(&disk).unwrap();
+fn an_empty_disk_loses_nothing_that_two_replicas_have_acknowledged() {
+    let cluster = replace_disk_of_last_leader("min.insync.replicas=2");
+    until_all_have(&cluster, "orders", RECORDS);
+    until_healthy(&cluster);
+}
+
+#[test]
+fn the_last_known_leader_on_an_empty_disk_hands_over_and_reports_what_it_alone_may_have_had() {
+    let cluster = replace_disk_of_last_leader("min.insync.replicas=1");
+    until_reported(&cluster, "offsets from 20 on may be lost");
+    assert_eq!(next_offset(&cluster), RECORDS + 100_000_000);
+}
+
+#[test]
+fn a_disk_that_returns_after_its_replacement_was_written_to_is_reported() {
+    let mut cluster = split(1, &["broker.session.timeout.ms=3000"]);
+    fill(&cluster, "orders", &[UNCLEAN]);
+    cluster.node(2).stop();
+    let disk = cluster.node(2).directory().to_owned();
+    let away = tempfile::tempdir_in(disk.parent().unwrap()).unwrap();
+    fs::rename(&disk, away.path().join("disk")).unwrap();
     fs::create_dir(&disk).unwrap();
     cluster.node(2).start();
-    cluster.node(3).start();
-    until_all_have(&cluster, "orders", RECORDS);
+    let written = next_offset(&cluster);
+    cluster.node(2).stop();
+    fs::remove_dir_all(&disk).unwrap();
+    fs::rename(away.path().join("disk"), &disk).unwrap();
+    cluster.node(2).start();
+    until_reported(&cluster, "offsets from 20 on may be lost");
+    assert!(next_offset(&cluster) > written);
 }
 
 #[test]

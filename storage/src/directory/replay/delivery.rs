@@ -122,7 +122,7 @@ pub(crate) fn deliver(disk: &dyn Disk, log: &Path, entries: &[Entry]) -> io::Res
 }
 
 /// Lists the base offsets of a log's segments, in order.
-pub(super) fn segment_offsets(disk: &dyn Disk, log: &Path) -> io::Result<Vec<Offset>> {
+pub(crate) fn segment_offsets(disk: &dyn Disk, log: &Path) -> io::Result<Vec<Offset>> {
     let files = disk.list(log)?.into_iter().filter_map(|it| SegmentFileKind::parse(&it.name));
     let mut offsets: Vec<_> =
         files.filter(|(_, kind)| *kind == SegmentFileKind::Log).map(|(at, _)| at).collect();

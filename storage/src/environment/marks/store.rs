@@ -95,7 +95,10 @@ impl MarkStore {
             free: Mutex::default(),
         });
         let slots = Slots::load(disk, &tables)?;
-        let was_sealed = slots.by_log.contains_key(&SEAL);
+        let seal = slots.by_log.get(&SEAL).map(|slot| slot.load()).unwrap_or_default();
+        // Only the written marks have the logs that were never synced.
+        let was_sealed =
+            seal.written.is_some() || seal.durable.is_some() && page_cache != PageCache::Intact;
         let (slots, syncing) = (Mutex::new(slots), Mutex::default());
         Ok(Self { tables, slots, syncing, page_cache, was_sealed })
     }

@@ -221,7 +221,8 @@ pub(crate) fn read(root: &Path, progress: Option<JournalProgress>) -> io::Result
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         found => found?.len(),
     };
-    let mut file = FileWindow::open(&path, len, ReadSource::Cache)?;
+    let named = |it: io::Error| io::Error::new(it.kind(), format!("{}: {it}", path.display()));
+    let mut file = FileWindow::open(&path, len, ReadSource::Cache).map_err(named)?;
     let content = read_content(root, &mut file, has_witness, progress)?;
     match file.unreadable_blocks() {
         0 | 1 => Ok(content),

@@ -191,7 +191,8 @@ fn used_entries(table: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 fn open_if_present(path: &Path) -> io::Result<Option<File>> {
     match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
+        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+        Ok(file) => Ok(Some(file)),
     }
 }
 

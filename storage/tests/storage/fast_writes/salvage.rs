@@ -74,5 +74,5 @@ fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
     log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
     let [producer] = log.producers()[..] else { panic!("one producer") };
     assert_eq!(producer.transaction_start_offset, None);
-    assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(3), end));
+    assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(4), end));
 }
