@@ -16,10 +16,12 @@ use object_store::client::{
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time limit of a request without a body. A read is at most a few MiB.
+/// The time limit of a response's head, and of a ranged read, which has at most a few MiB.
 const BASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// An upload that is slower than this times out.
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 256 << 10;
+/// The time for the body of a whole object, which is read back or copied: 128 MiB at that rate.
+const WHOLE_OBJECT_TIMEOUT: Duration = Duration::from_secs(512);
 /// S3 closes idle connections after 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A store that has verified the checksum of a write repeats its header in the response.
@@ -58,11 +60,20 @@ impl Transport {
         // The request for a role's credentials is a PUT without a body.
         let is_write = head.method == http::Method::PUT && body.content_length() > 0;
         let checksums = CHECKSUM_HEADERS.map(|name| (name, head.headers.get(name).cloned()));
+        let is_whole_read =
+            head.method == http::Method::GET && !head.headers.contains_key(http::header::RANGE);
+        let download = if is_whole_read { WHOLE_OBJECT_TIMEOUT } else { Duration::ZERO };
         let mut request = reqwest::Request::new(head.method, url);
+        let host = request.url().origin().ascii_serialization();
         *request.headers_mut() = head.headers;
-        *request.timeout_mut() = Some(BASE_TIMEOUT + upload);
+        *request.timeout_mut() = Some(BASE_TIMEOUT + upload + download);
         *request.body_mut() = Some(reqwest::Body::wrap(body));
-        let response = client.execute(request).await.map_err(convert_error)?;
+        let timed_out = |_| {
+            let text = format!("the request to {host} failed: operation timed out");
+            HttpError::new(HttpErrorKind::Timeout, TransportError(text))
+        };
+        let response = tokio::time::timeout(BASE_TIMEOUT + upload, client.execute(request)).await;
+        let response = response.map_err(timed_out)?.map_err(convert_error)?;
         let is_confirmed = checksums.iter().any(|(name, sent)| {
             sent.as_ref().is_some_and(|sent| response.headers().get(*name) == Some(sent))
         });
