@@ -48,16 +48,20 @@ fn deleted_records_go_at_once_and_their_objects_follow() {
 #[test]
 fn a_trim_to_the_end_of_the_bucket_survives_a_kill_before_the_manifest_has_it() {
     let mut tiered = Tiered::start(1, &[]);
-    tiered.create(&OFFLOADED);
+    tiered.create(&[OFFLOADED[0], OFFLOADED[2]]);
     tiered.write(batch(&[1, 2]));
-    tiered.until_offloaded();
+    until("the upload", || tiered.offset(LATEST_TIERED) == 1);
     tiered.set_store_away(true);
     assert_eq!(tiered.delete_records(2), 2);
+    let epochs = tiered.elected().directory().join("t-0/leader-epoch-checkpoint");
+    until("an epoch without records", || {
+        std::fs::read_to_string(&epochs).is_ok_and(|text| text.ends_with(" 2\n"))
+    });
     tiered.cluster.node(1).kill();
     tiered.set_store_away(false);
     tiered.cluster.node(1).start();
-    assert_eq!((tiered.write(batch(&[3])), tiered.offset(EARLIEST)), (2, 2));
-    tiered.until_offloaded();
+    assert_eq!(tiered.write(batch(&[3])), 2);
+    until("the next upload", || tiered.offset(LATEST_TIERED) == 2);
     assert_eq!(tiered.offset(EARLIEST), 2);
 }
 
