@@ -531,8 +531,7 @@ fn a_bucket_of_format_3_is_read_and_restored_whole() {
         let prices = site.out(&node, "topic consume prices --offset beginning -e --format %o=%s,");
         assert_eq!(prices, lines(0), "{directory}");
         assert_eq!(site.out(&node, "topic consume orders --group billing --count 1"), "12\n");
-        for line in ["tier flush", "tier verify"] {
-            site.out(&node, line);
-        }
+        site.out(&node, "tier flush");
+        site.out(&node, &format!("tier verify {}", site.url));
     }
 }
