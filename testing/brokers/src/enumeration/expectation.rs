@@ -55,8 +55,9 @@ impl Expectation {
         self.records.last_key_value().map_or(0, |(last, _)| last + 1)
     }
 
-    /// Returns the offsets that are returned to a consumer.
-    fn visible(&self, isolation: Isolation) -> BTreeSet<i64> {
+    /// Returns the offsets that are returned to a consumer. A loss may take an open transaction
+    /// with it, or abort it.
+    fn visible(&self, isolation: Isolation, is_after_loss: bool) -> BTreeSet<i64> {
         let appended = self.appended.as_ref().map(|(offset, _)| *offset);
         if isolation == Isolation::ReadUncommitted {
             return self.records.keys().copied().chain(appended).collect();
@@ -74,8 +75,7 @@ impl Expectation {
                 }
             }
         }
-        // A loss may take an open transaction with it, or abort it.
-        let is_open = !self.is_decided && self.is_whole();
+        let is_open = !self.is_decided && !is_after_loss;
         if let Some(first) = open.values().flatten().min().filter(|_| is_open) {
             visible.retain(|offset| offset < first);
         }
@@ -95,6 +95,8 @@ impl Expectation {
 pub(super) struct Reading {
     isolation: Isolation,
     visible: BTreeSet<i64>,
+    /// Also the offsets behind an open transaction, if a node in doubt may have aborted it.
+    allowed: BTreeSet<i64>,
     /// The visible offsets that must be returned.
     required: BTreeSet<i64>,
     /// The next offset to fetch.
@@ -109,14 +111,15 @@ impl Reading {
             Source::Leader(isolation) => isolation,
             Source::Replica(_) => Isolation::ReadUncommitted,
         };
-        let visible = expected.visible(isolation);
+        let visible = expected.visible(isolation, !expected.is_whole());
+        let allowed = expected.visible(isolation, expected.may_skip());
         let required = match isolation {
             Isolation::ReadUncommitted => &visible - &expected.destroyed,
             // Whether a transaction was aborted may be in the damaged range.
             _ if !expected.is_whole() => BTreeSet::new(),
             _ => visible.clone(),
         };
-        Self { isolation, visible, required, next: 0, found: BTreeMap::new() }
+        Self { isolation, visible, allowed, required, next: 0, found: BTreeMap::new() }
     }
 
     /// Checks the response to a fetch at [`Self::next`], and moves on.
@@ -176,8 +179,9 @@ impl Reading {
             }
             self.next = offset + 1;
             let is_in_gap = expected.destroyed.contains(&offset) && !expected.is_unchanged(&record);
-            let is_new_marker =
-                record.is_marker() && (is_in_gap || expected.is_decided && offset > expected.end());
+            let is_added = expected.is_decided && offset > expected.end()
+                || expected.may_skip() && offset >= expected.end();
+            let is_new_marker = record.is_marker() && (is_in_gap || is_added);
             if is_hidden && self.isolation == Isolation::ReadCommitted || is_new_marker {
                 continue;
             }
@@ -190,7 +194,7 @@ impl Reading {
                     [Some(&record), expected.records.get(&offset)].map(describe);
                 return Err(format!("returns {found} at {offset} instead of {expected}"));
             }
-            if !self.visible.contains(&offset) {
+            if !self.allowed.contains(&offset) {
                 return Err(format!("returns {offset}, which is not committed"));
             }
             self.found.insert(offset, record.leader_epoch);
