@@ -45,6 +45,7 @@ mod token;
 mod upload;
 
 pub use driver::drive_partitions;
+#[cfg(feature = "simulation")]
 pub use planted::TieringBug;
 pub use reader::{RemoteRead, TieredSlice};
 pub use search::{TimestampSearch, Wanted};
