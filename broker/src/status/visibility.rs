@@ -2,6 +2,7 @@
 //! may not describe. Problems keep their entries, so that health checks still fail.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
 use milena_admin::balance::BalanceReport;
@@ -56,9 +57,7 @@ pub fn filter(
             report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
             hide_in_tier_problems(view, &mut report.problems);
         }),
-        StatusKind::TierFlush => edit(&json, |report: &mut FlushReport| {
-            report.topics.retain(|topic, _| view.sees(AclResource::Topic(topic)));
-        }),
+        StatusKind::TierFlush => edit(&json, |report| hide_in_flush(view, name, report)),
         StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
             clients.iter_mut().for_each(|client| hide_in_client(view, client));
         }),
@@ -89,6 +88,23 @@ fn edit<T: Serialize + DeserializeOwned>(
     let mut value = serde_json::from_str(json).ok()?;
     change(&mut value);
     serde_json::to_string(&value).ok()
+}
+
+/// A flush of all topics must wait for the hidden ones too, so they stay, under an alias that is
+/// the same in every report. One that is `requested` by name looks as if it did not exist.
+fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushReport) {
+    for (name, mut topic) in take(&mut report.topics) {
+        if view.sees(AclResource::Topic(&name)) {
+            report.topics.insert(name, topic);
+        } else if requested.is_empty() {
+            for obstacle in topic.led.values_mut().filter_map(|it| it.obstacle.as_mut()) {
+                *obstacle = "the reason needs the Describe permission on the topic".to_owned();
+            }
+            let mut hasher = DefaultHasher::new();
+            name.hash(&mut hasher);
+            report.topics.insert(format!("(hidden topic {:016x})", hasher.finish()), topic);
+        }
+    }
 }
 
 /// Removes the moves and the pins of hidden topics. They still count in the totals.
