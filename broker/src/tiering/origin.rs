@@ -13,6 +13,7 @@ use std::{fs, io};
 
 use milena_cluster::tier::TokenHolder;
 use milena_tier::TierError;
+use milena_tier::store::StoreUrl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -48,8 +49,15 @@ impl Identity {
         })
     }
 
-    fn read(file: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(file).ok()?).ok()
+    fn read(file: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(file)?)?)
+    }
+
+    fn may_use_bucket(&self, url: &str) -> bool {
+        match (StoreUrl::parse(&self.url), StoreUrl::parse(url)) {
+            (Ok(own), Ok(other)) => own.may_equal(&other),
+            _ => true,
+        }
     }
 
     fn is_same_directory(&self, other: &Self) -> bool {
@@ -67,6 +75,8 @@ pub(super) struct DirectoryOrigin {
     is_copy: AtomicBool,
     /// Whether the file describes the original, which has another bucket.
     is_file_foreign: bool,
+    /// Why the file could not be read at the start. The directory then counts as a copy.
+    file_fault: Option<String>,
     distrusts_bucket: AtomicBool,
 }
 
@@ -76,14 +86,25 @@ impl DirectoryOrigin {
     pub(super) fn inspect(directory: &Path, url: &str) -> (Self, Vec<u64>) {
         let (directory, url) = (directory.to_owned(), url.to_owned());
         let (is_copy, distrusts_bucket) = (AtomicBool::new(false), AtomicBool::new(false));
-        let mut this = Self { directory, url, is_copy, is_file_foreign: false, distrusts_bucket };
+        let mut this = Self {
+            directory,
+            url,
+            is_copy,
+            is_file_foreign: false,
+            file_fault: None,
+            distrusts_bucket,
+        };
         match (Identity::read(&this.file()), Identity::of(&this.directory, &this.url)) {
             // With a bucket of its own a copy may write, but it remains a copy for the first one.
-            (Some(stored), Ok(own)) if !stored.is_same_directory(&own) => {
-                this.is_copy.store(stored.url == own.url, Ordering::Release);
-                this.is_file_foreign = stored.url != own.url;
+            (Ok(stored), Ok(own)) if !stored.is_same_directory(&own) => {
+                this.is_file_foreign = !stored.may_use_bucket(&own.url);
+                this.is_copy.store(!this.is_file_foreign, Ordering::Release);
             }
-            (Some(stored), _) if stored.url == this.url => {
+            (Err(error), _) if error.kind() != io::ErrorKind::NotFound => {
+                this.is_copy.store(true, Ordering::Release);
+                this.file_fault = Some(error.to_string());
+            }
+            (Ok(stored), _) if stored.may_use_bucket(&this.url) => {
                 this.distrusts_bucket.store(stored.distrusts_bucket, Ordering::Release);
                 return (this, stored.token_ids);
             }
@@ -110,7 +131,7 @@ impl DirectoryOrigin {
     /// Has no effect if the file cannot be written. Blocks.
     pub(super) fn end_distrust(&self) {
         self.distrusts_bucket.store(false, Ordering::Release);
-        if Identity::read(&self.file()).is_some_and(|it| !self.persist_ids(it.token_ids)) {
+        if Identity::read(&self.file()).is_ok_and(|it| !self.persist_ids(it.token_ids)) {
             self.begin_distrust();
         }
     }
@@ -157,6 +178,13 @@ impl DirectoryOrigin {
     pub(super) fn check(&self) -> Result<(), TierError> {
         if !self.is_copy() {
             return Ok(());
+        }
+        if let Some(fault) = &self.file_fault {
+            return Err(TierError::Configuration(format!(
+                "{} cannot be read ({fault}), so the data directory may be a copy; if it is the \
+                 original, or the original will never run again, delete that file",
+                self.file().display()
+            )));
         }
         Err(TierError::Configuration(format!(
             "the data directory is a copy, and its original may still use the bucket; give this \

@@ -1,7 +1,8 @@
 //! The URL of a store, and its credentials.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
@@ -67,6 +68,23 @@ impl StoreUrl {
         let location = parse_location(text)
             .map_err(|reason| TierError::Configuration(format!("invalid store URL: {reason}")))?;
         Ok(Self { text: text.to_owned(), location })
+    }
+
+    /// Whether both may lead to the same objects, however they are spelled. One store can have
+    /// several endpoints, so these do not tell buckets apart. Blocks.
+    #[must_use]
+    pub fn may_equal(&self, other: &Self) -> bool {
+        match (&self.location, &other.location) {
+            (Location::Directory(left), Location::Directory(right)) => {
+                let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+                left == right || inode(left).is_some_and(|it| Some(it) == inode(right))
+            }
+            (Location::Bucket(left), Location::Bucket(right)) => {
+                (left.provider, &left.name, &left.prefix)
+                    == (right.provider, &right.name, &right.prefix)
+            }
+            _ => false,
+        }
     }
 }
 
