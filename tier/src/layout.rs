@@ -5,6 +5,7 @@
 //! | `topics/<topic id>/<partition>/manifest` | the partition's manifest |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>` | records, or a page of the manifest |
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
+//! | `topics/<topic id>/<partition>/manifest.outdated.<sequence>` | marks an earlier version |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a rebuild |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
@@ -29,6 +30,7 @@ pub(crate) const TREES: &str = "cluster/zookeeper";
 pub const TOKENS: &str = "cluster/writers";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
+const OUTDATED_MANIFEST: &str = "manifest.outdated.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
 pub(crate) const KEPT_COPY: &str = ".kept";
 /// Ends the name of a copy that only the deletion of its topic deletes.
@@ -45,6 +47,15 @@ pub enum GroupKind {
 
 impl GroupKind {
     pub const ALL: [Self; 2] = [Self::Consumer, Self::Share];
+
+    /// Stands for a coordinator's object of this kind in its checkpoint.
+    #[must_use]
+    pub fn bit(self) -> u8 {
+        match self {
+            Self::Consumer => 1,
+            Self::Share => 2,
+        }
+    }
 
     pub(crate) fn folder(self) -> &'static str {
         match self {
@@ -93,6 +104,16 @@ pub fn kept_manifest_key(partition: TierPartition, until: Timestamp) -> String {
 /// Parses the last part of a [`kept_manifest_key`].
 pub(crate) fn parse_kept_name(name: &str) -> Option<Timestamp> {
     name.strip_prefix(KEPT_MANIFEST)?.parse().ok().map(Timestamp)
+}
+
+/// The key of the mark that the manifest with a sequence number had a successor.
+pub(crate) fn outdated_manifest_key(partition: TierPartition, sequence: u64) -> String {
+    format!("{}/{OUTDATED_MANIFEST}{sequence}", partition_folder(partition))
+}
+
+/// Parses the last part of an [`outdated_manifest_key`].
+pub(crate) fn parse_outdated_name(name: &str) -> Option<u64> {
+    name.strip_prefix(OUTDATED_MANIFEST)?.parse().ok()
 }
 
 /// The key of an object with records, or of a page.

@@ -8,6 +8,7 @@
 //! | [`layout`] | the keys of objects |
 //! | `format` | the bytes of manifests and objects |
 //! | `manifests` | loads a manifest |
+//! | `outdated` | recognises an earlier manifest that has been put back |
 //! | `presence` | checks that objects exist |
 //! | `writer` | a leader's uploads, commits and deletions |
 //! | `read` | reads records, with read-ahead, within a memory budget |
@@ -20,6 +21,7 @@ mod error;
 mod format;
 pub mod layout;
 mod manifests;
+mod outdated;
 mod presence;
 mod read;
 pub mod store;
@@ -30,6 +32,7 @@ mod writer;
 pub use error::{StoreError, StoreErrorKind, TierError};
 pub use format::object::{MAX_OBJECT_BYTES, ObjectContent};
 pub use manifests::load_manifest;
+pub use outdated::{is_outdated, mark_outdated, outdated_manifest};
 pub use presence::first_lost_object;
 pub use read::{RemoteSlice, TierReader};
 pub use writer::TierWriter;

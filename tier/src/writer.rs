@@ -67,7 +67,8 @@ impl KeptObjects {
 
 impl TierWriter {
     /// Claims the partition's manifest, and creates it if there is none. From then on no earlier
-    /// writer can commit. `writer.id` must be random.
+    /// writer can commit. `writer.id` must be random, and the manifest must not be
+    /// [outdated](crate::is_outdated).
     ///
     /// # Errors
     /// If a later leader has claimed it, a request fails, or the manifest is damaged or lost.
@@ -224,6 +225,9 @@ impl TierWriter {
         keys.extend(self.manifest.garbage(unkept.collect()).into_iter().map(|id| self.key(id)));
         let expired = kept_copies(&listing).filter(|id| !kept.ids.contains(id));
         keys.extend(expired.map(|id| self.key(id) + KEPT_COPY));
+        let marks = listing.objects.iter().filter_map(|it| layout::parse_outdated_name(&it.0));
+        let void = marks.filter(|sequence| *sequence < self.manifest.sequence);
+        keys.extend(void.map(|sequence| layout::outdated_manifest_key(partition, sequence)));
         // From here on, a failure must lead to another sweep.
         (self.kept, self.has_predecessor) = (Some(kept), true);
         if !keys.is_empty() {
@@ -325,8 +329,8 @@ impl TierWriter {
     }
 
     fn lost_manifest(&self) -> TierError {
-        let reason = "it has been deleted; put it back from the bucket's earlier versions, or run \
-                      `milena tier rebuild`";
+        let reason = "it has been deleted; put back its last version, or run `milena tier \
+                      rebuild`";
         TierError::damaged(&layout::manifest_key(self.manifest.partition), reason)
     }
 }

@@ -11,6 +11,7 @@ use milena_cluster::tier::{BucketOwner, Checkpoint, controller_failure};
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_tier::TierError;
 use milena_tier::backup::{load_cluster, save_checkpoints};
+use milena_tier::layout::GroupKind;
 use tokio::time::{Instant, sleep};
 
 use super::metadata::upload_interval;
@@ -77,8 +78,12 @@ pub(super) async fn write_checkpoints(broker: &Broker) -> Result<(), TierError> 
         return Ok(());
     };
     let mut checkpoints = broker.tiering.checkpoints();
-    let coordinators = led_coordinators(broker, &image).into_iter();
-    checkpoints.extend(coordinators.map(|(index, _)| Checkpoint::of_coordinator(index, at)));
+    let saved = broker.tiering.saved_offsets.lock().await.clone();
+    for (index, _) in led_coordinators(broker, &image) {
+        let has_offsets = |kind: &GroupKind| saved.get(&(*kind, index)).is_some_and(|it| it.1);
+        let objects = GroupKind::ALL.into_iter().filter(has_offsets).map(GroupKind::bit).sum();
+        checkpoints.push(Checkpoint::of_coordinator(index, objects, at));
+    }
     let tree = broker.zookeeper.backup_progress().and_then(|progress| progress.checkpoint);
     checkpoints.extend(tree.map(|it| Checkpoint { complete_at: it.complete_at.min(at), ..it }));
     let store = broker.tiering.probed_store().await?;

@@ -10,8 +10,8 @@ use milena_cluster::tier::BucketOwner;
 use tokio::time::{sleep, timeout};
 
 use super::checkpoint::{are_topics_saved, note_state_saved, write_checkpoints};
-use super::offsets::save_changed;
-use super::zookeeper::{begin_tree_flush, tree_flush_progress};
+use super::offsets::{forget_lost_offsets, save_changed};
+use super::zookeeper::{begin_tree_flush, require_tree, tree_flush_progress};
 use crate::broker::Broker;
 
 /// How long a report waits for the store. The command asks again.
@@ -86,7 +86,7 @@ pub async fn flush_before_stopping(broker: &Broker) {
     }
 }
 
-/// Saves the group offsets, and checks that the topics are saved.
+/// Saves the group offsets, and checks that the topics and the ZooKeeper tree are saved.
 async fn save_state(
     broker: &Broker,
     image: &MetadataImage,
@@ -96,10 +96,12 @@ async fn save_state(
     if !are_topics_saved(broker, image, topic).await? {
         return Err("the active controller has not saved the newest topics".to_owned());
     }
+    forget_lost_offsets(broker, image).await.map_err(|error| error.to_string())?;
     if !save_changed(broker).await.map_err(|error| error.to_string())? {
         return Err("a group coordinator is loading".to_owned());
     }
     if topic.is_none() {
+        require_tree(broker).await?;
         note_state_saved(broker, started_at);
     }
     Ok(())

@@ -9,7 +9,7 @@ use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use milena_tier::TierError;
-use milena_tier::backup::{check_owner, save_offsets};
+use milena_tier::backup::{check_owner, save_offsets, stored_coordinators};
 use milena_tier::layout::GroupKind;
 
 use crate::broker::Broker;
@@ -45,16 +45,37 @@ pub(super) async fn save_changed(broker: &Broker) -> Result<bool, TierError> {
         };
         let mut hasher = DefaultHasher::new();
         (epoch, &offsets).hash(&mut hasher);
-        if hashes.get(&(kind, index)) != Some(&hasher.finish()) {
+        let saved = (hasher.finish(), !offsets.is_empty());
+        if hashes.get(&(kind, index)) != Some(&saved) {
             let store = broker.tiering.probed_store().await?;
             if !std::mem::replace(&mut is_checked, true) {
                 check_owner(&*store, owner).await?;
             }
             save_offsets(&*store, owner, (kind, index), epoch, &offsets).await?;
-            hashes.insert((kind, index), hasher.finish());
+            hashes.insert((kind, index), saved);
         }
     }
     Ok(is_complete)
+}
+
+/// Makes the next [`save_changed`] write the objects that the bucket has lost.
+pub(super) async fn forget_lost_offsets(
+    broker: &Broker,
+    image: &MetadataImage,
+) -> Result<(), TierError> {
+    let (Some(store), Some(owner)) = (broker.tiering.store(), BucketOwner::of(image)) else {
+        return Ok(());
+    };
+    let mut hashes = broker.tiering.saved_offsets.lock().await;
+    for kind in GroupKind::ALL {
+        if hashes.iter().any(|(key, (_, has_offsets))| key.0 == kind && *has_offsets) {
+            let stored = stored_coordinators(&*store, owner, kind).await?;
+            hashes.retain(|key, (_, has_offsets)| {
+                key.0 != kind || !*has_offsets || stored.contains(&key.1)
+            });
+        }
+    }
+    Ok(())
 }
 
 async fn committed_offsets(

@@ -11,7 +11,9 @@ use milena_admin::tier::FlushedPartition;
 use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::BucketOwner;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
-use milena_tier::backup::{SavedTree, check_owner, delete_stale_trees, load_tree, save_tree};
+use milena_tier::backup::{
+    SavedTree, check_owner, delete_stale_trees, has_tree, load_tree, save_tree,
+};
 use milena_tier::store::{Store, Version};
 use milena_zookeeper::TreeBackup;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,6 +55,18 @@ pub(super) fn begin_tree_flush(broker: &Broker) -> Option<Offset> {
         broker.zookeeper.wants_backup.notify_one();
     }
     Some(progress.committed_end)
+}
+
+/// Fails, and starts a save, if this broker leads the partition and the bucket has no tree.
+pub(super) async fn require_tree(broker: &Broker) -> Result<(), String> {
+    let duty = Duty::of(broker, &broker.metadata.image());
+    let (Some(duty), Some(store)) = (duty, broker.tiering.store()) else { return Ok(()) };
+    if has_tree(&*store, duty.owner).await.map_err(|error| error.to_string())? {
+        return Ok(());
+    }
+    broker.zookeeper.note_backup_lost();
+    broker.zookeeper.wants_backup.notify_one();
+    Err("the ZooKeeper tree is not in the bucket yet".to_owned())
 }
 
 /// How far the saves have got with the result of [`begin_tree_flush`].
@@ -136,6 +150,9 @@ impl TreeSaver<'_> {
         let (Some(partition), Some(progress)) = (led, service.backup_progress()) else {
             return Ok(false);
         };
+        if progress.saved_end == Offset::NONE {
+            self.uploaded = None;
+        }
         if self.uploaded.is_some() && progress.saved_end >= progress.committed_end {
             return Ok(true);
         }

@@ -14,6 +14,7 @@ use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId, Sequence};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ReadError, ReadLimit};
 
+use super::epochs;
 use super::error::{TieringError, on_disk};
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
@@ -35,8 +36,13 @@ pub(super) async fn confirmed_end(
         return Ok(None);
     }
     let (shared, stored) = (Arc::clone(log), Arc::clone(manifest));
+    // What a copy of this node has written is no evidence against the log.
+    let repairing = leading.filter(|_| !tiering.has_rival() && !tiering.overrules_rival(log));
     let end = on_disk(move || {
         shared.recover_epochs(&stored)?;
+        if let Some(epoch) = repairing {
+            epochs::repair(&shared, &stored, epoch)?;
+        }
         Ok(shared.with_local_log(|local| uploaded_end(&stored, local)))
     })
     .await?;

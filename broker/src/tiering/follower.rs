@@ -121,7 +121,7 @@ impl TierFollower {
         let uploads = tiering.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS);
         let pause = match u64::try_from(settings.local_retention_ms).map(Duration::from_millis) {
             _ if log.state.lock().audit.is_some() => uploads,
-            _ if is_over_size => interval,
+            _ if is_over_size || reader.is_start_assumed() => interval,
             _ if self.seen.is_none() && has_expired_locally(log, settings) => interval,
             Ok(kept) => kept.min(uploads).max(kept / RELOADS_PER_RETENTION).max(interval),
             Err(_) => LONGEST_PAUSE,

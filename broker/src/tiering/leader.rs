@@ -11,8 +11,10 @@ use milena_cluster::tier::{
     Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_tier::backup::check_owner;
-use milena_tier::{TierError, TierWriter, load_manifest};
+use milena_tier::backup::{check_owner, load_checkpoints};
+use milena_tier::{
+    TierError, TierWriter, is_outdated, load_manifest, mark_outdated, outdated_manifest,
+};
 use tokio::time::Instant;
 
 use super::audit::Auditor;
@@ -158,7 +160,8 @@ impl TierLeader {
         // An empty log would use the offsets of all uploaded records again.
         let is_empty = partition.is_blank() || partition.reader().offsets().log_end_offset.0 == 0;
         let is_empty = is_empty && !TieringBug::EmptyLeaderCuts.is_planted();
-        if is_empty || tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
+        let must_wait = is_empty || partition.reader().is_start_assumed();
+        if must_wait || tiering.setting(broker_keys::MILENA_TIER_WAIT_FOR_STORE) {
             self.adopt_bucket(tiering, log).await?;
         } else {
             let started_at = Instant::now();
@@ -298,7 +301,11 @@ impl TierLeader {
             // A leader that could not upload anyway must not fence one that can.
             let stored = log.reload(&*tiering.bucket()?.store).await?;
             if stored.sequence > 0 && stored.fence <= self.fence(tiering) {
-                let verdict = judge(tiering, log, &stored, epoch).await?;
+                let verdict = judge(tiering, log, &stored, epoch).await;
+                if matches!(verdict, Err(TieringError::Missing(_))) {
+                    reject_outdated(tiering, log, &stored).await?;
+                }
+                let verdict = verdict?;
                 if verdict == Verdict::AdoptBucket && !tiering.holds_token() {
                     // It cannot claim yet, and must not use the bucket's offsets meanwhile.
                     let (replicas, partition) = (tiering.replicas.clone(), log.partition.clone());
@@ -405,20 +412,20 @@ impl TierLeader {
     async fn claim(
         &mut self,
         tiering: &Tiering,
-        log: &RemoteLog,
+        log: &Arc<RemoteLog>,
     ) -> Result<&mut TierWriter, TieringError> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             None if tiering.has_rival() => return Err(TieringError::SecondWriter),
             None => {
                 let (store, known) = (tiering.probed_store().await?, log.manifest());
+                let stored = load_manifest(&*store, log.id(), known.as_deref()).await?;
                 // A manifest fences its writers, but nothing else guards the creation of one.
-                let is_new = match known.as_deref().filter(|known| known.sequence > 0) {
-                    Some(known) => load_manifest(&*store, log.id(), Some(known)).await?.is_none(),
-                    None => true,
-                };
-                if is_new {
+                if stored.is_none() || known.as_ref().is_none_or(|known| known.sequence == 0) {
                     check_owner(&*store, tiering.owner()).await?;
+                }
+                if let Some(stored) = stored.filter(|it| it.fence <= self.fence(tiering)) {
+                    reject_outdated(tiering, log, &stored).await?;
                 }
                 let writer = Writer { fence: self.fence(tiering), id: entropy::random_u64() };
                 let claimed =
@@ -427,8 +434,40 @@ impl TierLeader {
                 claimed
             }
         };
-        Ok(self.writer.insert(writer))
+        let writer = self.writer.insert(writer);
+        if log.partition.is_tiered() && log.partition.reader().is_start_assumed() {
+            let (log, manifest) = (Arc::clone(log), Arc::clone(writer.manifest()));
+            on_disk(move || log.settle_start(&manifest)).await?;
+        }
+        Ok(writer)
     }
+}
+
+/// Fails if an earlier manifest has been put back. A claim would turn the later objects into
+/// garbage.
+async fn reject_outdated(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+) -> Result<(), TieringError> {
+    let (store, reader) = (&*tiering.bucket()?.store, log.partition.reader());
+    // Records that the disk still has are simply uploaded again.
+    let reached_end = async {
+        let noted = load_checkpoints(store, tiering.owner()).await?.end_offset(log.id());
+        let is_assumed = reader.is_start_assumed();
+        let offsets = reader.offsets();
+        let has_prefix = is_assumed || offsets.log_start_offset < offsets.local_start_offset;
+        Ok::<Offset, TierError>(match noted > offsets.log_end_offset {
+            true => noted,
+            false if has_prefix => offsets.local_start_offset,
+            false => Offset::ZERO,
+        })
+    };
+    if !is_outdated(store, manifest, reached_end).await? {
+        return Ok(());
+    }
+    mark_outdated(&*tiering.probed_store().await?, manifest).await?;
+    Err(outdated_manifest(log.id()).into())
 }
 
 /// Runs `work` until the store has responded to no request of this broker for

@@ -12,6 +12,7 @@
 //! | `driver` | runs one task for each tiered partition |
 //! | `leader` | claims a manifest, applies retention, and deletes objects |
 //! | `compare` | checks that the bucket has the records of a log, and not another's |
+//! | `epochs` | repairs the leader epochs of records that have left the disk |
 //! | `audit` | checks that it still has them, and uploads them again |
 //! | `flush` | uploads everything at once |
 //! | `upload` | copies records from the log into the bucket |
@@ -28,6 +29,7 @@ mod compaction;
 mod compare;
 mod cut;
 mod driver;
+mod epochs;
 mod error;
 mod flush;
 mod follower;

@@ -168,6 +168,16 @@ impl RemoteLog {
         })
     }
 
+    /// Replaces a log start that is only assumed, given a manifest that this leader has claimed.
+    /// Offsets between its objects and the disk are then reported as missing. Blocks.
+    pub(super) fn settle_start(&self, manifest: &Manifest) -> Result<(), TieringError> {
+        let start = match manifest.objects.is_empty() {
+            true => self.partition.reader().offsets().log_start_offset,
+            false => manifest.log_start,
+        };
+        Ok(self.partition.start_handle().settle_start(start)?)
+    }
+
     /// Takes the start and the epochs of what has left the disk from a stored manifest, if the log
     /// has lost them. Blocks.
     pub(super) fn recover_epochs(&self, manifest: &Manifest) -> Result<(), TieringError> {
@@ -220,6 +230,8 @@ impl RemoteLog {
     /// A leader's note about the bucket, given when the cluster's state was saved there.
     pub(super) fn checkpoint(&self, state_saved_at: Option<Timestamp>) -> Checkpoint {
         let (partition, now) = (&self.partition, WallClock.now());
+        // Read before the offsets: an assumed start falls before it is settled.
+        let is_start_assumed = partition.reader().is_start_assumed();
         let offsets = partition.reader().offsets();
         let state = self.state.lock();
         // Read after the time, so that it covers that.
@@ -236,7 +248,7 @@ impl RemoteLog {
         let complete_at = complete_at.min(state_saved_at).filter(|_| is_sound);
         Checkpoint {
             partition: self.id(),
-            log_start: offsets.log_start_offset,
+            log_start: if is_start_assumed { Offset::ZERO } else { offsets.log_start_offset },
             end_offset,
             complete_at: complete_at.unwrap_or(Timestamp::NONE),
         }
@@ -265,6 +277,10 @@ impl RemoteLog {
         state.failed_read.take_if(|(_, at, _)| at.elapsed() > FAILED_READ_MEMORY);
         let audit = state.audit.as_ref();
         let lost = state.error.iter().chain(audit).find(|error| error.is_damage());
+        // A reader takes the offsets that an outdated manifest lacks for lost.
+        let explains =
+            |it: &&TieringError| lost.is_none() || !matches!(it, TieringError::Missing(_));
+        let damage = state.damage.as_ref().map(|it| &it.1).filter(explains).or(lost);
         let unreadable = state.failed_read.as_ref().map(|it| &it.2);
         let unreadable = unreadable.or(audit.filter(|error| !error.is_damage()));
         PartitionTierStatus {
@@ -284,7 +300,7 @@ impl RemoteLog {
             lag_ms: lag.as_millis() as u64,
             restorable_as_of: Some(complete_at).filter(|at| at.0 >= 0),
             error: state.error.as_ref().map(ToString::to_string),
-            damage: state.damage.as_ref().map(|it| &it.1).or(lost).map(ToString::to_string),
+            damage: damage.map(ToString::to_string),
             unreadable: unreadable.map(ToString::to_string),
             delete_error: state
                 .delete_error

@@ -58,8 +58,9 @@ pub struct Tiering {
     pub(super) fetch_quota: TransferQuota,
     budget: Semaphore,
     pub(super) compaction_shares: Arc<Semaphore>,
-    /// For each group coordinator, a hash of the offsets that it has last saved.
-    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), u64>>,
+    /// For each group coordinator, a hash of the offsets that it has last saved, and whether there
+    /// were any.
+    pub saved_offsets: tokio::sync::Mutex<BTreeMap<(GroupKind, PartitionIndex), (u64, bool)>>,
     state_saved_at: Mutex<Option<Timestamp>>,
 }
 

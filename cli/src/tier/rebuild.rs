@@ -86,7 +86,7 @@ fn write_results(
     out: &mut impl Write,
 ) -> Result<(), CliError> {
     if results.is_empty() {
-        writeln!(out, "no manifest is lost or damaged")?;
+        writeln!(out, "no manifest is lost, damaged or outdated")?;
     }
     let describe = |offsets: &Range<Offset>| match offsets.is_empty() {
         true => "no offsets".to_owned(),
@@ -120,7 +120,9 @@ fn write_results(
             ));
         }
         for key in &report.unused {
-            print_failure(format!("{name}: a damaged or superseded object is set aside as {key}"));
+            print_failure(format!(
+                "{name}: a damaged, superseded or expired object is set aside as {key}"
+            ));
         }
     }
     Ok(())

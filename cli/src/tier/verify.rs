@@ -99,8 +99,8 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
     let (mut checkpoints, mut times) = (Checkpoints::default(), Vec::new());
     match load_cluster(&**store).await {
         Ok(Some(cluster)) => {
-            verified.damage.extend(verify_offsets(&**store, cluster.owner).await?);
             checkpoints = load_checkpoints(&**store, cluster.owner).await?;
+            verified.damage.extend(verify_offsets(&**store, cluster.owner, &checkpoints).await?);
             if arguments.topic.is_none() {
                 let tree = check_tree(&**store, &cluster).await?;
                 times.extend(tree.complete_at(&checkpoints));
@@ -137,6 +137,7 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
             checks.buffered(CONCURRENT_PARTITIONS).try_collect().await?;
         let mut topic = VerifiedTopic { id: id.to_string(), name, state, ..Default::default() };
         for (partition, mut check) in partitions.into_iter().zip(checks) {
+            check.check_version(&**store, &checkpoints).await?;
             let is_absent = check.manifest.is_none() && check.damage.is_empty();
             if is_absent && indexes.contains(&partition.index.0) {
                 check.damage.push(missing_manifest(partition));

@@ -103,6 +103,10 @@ impl Manifest {
                 (next.log_start, next.end_offset) = (*log_start, *log_start);
                 next.compacted_end = next.compacted_end.min(*log_start);
                 next.aborted.clear();
+                if *log_start < self.end_offset {
+                    // An expired object beyond the new end must not look like a later upload.
+                    next.generation = self.generation + 1;
+                }
             }
             Change::Abort { transactions } => {
                 next.aborted.extend(transactions.iter().filter(|it| !self.aborted.contains(it)));

@@ -11,6 +11,7 @@ use super::manifest::{Manifest, TierPartition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     pub partition: TierPartition,
+    /// In a coordinator's note, a bit for each of its objects that has offsets.
     pub log_start: Offset,
     /// The end of the manifest, below which lies everything that was committed at `complete_at`.
     pub end_offset: Offset,
@@ -19,11 +20,12 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The note that a coordinator's state was saved at a time.
+    /// The note that a coordinator's state was saved at a time, in the `objects` whose bits
+    /// are set.
     #[must_use]
-    pub fn of_coordinator(index: PartitionIndex, complete_at: Timestamp) -> Self {
+    pub fn of_coordinator(index: PartitionIndex, objects: u8, complete_at: Timestamp) -> Self {
         let partition = TierPartition { topic_id: Uuid::ZERO, index };
-        Self { partition, log_start: Offset::ZERO, end_offset: Offset::ZERO, complete_at }
+        Self { partition, log_start: Offset(objects.into()), end_offset: Offset::ZERO, complete_at }
     }
 }
 
@@ -48,6 +50,15 @@ impl Checkpoints {
     pub fn end_offset(&self, partition: TierPartition) -> Offset {
         let notes = self.0.get(&partition).into_iter().flatten();
         notes.map(|note| note.end_offset).fold(Offset::ZERO, Offset::max)
+    }
+
+    /// The coordinators that have saved offsets in the object with this bit.
+    #[must_use]
+    pub fn coordinators_with(&self, object: u8) -> Vec<PartitionIndex> {
+        let has_object = |note: &Checkpoint| note.log_start.0 & i64::from(object) != 0;
+        let coordinators = self.0.iter().filter(|(partition, _)| partition.topic_id == Uuid::ZERO);
+        let saving = coordinators.filter(|(_, notes)| notes.iter().any(has_object));
+        saving.map(|(partition, _)| partition.index).collect()
     }
 
     /// The time as of which a manifest is complete; −1 if that is unknown.

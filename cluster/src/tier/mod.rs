@@ -11,6 +11,7 @@ mod change;
 mod checkpoint;
 mod lineage;
 mod manifest;
+mod outdated;
 mod rebuild;
 mod registry;
 mod saved_cluster;

@@ -37,7 +37,7 @@ pub struct RebuiltManifest {
     pub missing: Vec<Range<Offset>>,
     /// The offsets that no object has either, but which compaction may have removed.
     pub unverified: Vec<Range<Offset>>,
-    /// The objects that have not expired, and are not listed.
+    /// The objects that are not listed, also those below the log start.
     pub unused: Vec<ObjectId>,
 }
 
@@ -49,8 +49,8 @@ pub fn rebuild_manifest(
     mut found: Vec<FoundObject>,
     is_compacted: bool,
 ) -> RebuiltManifest {
-    found.retain(|object| object.entry.end_offset > manifest.log_start);
     let mut unused: Vec<ObjectId> = found.iter().map(|object| object.entry.id).collect();
+    found.retain(|object| object.entry.end_offset > manifest.log_start);
     let (mut missing, mut unverified, mut was_sparse) = (Vec::new(), Vec::new(), false);
     let mut open = OpenTransactions::default();
     for object in newest_objects(found) {

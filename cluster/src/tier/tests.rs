@@ -223,7 +223,7 @@ fn a_checkpoint_does_not_vouch_for_a_shorter_manifest() {
     let partition = TierPartition { topic_id: Uuid::from_u128(5), ..manifest.partition };
     let complete_at = checkpoints.complete_at(&Manifest { partition, ..manifest });
     assert_eq!(checkpoints.restorable_as_of([complete_at].into_iter()), Some(Timestamp(200)));
-    checkpoints.add(Checkpoint::of_coordinator(partition.index, Timestamp(150)));
+    checkpoints.add(Checkpoint::of_coordinator(partition.index, 0, Timestamp(150)));
     assert_eq!(checkpoints.restorable_as_of([complete_at].into_iter()), Some(Timestamp(150)));
     assert_eq!(checkpoints.restorable_as_of([Timestamp::NONE].into_iter()), None);
 }

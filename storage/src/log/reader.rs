@@ -183,6 +183,13 @@ impl LogReader {
         remote.is_tiered().then(|| remote.uploaded_end())
     }
 
+    /// Returns whether a tiered log lacks the stored start of both tiers. The remote tier may then
+    /// have records below its log start offset that nobody has deleted.
+    #[must_use]
+    pub fn is_start_assumed(&self) -> bool {
+        self.place.load().remote.assumes_start()
+    }
+
     /// Returns whether this log is individually offline, because another program truncated one of
     /// its files.
     #[must_use]

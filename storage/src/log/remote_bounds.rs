@@ -15,16 +15,19 @@ pub(crate) struct RemoteBounds {
     pub(crate) has_file: AtomicBool,
     /// Whether the log was opened without a valid one, so that its true start may be lower.
     pub(crate) is_start_assumed: AtomicBool,
+    /// The log end when it was opened.
+    pub(crate) opened_end: Offset,
 }
 
 impl RemoteBounds {
     /// `start` is the start of both tiers, or `None` if the log is not tiered.
-    pub(crate) fn new(start: Option<Offset>, has_file: bool, is_start_assumed: bool) -> Self {
+    pub(crate) fn new(start: Option<Offset>, opened_end: Offset, has_file: bool) -> Self {
         Self {
+            opened_end,
             start: AtomicI64::new(start.map_or(NOT_TIERED, |start| start.0)),
             uploaded_end: AtomicI64::new(0),
             has_file: AtomicBool::new(has_file),
-            is_start_assumed: AtomicBool::new(is_start_assumed),
+            is_start_assumed: AtomicBool::new(false),
         }
     }
 
@@ -37,6 +40,16 @@ impl RemoteBounds {
 
     pub(crate) fn is_tiered(&self) -> bool {
         self.start.load(Ordering::Acquire) != NOT_TIERED
+    }
+
+    pub(crate) fn assume_start(&self) {
+        self.is_start_assumed.store(true, Ordering::Release);
+    }
+
+    /// Whether the log is tiered, and its start is no evidence that earlier records are deleted.
+    pub(crate) fn assumes_start(&self) -> bool {
+        (1..NOT_TIERED).contains(&self.start.load(Ordering::Acquire))
+            && self.is_start_assumed.load(Ordering::Acquire)
     }
 
     /// The start of both tiers, given the local start.

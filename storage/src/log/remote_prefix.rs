@@ -8,16 +8,32 @@
 //! Inside this crate, `LogState::log_start` is the local start, and so is the log's line in
 //! `log-start-offset-checkpoint`. The start of both tiers is in `milena-tier-start`, which is
 //! synced before the first segment leaves the disk. A log that is opened without that file assumes
-//! the local start until it learns the remote tier's.
+//! the local start until it learns the remote tier's, and does not store that assumption.
 
 use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::Offset;
 
 use crate::error::StorageError;
-use crate::index::leader_epochs::EpochEntry;
+use crate::index::leader_epochs::{EpochEntry, LeaderEpochHistory};
 use crate::log::derived::log_start;
 use crate::log::state::LogState;
+use crate::log::writer::Log;
+
+impl Log {
+    /// Replaces a damaged history of leader epochs, oldest first. Recovery cannot check those of
+    /// the records that are only in the remote tier.
+    pub fn replace_epochs(&mut self, entries: &[EpochEntry]) {
+        let mut epochs = LeaderEpochHistory::default();
+        for entry in entries {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        let mut tail = self.state.tail.lock();
+        epochs.advance_start(self.state.earliest_offset());
+        *self.state.epochs.write() = epochs;
+        tail.epochs_changed = true;
+    }
+}
 
 impl LogState {
     /// Begins or ends tiering after a change of the configuration.
@@ -31,7 +47,11 @@ impl LogState {
             // The log may have been opened with outdated metadata.
             let stored =
                 log_start::read_tier_start(&self.environment, &self.directory, self.topic_id);
+            let is_assumed = stored.is_none()
+                && self.remote.is_start_assumed.load(Ordering::Acquire)
+                && self.remote.opened_end == self.log_end();
             self.remote.reset(Some(stored.map_or(local, |start| start.min(local))));
+            self.remote.is_start_assumed.store(is_assumed, Ordering::Release);
         } else {
             self.remote.reset(None);
             // If the file stays, the next removal of a segment tries again.
@@ -73,7 +93,7 @@ impl LogState {
 
     /// Updates the stored start of both tiers after retention has deleted records.
     pub(crate) fn note_deleted_records(&self) -> Result<(), StorageError> {
-        if !self.remote.has_file.load(Ordering::Acquire) {
+        if !self.remote.is_tiered() && !self.remote.has_file.load(Ordering::Acquire) {
             return Ok(());
         }
         let _alone = self.log_start_lock.lock();
@@ -82,6 +102,17 @@ impl LogState {
             true => self.persist_tier_start(self.earliest_offset()),
             false => self.forget_tier_start(),
         }
+    }
+
+    /// Implements [`StartHandle::settle_start`](crate::StartHandle::settle_start).
+    pub(crate) fn settle_start(&self, start: Offset) -> Result<(), StorageError> {
+        let _alone = self.log_start_lock.lock();
+        self.ensure_available()?;
+        if !self.remote.assumes_start() {
+            return Ok(());
+        }
+        self.remote.truncate(start, self.log_end());
+        self.persist_tier_start(self.earliest_offset())
     }
 
     /// Implements [`StartHandle::set_uploaded`](crate::StartHandle::set_uploaded).
@@ -96,7 +127,11 @@ impl LogState {
             return Ok(());
         }
         let is_assumed = self.remote.is_start_assumed.load(Ordering::Acquire);
-        if is_assumed && uploaded.end >= self.log_start() {
+        if is_assumed {
+            // The remote tier's manifest may be outdated, and says nothing about the gap.
+            if uploaded.end < self.log_start() {
+                return Ok(());
+            }
             self.remote.truncate(uploaded.start, self.log_end());
         }
         if is_assumed || !self.remote.has_file.load(Ordering::Acquire) {

@@ -72,7 +72,8 @@ pub(crate) fn plan(
     let segments = state.segments.load_full();
     let mut plan: Vec<RemovedSegment> = Vec::new();
     let mut left_bytes = state.size_bytes();
-    let mut has_remote_prefix = state.earliest_offset() < state.log_start();
+    let mut has_remote_prefix =
+        state.earliest_offset() < state.log_start() || state.remote.assumes_start();
     for (index, segment) in segments.iter().enumerate() {
         let next = segments.get(index + 1);
         let end = next.map_or(state.log_end(), |next| next.base_offset);

@@ -60,6 +60,15 @@ impl StartHandle {
         self.place.with(|state| state.set_uploaded(uploaded.clone(), epochs))
     }
 
+    /// Lowers a start of both tiers that is only assumed to `start`, and stores the result. Has no
+    /// effect on any other start.
+    ///
+    /// # Errors
+    /// Fails if the offset cannot be persisted.
+    pub fn settle_start(&self, start: Offset) -> Result<(), StorageError> {
+        self.place.with(|state| state.settle_start(start))
+    }
+
     /// Removes the segments expired by the log start offset, `retention.bytes` or `retention.ms`,
     /// and the uploaded ones beyond local retention, oldest first and never beyond the high
     /// watermark. Their files keep a `.deleted` name for `file.delete.delay.ms`.

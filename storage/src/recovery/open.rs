@@ -176,8 +176,10 @@ pub(crate) fn recover<R: RecoveryRules>(
     let stored = files.has_tier_start.then(stored).flatten();
     let tier_start = stored.map_or(log_start, |start| start.min(log_start));
     let is_tiered = target.config.local_retention.is_some();
-    let remote =
-        RemoteBounds::new(is_tiered.then_some(tier_start), files.has_tier_start, stored.is_none());
+    let remote = RemoteBounds::new(is_tiered.then_some(tier_start), log_end, files.has_tier_start);
+    if stored.is_none() && (files.has_tier_start || tier_start > Offset::ZERO) {
+        remote.assume_start();
+    }
     recovery.epochs.advance_start(tier_start);
     let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset).collect();
     let saving = SavedSnapshots {

@@ -131,7 +131,10 @@ fn inherit(source: &LogState, copy: &mut Log) -> Result<(), StorageError> {
     copy.update_high_watermark(source.high_watermark());
     copy.set_followed_epoch(source.tail.lock().mark.followed_epoch);
     copy.state.remote.reset(source.remote.is_tiered().then(|| source.earliest_offset()));
-    if source.remote.is_tiered() {
+    if source.remote.assumes_start() {
+        copy.state.forget_tier_start()?;
+        copy.state.remote.assume_start();
+    } else if source.remote.is_tiered() {
         copy.state.persist_tier_start(source.earliest_offset())?;
         copy.state.remote.set_uploaded_end(source.remote.uploaded_end());
     }

@@ -13,7 +13,7 @@ mod zookeeper;
 
 pub use checkpoints::{load_checkpoints, save_checkpoints};
 pub use metadata::{EmptyBucket, check_owner, load_cluster, save_cluster};
-pub use offsets::{delete_stale_offsets, save_offsets, verify_offsets};
+pub use offsets::{delete_stale_offsets, save_offsets, stored_coordinators, verify_offsets};
 pub use purge::purge_topic;
 pub use rebuild::{ManifestRebuilder, RebuildReport};
 pub use restore::{RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore};
@@ -22,6 +22,6 @@ pub use verify::{
     PartitionCheck, VerifyDepth, missing_manifest, stored_partitions, stored_topics,
     verify_partition,
 };
-pub use zookeeper::{TreeCheck, check_tree, delete_stale_trees, load_tree, save_tree};
+pub use zookeeper::{TreeCheck, check_tree, delete_stale_trees, has_tree, load_tree, save_tree};
 
 pub use crate::format::backup::SavedTree;

@@ -1,9 +1,9 @@
 //! Saves and loads the offsets of groups: one object for each group coordinator, in a folder for
 //! each kind of group and each owner of the bucket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_cluster::tier::{BucketOwner, SavedOffset};
+use milena_cluster::tier::{BucketOwner, Checkpoints, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex};
 
 use crate::error::{StoreErrorKind, TierError};
@@ -72,15 +72,48 @@ pub(super) async fn save_inherited(
     Ok(())
 }
 
-/// Describes the damaged objects among the offsets of an owner.
+/// The coordinators that have an object of a kind.
+///
+/// # Errors
+/// If the request fails.
+pub async fn stored_coordinators(
+    store: &dyn Store,
+    owner: BucketOwner,
+    kind: GroupKind,
+) -> Result<BTreeSet<PartitionIndex>, TierError> {
+    let objects = store.list(&offsets_folder(owner, kind)).await?.objects;
+    Ok(objects.iter().filter_map(|(name, _)| name.parse().ok()).map(PartitionIndex).collect())
+}
+
+/// Describes the objects with offsets that brokers have noted, and that do not exist.
+pub(super) async fn find_lost_offsets(
+    store: &dyn Store,
+    owner: BucketOwner,
+    checkpoints: &Checkpoints,
+) -> Result<Vec<String>, TierError> {
+    let mut lost = Vec::new();
+    for kind in GroupKind::ALL {
+        let stored = stored_coordinators(store, owner, kind).await?;
+        for index in checkpoints.coordinators_with(kind.bit()) {
+            if !stored.contains(&index) {
+                let folder = offsets_folder(owner, kind);
+                lost.push(format!("the offsets of some groups: {folder}/{index} is missing"));
+            }
+        }
+    }
+    Ok(lost)
+}
+
+/// Describes the lost and damaged objects among the offsets of an owner.
 ///
 /// # Errors
 /// If a request fails.
 pub async fn verify_offsets(
     store: &dyn Store,
     owner: BucketOwner,
+    checkpoints: &Checkpoints,
 ) -> Result<Vec<String>, TierError> {
-    let mut damage = Vec::new();
+    let mut damage = find_lost_offsets(store, owner, checkpoints).await?;
     for kind in GroupKind::ALL {
         load_offsets(store, owner, kind, &mut damage).await?;
     }

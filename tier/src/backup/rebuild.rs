@@ -1,6 +1,7 @@
 //! Replaces a lost or damaged manifest with one that lists the objects in its folder. It downloads
 //! them, and may run while the cluster does: the leader claims the new manifest as any other.
 
+use std::future::ready;
 use std::ops::Range;
 
 use milena_cluster::tier::{
@@ -12,6 +13,7 @@ use crate::error::{StoreErrorKind, TierError};
 use crate::format::{found_object, manifest};
 use crate::layout::{self, KEPT_COPY, UNUSED_COPY};
 use crate::manifests::load_manifest;
+use crate::outdated::is_outdated;
 use crate::presence::object_sizes;
 use crate::store::{Condition, Store};
 
@@ -110,7 +112,7 @@ impl ManifestRebuilder<'_> {
         }))
     }
 
-    /// The condition that holds while the manifest stays lost or damaged.
+    /// The condition that holds while the manifest stays lost, damaged or outdated.
     async fn condition_if_lost(
         &self,
         partition: TierPartition,
@@ -120,9 +122,12 @@ impl ManifestRebuilder<'_> {
             Err(it) if it.kind == StoreErrorKind::NotFound => return Ok(Some(Condition::Absent)),
             Err(error) => return Err(error.into()),
         };
-        match load_manifest(self.store, partition, None).await {
-            Err(error) if error.is_damage() => Ok(Some(Condition::Unchanged(version))),
-            loaded => loaded.map(|_| None),
-        }
+        let reached_end = ready(Ok(self.checkpoints.end_offset(partition)));
+        let is_lost = match load_manifest(self.store, partition, None).await {
+            Ok(Some(stored)) => is_outdated(self.store, &stored, reached_end).await?,
+            Err(error) if !error.is_damage() => return Err(error),
+            loaded => loaded.is_err(),
+        };
+        Ok(is_lost.then_some(Condition::Unchanged(version)))
     }
 }

@@ -5,6 +5,7 @@
 //! offsets can be lowered to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::{
-    BucketOwner, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
+    BucketOwner, Checkpoints, Fence, SavedCluster, SavedOffset, SavedTopic, TierPartition, Writer,
 };
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
@@ -24,6 +25,8 @@ use super::{checkpoints, metadata, offsets};
 use crate::error::TierError;
 use crate::format::backup;
 use crate::layout::GroupKind;
+use crate::manifests::load_manifest;
+use crate::outdated::{is_outdated, mark_outdated, outdated_manifest};
 use crate::store::Store;
 use crate::writer::TierWriter;
 
@@ -119,6 +122,7 @@ pub async fn prepare_restore(
     let mut offsets = offsets::load_offsets(&**store, old, GroupKind::Consumer, missing).await?;
     let mut share_offsets = offsets::load_offsets(&**store, old, GroupKind::Share, missing).await?;
     let checkpoints = checkpoints::load_checkpoints(&**store, cluster.owner).await?;
+    missing.extend(offsets::find_lost_offsets(&**store, old, &checkpoints).await?);
     let has_offsets = report.missing.is_empty();
     let tree = zookeeper::check_tree(&**store, &cluster).await?;
     let mut writer = None;
@@ -137,7 +141,7 @@ pub async fn prepare_restore(
     }
     let stored: BTreeSet<Uuid> = verify::stored_topics(&**store).await?.into_iter().collect();
     count_added_partitions(&**store, &stored, &mut cluster.metadata.topics).await?;
-    let checks = check_partitions(store, &cluster.metadata.topics, writer).await?;
+    let checks = check_partitions(store, &cluster.metadata.topics, &checkpoints, writer).await?;
     let times = checks.values().map(|check| check.complete_at(&checkpoints));
     let times = times.chain(tree.complete_at(&checkpoints));
     report.restorable_as_of = checkpoints.restorable_as_of(times).filter(|_| has_offsets);
@@ -184,15 +188,31 @@ async fn count_added_partitions(
     stream::iter(counts).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
 }
 
-/// Checks the partitions of all tiered topics, after claiming them for `writer`.
+/// Checks the partitions of all tiered topics, after claiming them for `writer`. An outdated
+/// manifest is marked instead, so that the new leader waits for its rebuild.
 async fn check_partitions(
     store: &Arc<dyn Store>,
     topics: &[SavedTopic],
+    checkpoints: &Checkpoints,
     writer: Option<Writer>,
 ) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
     let tiered = topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
     let checks = partitions.map(|(topic, partition)| async move {
+        let stored = match load_manifest(&**store, partition, None).await {
+            Err(error) if error.is_damage() => None,
+            loaded => loaded?,
+        };
+        let reached_end = ready(Ok(checkpoints.end_offset(partition)));
+        if let Some(stored) = stored
+            && is_outdated(&**store, &stored, reached_end).await?
+        {
+            if writer.is_some() {
+                mark_outdated(&**store, &stored).await?;
+            }
+            let damage = vec![outdated_manifest(partition).to_string()];
+            return Ok((partition, PartitionCheck { damage, ..PartitionCheck::default() }));
+        }
         let mut is_created = false;
         if let Some(writer) = writer {
             match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {

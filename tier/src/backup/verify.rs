@@ -2,6 +2,7 @@
 //! cluster does.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
 
 use milena_cluster::tier::{Checkpoints, Manifest, ObjectId, TierObject, TierPartition};
@@ -10,6 +11,7 @@ use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use crate::error::TierError;
 use crate::layout;
 use crate::manifests::load_manifest;
+use crate::outdated::{is_outdated, outdated_manifest};
 use crate::presence::first_lost_object;
 use crate::read::TierReader;
 use crate::store::Store;
@@ -37,6 +39,25 @@ pub struct PartitionCheck {
 }
 
 impl PartitionCheck {
+    /// Counts an outdated manifest as damage.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn check_version(
+        &mut self,
+        store: &dyn Store,
+        checkpoints: &Checkpoints,
+    ) -> Result<(), TierError> {
+        let Some(manifest) = self.manifest.as_ref().filter(|_| self.unlisted_count > 0) else {
+            return Ok(());
+        };
+        let partition = manifest.partition;
+        if is_outdated(store, manifest, ready(Ok(checkpoints.end_offset(partition)))).await? {
+            self.damage.push(outdated_manifest(partition).to_string());
+        }
+        Ok(())
+    }
+
     /// The time as of which the partition is complete; −1 if that is unknown or it is damaged.
     #[must_use]
     pub fn complete_at(&self, checkpoints: &Checkpoints) -> Timestamp {

@@ -52,6 +52,15 @@ pub async fn check_tree(store: &dyn Store, cluster: &SavedCluster) -> Result<Tre
     Ok(TreeCheck::Lost(format!("the ZooKeeper tree ({ZOOKEEPER_TOPIC}): {fault}")))
 }
 
+/// Whether an owner's tree exists, without downloading it.
+///
+/// # Errors
+/// If the request fails.
+pub async fn has_tree(store: &dyn Store, owner: BucketOwner) -> Result<bool, TierError> {
+    let (objects, key) = (store.list(TREES).await?.objects, tree_key(owner));
+    Ok(objects.iter().any(|(name, _)| format!("{TREES}/{name}") == key))
+}
+
 /// Reads the tree of an owner; `None` if there is none.
 ///
 /// # Errors

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use milena_cluster::tier::{EpochStart, FoundObject, ObjectId, TierObject};
-use milena_protocol::ids::Timestamp;
+use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::Batch;
 use milena_protocol::record::batch::crc32c;
 use milena_protocol::record::control::ControlType;
@@ -50,6 +50,11 @@ pub(crate) fn decode(
     }
     found.aborted = index.aborted;
     Ok(Some(found).filter(|found| found.entry.records_bytes > 0))
+}
+
+/// The first offset of an object that starts with `head`; `None` if it is a page, or has no batch.
+pub(crate) fn first_offset(head: &[u8]) -> Option<Offset> {
+    Fields(head).offset().filter(|_| !head.starts_with(&PAGE) && !head.starts_with(&INDEX))
 }
 
 /// The number of blocks and the size of the index with which `bytes` start.

@@ -4,8 +4,8 @@ use milena_cluster::replica::LeaderInput;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_storage::{
-    ActiveProducer, AppendContext, AppendError, AppendOrigin, Log, LogConfig, LogCut, StartHandle,
-    StorageError,
+    ActiveProducer, AppendContext, AppendError, AppendOrigin, EpochEntry, Log, LogConfig, LogCut,
+    StartHandle, StorageError,
 };
 
 use super::super::log_config::KEEP_ON_DISK;
@@ -64,6 +64,15 @@ impl Partition {
     #[must_use]
     pub fn is_blank(&self) -> bool {
         is_blank(&self.state.lock(Work::Describe).log)
+    }
+
+    /// Replaces the log's leader epochs, if this replica leads in `epoch` or is about to.
+    pub fn replace_epochs(&self, epoch: LeaderEpoch, entries: &[EpochEntry]) {
+        let mut state = self.state.lock(Work::ChangeRole);
+        let is_leading = state.leader().is_ok_and(|leader| leader.leader_epoch() == epoch);
+        if is_leading || self.is_waiting(&state, epoch) {
+            state.log.replace_epochs(entries);
+        }
     }
 
     /// The producers whose open transaction began before the first record on the disk. Only decided

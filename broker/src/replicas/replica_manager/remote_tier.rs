@@ -47,8 +47,9 @@ impl ReplicaManager {
     }
 
     /// Whether a new leader must compare its log with the bucket: after an unclean election, with
-    /// an empty log that no leader has confirmed, with a transaction that may lack its marker, and
-    /// after [`Self::await_bucket`].
+    /// an empty log that no leader has confirmed, with a transaction that may lack its marker, with
+    /// an impossible leader epoch, and after [`Self::await_bucket`]. Also with a log start that is
+    /// only assumed, which would reset consumers and make followers delete records.
     pub(super) fn must_await_bucket(hosted: &Partition, standing: &PartitionEpochState) -> bool {
         let is_unconfirmed = || {
             let has_history = standing.leader_epoch > LeaderEpoch(0)
@@ -59,6 +60,8 @@ impl ReplicaManager {
             || (hosted.is_unchecked_against_bucket(standing.leader_epoch)
                 && (standing.is_recovering
                     || is_unconfirmed()
+                    || hosted.reader().is_start_assumed()
+                    || hosted.reader().latest_epoch() > Some(standing.leader_epoch)
                     || !hosted.transactions_open_before_disk().is_empty()))
     }
 

@@ -155,6 +155,10 @@ impl Tiered {
         self.root.path().join("bucket")
     }
 
+    pub fn url(&self) -> String {
+        format!("file://{}", self.bucket().display())
+    }
+
     /// Returns what `milena cluster health` prints if it fails.
     pub fn health_failure(&self) -> Option<String> {
         let address = &self.cluster.up().next().unwrap().process().address;

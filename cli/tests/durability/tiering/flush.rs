@@ -2,13 +2,15 @@
 
 use milena_harness::group_client::{commit_without_membership, write_in_open_transaction};
 use milena_harness::process::broker::{batch, now_ms, until};
+use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection};
+use milena_zookeeper::wire::CreateMode;
 use serde_json::Value;
 
 use super::fixture::Tiered;
 
 /// A node that has three records and a group's offset, and would upload them in an hour.
-fn with_fresh_records() -> Tiered {
-    let tiered = Tiered::start(1, &["milena.tier.upload.interval.ms=3600000"]);
+fn with_fresh_records(more: &[&str]) -> Tiered {
+    let tiered = Tiered::start(1, &[&["milena.tier.upload.interval.ms=3600000"], more].concat());
     tiered.create(&[("remote.storage.enable", "true")]);
     // The records that a new leader finds are uploaded at once.
     until("the claim", || tiered.folder().join("manifest").exists());
@@ -27,7 +29,7 @@ fn assert_restorable(tiered: &Tiered) {
 
 #[test]
 fn a_flush_returns_when_everything_committed_is_in_the_bucket() {
-    let tiered = with_fresh_records();
+    let tiered = with_fresh_records(&[]);
     tiered.run(&["tier", "flush"]);
     assert_restorable(&tiered);
     write_in_open_transaction(&mut tiered.connect(), "id", "t", now_ms());
@@ -42,7 +44,27 @@ fn a_flush_returns_when_everything_committed_is_in_the_bucket() {
 
 #[test]
 fn a_node_that_stops_flushes_first() {
-    let mut tiered = with_fresh_records();
+    let mut tiered = with_fresh_records(&[]);
     assert!(tiered.cluster.node(1).stop().success());
+    assert_restorable(&tiered);
+}
+
+#[test]
+fn lost_offsets_and_a_lost_tree_are_named_and_a_flush_saves_them_again() {
+    let tiered = with_fresh_records(&[LISTENER]);
+    let mut client = ZooKeeperConnection::open(tiered.elected().process());
+    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    tiered.run(&["tier", "flush"]);
+    for folder in ["cluster/offsets", "cluster/zookeeper"] {
+        std::fs::remove_dir_all(tiered.bucket().join(folder)).unwrap();
+    }
+    let url = tiered.url();
+    let verified = tiered.output(&["tier", "verify", &url]).stderr;
+    for report in [verified, tiered.output(&["restore", &url, "--dry-run"]).stdout] {
+        let report = String::from_utf8(report).unwrap();
+        assert!(report.contains("the offsets of some groups: cluster/offsets/"), "{report}");
+    }
+    tiered.run(&["tier", "flush"]);
+    tiered.run(&["tier", "verify", &url]);
     assert_restorable(&tiered);
 }

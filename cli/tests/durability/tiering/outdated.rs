@@ -1,0 +1,83 @@
+//! An earlier version of a manifest is put back.
+
+use std::fs;
+
+use milena_harness::process::broker::{batch, until};
+
+use super::fixture::{OFFLOADED, Tiered, consume, offsets};
+
+const FINDING: &str = "it is an earlier version";
+
+/// A stopped node with three offsets in an object each, of which the manifest lists `listed`.
+fn with_an_earlier_manifest(listed: i64) -> Tiered {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    let (manifest, mut earlier) = (tiered.folder().join("manifest"), Vec::new());
+    for offset in 0..3 {
+        if offset == listed {
+            earlier = fs::read(&manifest).unwrap();
+        }
+        tiered.write(batch(&[offset]));
+        tiered.until_offloaded();
+    }
+    tiered.run(&["tier", "flush"]);
+    tiered.cluster.node(1).stop();
+    fs::write(manifest, earlier).unwrap();
+    tiered
+}
+
+fn forget_checkpoints(tiered: &Tiered) {
+    fs::remove_dir_all(tiered.bucket().join("cluster/checkpoints")).unwrap();
+}
+
+fn is_named_by_verify(tiered: &Tiered) -> bool {
+    let output = tiered.output(&["tier", "verify", &tiered.url()]);
+    !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(FINDING)
+}
+
+#[track_caller]
+fn assert_rebuilt(tiered: &Tiered) {
+    until("a report", || tiered.health_failure().is_some_and(|it| it.contains(FINDING)));
+    tiered.run(&["tier", "rebuild", &tiered.url()]);
+    until("no problem", || tiered.problems().is_empty());
+    assert_eq!(tiered.write(batch(&[3])), 3);
+    tiered.until_offloaded();
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2, 3]);
+    tiered.run(&["tier", "verify", &tiered.url()]);
+}
+
+#[test]
+fn a_leader_whose_records_have_left_the_disk_waits_for_the_rebuild() {
+    for lost in [None, Some("t-0/milena-tier-start")] {
+        let mut tiered = with_an_earlier_manifest(2);
+        forget_checkpoints(&tiered);
+        let node = tiered.cluster.node(1);
+        if let Some(name) = lost {
+            fs::remove_file(node.directory().join(name)).unwrap();
+        }
+        node.start();
+        assert_rebuilt(&tiered);
+    }
+}
+
+#[test]
+fn a_restore_names_an_earlier_manifest_and_keeps_the_later_objects() {
+    let mut tiered = with_an_earlier_manifest(2);
+    assert!(is_named_by_verify(&tiered));
+    let directory = tiered.cluster.node(1).directory().to_owned();
+    fs::remove_dir_all(&directory).unwrap();
+    let (url, path) = (tiered.url(), directory.to_str().unwrap());
+    let output = tiered.output(&["restore", &url, "--log-dir", path, "--fence-old-cluster"]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains(FINDING), "{output:?}");
+    tiered.cluster.node(1).start();
+    assert_rebuilt(&tiered);
+}
+
+#[test]
+fn without_a_checkpoint_one_unlisted_upload_may_be_uncommitted_but_two_are_not() {
+    for (listed, is_outdated) in [(2, false), (1, true)] {
+        let tiered = with_an_earlier_manifest(listed);
+        forget_checkpoints(&tiered);
+        assert_eq!(is_named_by_verify(&tiered), is_outdated);
+    }
+}

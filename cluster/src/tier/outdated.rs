@@ -1,0 +1,44 @@
+//! Recognises a manifest that an earlier version has replaced, by the objects that it does not
+//! list.
+//!
+//! An unlisted object of the manifest's own generation may also be an upload that was never
+//! committed, or may have expired. Those of earlier generations prove nothing: whatever lowers the
+//! end of a manifest starts a generation.
+
+use std::collections::BTreeSet;
+
+use milena_protocol::ids::Offset;
+
+use super::manifest::{Manifest, ObjectId};
+
+impl Manifest {
+    /// Keeps those of the `found` objects that only a later manifest could list, newest first.
+    #[must_use]
+    pub fn later_objects(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
+        let listed: BTreeSet<ObjectId> = self.listed_ids().collect();
+        found.retain(|id| id.generation >= self.generation && !listed.contains(id));
+        // A writer counts its uploads from its id.
+        found.sort_by_key(|id| (id.generation, id.nonce.wrapping_sub(self.writer_id)));
+        found.reverse();
+        found
+    }
+
+    /// Whether unlisted objects of this generation, which start at `first_offsets`, have been
+    /// committed. `reached_end` is an end that the partition's manifest is known to have had.
+    pub fn lacks_commits(
+        &self,
+        first_offsets: &BTreeSet<Offset>,
+        reached_end: Offset,
+        exists: impl Fn(ObjectId) -> bool,
+    ) -> bool {
+        let replaces_lost = |first: &Offset| {
+            let covering = self.objects_from(*first).first();
+            covering.is_some_and(|object| object.base_offset <= *first && !exists(object.id))
+        };
+        // An upload starts at the manifest's end, so a second one follows a commit.
+        let appended = first_offsets.range(self.end_offset..).count();
+        appended > 1
+            || (appended == 1 && reached_end > self.end_offset)
+            || first_offsets.iter().any(replaces_lost)
+    }
+}
