@@ -188,10 +188,10 @@ mod tests {
 
     #[test]
     fn cells_stay_text_in_a_spreadsheet() {
-        for text in ["=1+1", "+1", "-1", "@A1", "\t=1", " =1", "007", "1e5", "SEPT2", "TRUE", "'a"]
-        {
+        for text in ["=1+1", "+1", "-1", "@A1", " =1", "007", "1e5", "SEPT2", "TRUE", "'a"] {
             assert_eq!(csv_cell(text), format!("\"'{text}\""));
         }
+        assert_eq!(csv_cell("\t=1"), "\"'\t'=1\"");
         assert_eq!(csv_cell("customer-7"), "\"customer-7\"");
         assert_eq!(csv_cell("{\"a\":1}"), "\"{\"\"a\"\":1}\"");
     }
