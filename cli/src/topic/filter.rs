@@ -18,6 +18,7 @@ pub struct RecordFilter {
     headers: Vec<String>,
     /// Prints only records whose JSON value meets these conditions, such as "total > 100 and
     /// items[0].sku = 'A7'". Values with a schema need --decode.
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the help has a path with brackets")]
     #[arg(long = "where", value_name = "CONDITIONS", conflicts_with_all = ["group", "share"])]
     conditions: Option<Conditions>,
 }
