@@ -47,7 +47,7 @@ fn pick<T: Copy>(rng: &mut Rng, list: &[T]) -> T {
 }
 
 fn random_topic(rng: &mut Rng, number: usize) -> NewTopic {
-    let mut topic = NewTopic::new(&format!("{}{number}", pick(rng, &["t", "_t", "T.-"])));
+    let mut topic = NewTopic::new(format!("{}{number}", pick(rng, &["t", "_t", "T.-"])));
     topic.partitions = pick(rng, &[1, 2]);
     for (name, values) in SETTINGS {
         if rng.one_in(2) {
