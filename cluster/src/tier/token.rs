@@ -41,7 +41,7 @@ pub enum TokenStep {
     /// Another directory has the token.
     Yield,
     /// Another directory has taken the token from this process, and may delete what it needs. It
-    /// stores an id that nobody knows.
+    /// stores an id that no process holds.
     Revoke,
 }
 

@@ -184,7 +184,7 @@ impl LogReader {
     }
 
     /// Returns whether a tiered log lacks the stored start of both tiers. The remote tier may then
-    /// have records below its log start offset that nobody has deleted.
+    /// have records below its log start offset that were never deleted.
     #[must_use]
     pub fn is_start_assumed(&self) -> bool {
         self.place.load().remote.assumes_start()
