@@ -44,7 +44,7 @@ impl DataDirectories {
         Self { failures, all, full_disks, of_metadata: None, unrecorded }
     }
 
-    /// Notes a replica that predates this process, in the directory `named`. If that directory or
+    /// Notes a replica that the start expects in the directory `named`. If that directory or
     /// its marks are gone and the log is missing, [`Self::open_log`] marks it as having lost an
     /// unknown number of records.
     pub(super) fn note_expected(&self, log: TopicIdPartition, named: Option<Uuid>) {
