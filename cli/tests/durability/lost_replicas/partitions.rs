@@ -77,6 +77,28 @@ fn the_only_replica_that_is_lost_with_its_marks_fails_the_health_check() {
 }
 
 #[test]
+fn the_only_replica_that_is_lost_with_its_own_marks_alone_fails_the_health_check() {
+    const SLOT_BYTES: usize = 128;
+    let mut cluster = split(1, &[]);
+    fill(&cluster, "orders", &[]);
+    cluster.node(2).kill();
+    fs::remove_dir_all(log_of(&mut cluster, 2, "orders")).unwrap();
+    let disk = cluster.node(2).directory().to_owned();
+    for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
+        fs::write(disk.join(name), "0\n0\n").unwrap();
+    }
+    for path in files_ending(&disk, "-marks") {
+        let mut bytes = fs::read(&path).unwrap();
+        // The slots without a topic id belong to no log.
+        let of_logs = bytes.chunks_mut(SLOT_BYTES).filter(|slot| slot[..15] != [0; 15]);
+        of_logs.for_each(|slot| slot.fill(0));
+        fs::write(path, bytes).unwrap();
+    }
+    cluster.node(2).start();
+    until_reported(&cluster, "be lost");
+}
+
+#[test]
 fn the_only_replica_on_an_empty_disk_fails_the_health_check() {
     let mut cluster = split(1, &["broker.session.timeout.ms=3000"]);
     fill(&cluster, "orders", &[("unclean.leader.election.enable", "true")]);

@@ -18,7 +18,8 @@ const WRITTEN: &str = "milena-written-marks";
 const DURABLE: &str = "milena-durable-marks";
 /// The version of a line's layout. Lines of another version fail their checksum.
 const VERSION: u8 = 1;
-/// The key of a slot that no log has. Tables without it are new, or were lost.
+/// The key of a slot that no log has. Tables without it are new, or were lost. Its written mark has
+/// the number of the other written marks as its end, so that a destroyed one is noticed.
 const SEAL: TopicIdPartition =
     TopicIdPartition { topic_id: Uuid::ZERO, partition: PartitionIndex(-2) };
 
@@ -49,6 +50,15 @@ struct Tables {
     durable: MarkTable,
     is_durable_changed: AtomicBool,
     free: Mutex<Vec<usize>>,
+    seal: Mutex<Seal>,
+}
+
+#[derive(Debug, Default)]
+struct Seal {
+    /// Its slot, once the tables have the marks of every log.
+    index: Option<usize>,
+    /// The number of logs with a written mark. A kill may leave it too low, but never too high.
+    written_count: i64,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +77,8 @@ pub(crate) struct MarkSlot {
     index: usize,
     log: TopicIdPartition,
     is_released: AtomicBool,
+    /// Whether the seal counts its written mark.
+    is_counted: AtomicBool,
 }
 
 impl MarkStore {
@@ -93,32 +105,36 @@ impl MarkStore {
             // The previous process may have been killed before it synced them.
             is_durable_changed: AtomicBool::new(true),
             free: Mutex::default(),
+            seal: Mutex::default(),
         });
         let slots = Slots::load(disk, &tables)?;
-        let seal = slots.by_log.get(&SEAL).map(|slot| slot.load()).unwrap_or_default();
-        // Only the written marks have the logs that were never synced.
-        let was_sealed =
-            seal.written.is_some() || seal.durable.is_some() && page_cache != PageCache::Intact;
+        let was_sealed = slots.by_log.get(&SEAL).is_some_and(|slot| {
+            let (StoredMarks { written, durable }, mut seal) = (slot.load(), tables.seal.lock());
+            let is_whole = match written {
+                Some(mark) => mark.end.0 <= seal.written_count,
+                // Only the written marks have the logs that were never synced.
+                None => durable.is_some() && page_cache != PageCache::Intact,
+            };
+            if is_whole {
+                seal.index = Some(slot.index);
+            } else {
+                // New marks must not make up for the missing ones.
+                tables.written.clear(slot.index);
+                tables.durable.clear(slot.index);
+            }
+            is_whole
+        });
         let (slots, syncing) = (Mutex::new(slots), Mutex::default());
         Ok(Self { tables, slots, syncing, page_cache, was_sealed })
     }
 
     /// Records that a log without marks has had no records here, from this point on.
     pub(crate) fn seal(&self, disk: &dyn Disk) -> io::Result<()> {
-        let (zero, none) = (Offset::ZERO, LeaderEpoch::NONE);
-        let mark = LogMark {
-            segment: zero,
-            position: 0,
-            end: zero,
-            epoch: none,
-            epoch_start: zero,
-            committed: zero,
-            followed_epoch: none,
-        };
         if let Some(slot) = self.slot(disk, SEAL)? {
-            slot.store_written(&mark);
+            self.tables.seal.lock().index = Some(slot.index);
+            self.tables.count_written(0);
             if slot.load().durable.is_none() {
-                slot.store_durable(&mark);
+                slot.store_durable(&seal_mark(0));
             }
         }
         Ok(())
@@ -198,7 +214,30 @@ fn seed(directory_id: Uuid, boot_id: &str) -> u32 {
     crc32fast::hash(&[&[VERSION][..], &directory_id.0, boot_id.as_bytes()].concat())
 }
 
+fn seal_mark(written_count: i64) -> LogMark {
+    let (end, none) = (Offset(written_count), LeaderEpoch::NONE);
+    LogMark {
+        segment: Offset::ZERO,
+        position: 0,
+        end,
+        epoch: none,
+        epoch_start: end,
+        committed: Offset::ZERO,
+        followed_epoch: none,
+    }
+}
+
 impl Tables {
+    /// Call it after a log's first written mark is stored, and before one is cleared.
+    #[cold]
+    fn count_written(&self, change: i64) {
+        let mut seal = self.seal.lock();
+        seal.written_count += change;
+        if let Some(index) = seal.index {
+            self.written.store(index, SEAL, &seal_mark(seal.written_count));
+        }
+    }
+
     fn grow_to(&self, disk: &dyn Disk, count: usize) -> io::Result<()> {
         self.written.grow_to(disk, count)?;
         self.durable.grow_to(disk, count)
@@ -228,7 +267,11 @@ impl Slots {
             if durable.is_some_and(|other| other != log) {
                 tables.durable.clear(index);
             }
-            if let Some(other) = by_log.insert(log, MarkSlot::new(tables, index, log)) {
+            let slot = MarkSlot::new(tables, index, log);
+            if log != SEAL && slot.load().written.is_some() {
+                slot.count();
+            }
+            if let Some(other) = by_log.insert(log, slot) {
                 repeated.push(other);
             }
         }
@@ -244,7 +287,16 @@ impl Slots {
 
 impl MarkSlot {
     fn new(tables: &Arc<Tables>, index: usize, log: TopicIdPartition) -> Arc<Self> {
-        Arc::new(Self { tables: Arc::clone(tables), index, log, is_released: false.into() })
+        let (is_released, is_counted) = Default::default();
+        Arc::new(Self { tables: Arc::clone(tables), index, log, is_released, is_counted })
+    }
+
+    #[inline]
+    fn count(&self) {
+        if !self.is_counted.load(Ordering::Relaxed) && !self.is_counted.swap(true, Ordering::AcqRel)
+        {
+            self.tables.count_written(1);
+        }
     }
 
     pub(crate) fn load(&self) -> StoredMarks {
@@ -256,6 +308,7 @@ impl MarkSlot {
     pub(crate) fn store_written(&self, mark: &LogMark) {
         if !self.is_released.load(Ordering::Acquire) {
             self.tables.written.store(self.index, self.log, mark);
+            self.count();
         }
     }
 
@@ -268,6 +321,9 @@ impl MarkSlot {
 
     /// Removes both marks.
     pub(crate) fn clear(&self) {
+        if self.is_counted.swap(false, Ordering::AcqRel) {
+            self.tables.count_written(-1);
+        }
         self.tables.written.clear(self.index);
         self.tables.durable.clear(self.index);
         self.tables.is_durable_changed.store(true, Ordering::Release);
