@@ -73,7 +73,7 @@ pub(super) fn replay(
     let mut damaged_chunks = Vec::new();
     if has_buffer {
         let was_rebooted = previous.is_some_and(|it| it.mount.boot_id != kernel.boot);
-        let damage = collect_buffer(root, was_rebooted, &mut logs)?;
+        let damage = collect_buffer(root, chunk_bytes, was_rebooted, &mut logs)?;
         replayed.has_lost_buffer = damage.is_some();
         if damage == Some(BufferDamage::Chunk) {
             damaged_chunks = buffer::read_damaged(root, chunk_bytes)?;
@@ -158,11 +158,12 @@ fn collect_journal(content: &JournalContent, logs: &mut EntriesByLog) {
 /// Returns the buffer's damage, unless a power loss explains it.
 fn collect_buffer(
     root: &Path,
+    chunk_bytes: usize,
     was_rebooted: bool,
     logs: &mut EntriesByLog,
 ) -> io::Result<Option<BufferDamage>> {
     let mut chunks = EntriesByLog::new();
-    let damage = buffer::read_unwritten(root, |address, bytes| {
+    let damage = buffer::read_unwritten(root, chunk_bytes, |address, bytes| {
         let SegmentAddress { base_offset, position, .. } = address;
         let entry = Entry { base_offset, position, bytes, trust: Trust::MayBeStale };
         entries_of(&mut chunks, &address).push(entry);

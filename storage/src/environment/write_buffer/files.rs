@@ -117,16 +117,16 @@ pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<Da
     let chunks = File::open(root.join(CHUNKS))?;
     let entries = read_table(&File::open(root.join(TABLE))?)?;
     let mut used: Vec<_> = used_entries(&entries)
-        .filter_map(|(index, it)| Some((index, Entry::decode(it)?)))
+        .filter_map(|(index, it)| Some((index, it, Entry::decode(it)?)))
         .collect();
-    used.sort_by_key(|(_, entry)| entry.address);
+    used.sort_by_key(|(.., entry)| entry.address);
     let mut damaged = Vec::new();
-    for (index, entry) in used {
+    for (index, raw, entry) in used {
         let start = (index * chunk_bytes) as u64;
-        let len = chunks.metadata()?.len().saturating_sub(start).min(chunk_bytes as u64);
-        let mut slot = vec![0; len as usize];
-        chunks.read_exact_at(&mut slot, start)?;
-        if !slot.is_empty() && !slot.get(..entry.len).is_some_and(|bytes| entry.matches(bytes)) {
+        let slot = read_slot(&chunks, start, chunk_bytes)?;
+        let is_intact = slot.get(..entry.len).is_some_and(|bytes| entry.matches(bytes))
+            || correct_entry(raw, start, &slot).is_some();
+        if !slot.is_empty() && !is_intact {
             let SegmentAddress { directory, topic_id, base_offset, position } = entry.address;
             let (directory, claimed_bytes) = (directory.to_owned(), entry.len);
             damaged.push(DamagedChunk {
@@ -142,10 +142,37 @@ pub(crate) fn read_damaged(root: &Path, chunk_bytes: usize) -> io::Result<Vec<Da
     Ok(damaged)
 }
 
-/// Calls `visit` with every intact chunk that a previous process had not finished writing, in the
-/// order of their addresses.
+fn read_slot(chunks: &File, start: u64, chunk_bytes: usize) -> io::Result<Vec<u8>> {
+    let len = chunks.metadata()?.len().saturating_sub(start).min(chunk_bytes as u64);
+    let mut slot = vec![0; len as usize];
+    chunks.read_exact_at(&mut slot, start).map(|()| slot)
+}
+
+/// Returns the entry that differs from `entry` in one bit of its description and matches the slot
+/// at `start`. The entry has the only record of where the chunk belongs.
+fn correct_entry(entry: &[u8], start: u64, slot: &[u8]) -> Option<Vec<u8>> {
+    let (len, checksum) = buffer::decode_word(*entry.first_chunk()?);
+    let mut of_chunk = crc32fast::Hasher::new();
+    of_chunk.update(slot.get(..len)?);
+    let mut flipped = (WORD_BYTES * 8..entry.len() * 8).filter_map(|bit| {
+        let mut candidate = entry.to_vec();
+        *candidate.get_mut(bit / 8)? ^= 1 << (bit % 8);
+        Some(candidate)
+    });
+    flipped.find(|candidate| {
+        Entry::decode(candidate).is_some_and(|it| {
+            let mut hasher = crc32fast::Hasher::new();
+            hasher.update(it.description);
+            hasher.combine(&of_chunk);
+            it.start == start && hasher.finalize() == checksum
+        })
+    })
+}
+
+/// Calls `visit` with every intact chunk that a previous process had not finished writing.
 pub(crate) fn read_unwritten(
     root: &Path,
+    chunk_bytes: usize,
     mut visit: impl FnMut(SegmentAddress<'_>, Vec<u8>),
 ) -> io::Result<Option<BufferDamage>> {
     let chunks = open_if_present(&root.join(CHUNKS))?;
@@ -154,26 +181,35 @@ pub(crate) fn read_unwritten(
     };
     let chunks_len = chunks.metadata()?.len();
     let entries = read_table(&table)?;
-    let used = || used_entries(&entries).map(|(_, entry)| entry);
     let is_inside = |entry: &Entry<'_>| {
         entry.start.checked_add(entry.len as u64).is_some_and(|end| end <= chunks_len)
     };
-    let mut decoded: Vec<_> = used().filter_map(Entry::decode).filter(is_inside).collect();
-    decoded.sort_by_key(|entry| entry.address);
-    let mut intact = 0;
-    for entry in decoded {
-        let mut bytes = vec![0; entry.len];
-        chunks.read_exact_at(&mut bytes, entry.start)?;
-        if entry.matches(&bytes) {
-            intact += 1;
-            visit(entry.address, bytes);
+    let mut has_damaged_chunk = false;
+    for (index, raw) in used_entries(&entries) {
+        if let Some(entry) = Entry::decode(raw).filter(is_inside) {
+            let mut bytes = vec![0; entry.len];
+            chunks.read_exact_at(&mut bytes, entry.start)?;
+            if entry.matches(&bytes) {
+                visit(entry.address, bytes);
+                continue;
+            }
+        }
+        let start = (index * chunk_bytes) as u64;
+        let mut slot = read_slot(&chunks, start, chunk_bytes)?;
+        let corrected = correct_entry(raw, start, &slot);
+        match corrected.as_deref().and_then(Entry::decode) {
+            Some(entry) => {
+                slot.truncate(entry.len);
+                visit(entry.address, slot);
+            }
+            None => has_damaged_chunk = true,
         }
     }
     let id = entries.last_chunk().copied().map(u64::from_be_bytes);
     if FileWitness::BUFFER.contradicts(root, id)? {
         return Ok(Some(BufferDamage::File));
     }
-    Ok((intact < used().count()).then_some(BufferDamage::Chunk))
+    Ok(has_damaged_chunk.then_some(BufferDamage::Chunk))
 }
 
 fn read_table(table: &File) -> io::Result<Vec<u8>> {

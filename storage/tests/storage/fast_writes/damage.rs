@@ -140,6 +140,21 @@ fn a_flipped_bit_in_a_chunk_costs_one_batch() {
 }
 
 #[test]
+fn a_flipped_bit_in_the_address_of_each_chunk_costs_nothing() {
+    // The version, the slot, the topic id, the segment, the position, and the name with its length.
+    for byte in [8, 15, 20, 40, 47, 49, 51] {
+        let root = tempfile::tempdir().unwrap();
+        let expected = kill_with_buffer(root.path());
+        edit(root.path(), TABLE, |bytes| {
+            bytes.as_chunks_mut::<512>().0.iter_mut().for_each(|entry| entry[byte] ^= 4);
+        });
+
+        let directory = open(root.path(), Arc::new(FaultDisk::new()));
+        assert!(values(&open_log(&directory, LogConfig::default())) == expected, "byte {byte}");
+    }
+}
+
+#[test]
 fn chunks_with_the_batches_of_another_log_are_quarantined() {
     let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let directory = open(other.path(), Arc::new(FaultDisk::new()));
