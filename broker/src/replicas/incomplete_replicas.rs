@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_cluster::replica::incomplete::{IncompleteAction, IncompleteReplica};
 use milena_cluster::time::MonotonicTime;
-use milena_protocol::ids::Offset;
 use milena_protocol::partition::TopicIdPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,22 +16,11 @@ pub(super) struct TrackedReplica {
     /// When its last proposal was sent.
     pub(super) proposed_at: Option<MonotonicTime>,
     pub(super) has_reported_loss: bool,
-    /// Where its log ended before the loss, while it compares the logs.
-    pub(super) former_end: Option<Offset>,
-    /// Whether it has lost its whole log, and with it records of unknown number.
-    pub(super) has_lost_all: bool,
 }
 
 impl TrackedReplica {
     pub(super) fn new(machine: IncompleteReplica) -> Self {
-        Self {
-            machine,
-            last_action: None,
-            proposed_at: None,
-            has_reported_loss: false,
-            former_end: None,
-            has_lost_all: false,
-        }
+        Self { machine, last_action: None, proposed_at: None, has_reported_loss: false }
     }
 }
 

@@ -53,6 +53,8 @@ mod relocation;
 mod remote_tier;
 mod role_changes;
 
+pub(crate) use completeness::NextLeader;
+
 /// A partition's identity and initial directory.
 #[derive(Clone, Debug)]
 pub struct PartitionIdentity {

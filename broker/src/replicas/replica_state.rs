@@ -28,8 +28,6 @@ pub(super) struct ReplicaState {
     pub(super) role: ReplicaRole,
     pub(super) transactions: TransactionGate,
     pub(super) acks: PendingAcks,
-    /// Where the log of its last leader ended, if that leader has lost the end and rejects fetches.
-    pub(super) leaders_former_end: Option<Offset>,
     stable: StableOffsetTracker,
 }
 
@@ -43,7 +41,6 @@ impl ReplicaState {
             role: ReplicaRole::Following(FollowerState::default()),
             transactions: TransactionGate::default(),
             acks: PendingAcks::default(),
-            leaders_former_end: None,
             stable,
         }
     }

@@ -75,6 +75,8 @@ pub struct ReplicaFetch {
     pub high_watermark: Offset,
     /// The newest epoch whose leader has accepted its log.
     pub followed_epoch: LeaderEpoch,
+    /// The end of the lost offsets that it skips if it leads next, or [`Offset::NONE`].
+    pub reserved_end: Offset,
     /// The number of failed attempts. A retry thus differs from what the leader's session has, and
     /// is sent in full.
     pub retries: u32,
@@ -147,6 +149,7 @@ impl FollowerState {
                 log_start_offset: log.log_start_offset(),
                 high_watermark: log.high_watermark(),
                 followed_epoch,
+                reserved_end: Offset::NONE,
                 retries: 0,
             });
         }

@@ -9,7 +9,8 @@
 //!
 //! If another log is more complete, the leader proposes that replica for the ISR. It is then no
 //! longer the only member, so it withdraws and the controller elects the other. This uses only
-//! standard Kafka requests, so controllers need no special support.
+//! standard Kafka requests, so controllers need no special support. If the leader had offsets that
+//! the successor lacks, the successor first has to confirm that it has reserved them.
 //!
 //! After a power cut no replica is known to be complete, and the controller elects the last known
 //! leader. That one compares the logs in the same way, but waits only for a limited time, and hands
@@ -42,6 +43,9 @@ pub struct FollowerLog {
     /// The leader epoch that it follows.
     pub leader_epoch: LeaderEpoch,
     pub summary: LogSummary,
+    /// The offset below which it appends no record if it leads next. `None` for Apache Kafka and
+    /// earlier releases, which reserve no offsets.
+    pub reserved_end: Option<Offset>,
 }
 
 /// The state of the incomplete replica's own log.
@@ -52,6 +56,18 @@ pub struct OwnLog {
     pub has_caught_up: bool,
     /// Whether records are missing before its end.
     pub has_gap: bool,
+    pub former_end: FormerEnd,
+}
+
+/// Where a log ended before it lost records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FormerEnd {
+    /// An end offset that it is known to have reached.
+    pub known: Option<Offset>,
+    /// The most offsets that it can have had beyond every known end; 0 if it had none.
+    pub unknown_offsets: i64,
+    /// The number of replicas that had acknowledged each committed record.
+    pub min_isr: usize,
 }
 
 /// The next action of an incomplete replica.
@@ -63,12 +79,21 @@ pub enum IncompleteAction {
     Withdraw,
     /// Do not lead: the logs of these replicas are not known yet.
     WaitFor(Vec<NodeId>),
+    /// Do not lead, and send this offset to the successor until it has reserved those below it.
+    Reserve {
+        /// The replica with the best log.
+        successor: NodeId,
+        /// The end of the offsets that only this replica may have had.
+        end_offset: Offset,
+    },
     /// Do not lead, and send this proposal to the controller.
     HandOver {
         /// The replica with the best log.
         successor: NodeId,
         /// The end offset of that log.
         end_offset: Offset,
+        /// Whether the successor skips lost offsets, and so aborts its open transactions.
+        skips_offsets: bool,
         /// The ISR with both replicas.
         proposal: IsrProposal,
     },
@@ -144,7 +169,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         }
     }
 
-    /// Whether committed records may be lost if this replica has lost its whole log: as many
+    /// Whether committed records may be lost if this replica has lost its copy: as many
     /// replicas as acknowledge a record are empty or have not reported their logs.
     #[must_use]
     pub fn may_lack_every_copy(&self, partition: &PartitionImage, min_isr: usize) -> bool {
@@ -213,7 +238,7 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         if has_others && (is_leader || !self.was_excluded) {
             IncompleteAction::Withdraw
         } else if is_leader {
-            self.compare_logs(image, partition, &own.summary, has_gap, waits_for)
+            self.compare_logs(image, partition, own, has_gap, waits_for)
         } else {
             IncompleteAction::Follow
         }
@@ -253,11 +278,11 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         &self,
         image: &MetadataImage,
         partition: &PartitionImage,
-        own: &LogSummary,
+        own: &OwnLog,
         has_gap: bool,
         waits_for: AwaitedLogs,
     ) -> IncompleteAction {
-        let own = own.up_to_epoch(partition.leader_epoch);
+        let (former_end, own) = (own.former_end, own.summary.up_to_epoch(partition.leader_epoch));
         let (mut reported, unknown) = self.reported_logs(image, partition, waits_for);
         if !R::has_compared_enough(unknown.len(), !reported.is_empty()) {
             return IncompleteAction::WaitFor(unknown);
@@ -278,6 +303,11 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
         if !image.broker(successor).is_some_and(|broker| broker.is_active()) {
             return IncompleteAction::WaitFor(vec![successor]);
         }
+        let reserved = self.followers.get(&successor).and_then(|log| log.reserved_end);
+        let skip = self.lost_end(partition, former_end, extent.end_offset).zip(reserved);
+        if let Some((end_offset, _)) = skip.filter(|(lost_end, reserved)| reserved < lost_end) {
+            return IncompleteAction::Reserve { successor, end_offset };
+        }
         let own_epoch = image.broker(self.node).map(|broker| broker.epoch);
         let proposal = IsrProposal {
             // Ensures that no leader of this epoch mistakes the response for one to its own
@@ -287,7 +317,22 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
             isr: vec![(self.node, own_epoch), (successor, Some(broker_epoch))],
             is_recovering: false,
         };
-        IncompleteAction::HandOver { successor, end_offset: extent.end_offset, proposal }
+        let (end_offset, skips_offsets) = (extent.end_offset, skip.is_some());
+        IncompleteAction::HandOver { successor, end_offset, skips_offsets, proposal }
+    }
+
+    /// Returns the end of the offsets that this replica may have had beyond the best log.
+    fn lost_end(
+        &self,
+        partition: &PartitionImage,
+        former: FormerEnd,
+        best_end: Offset,
+    ) -> Option<Offset> {
+        // Consumers have read only committed records, and another replica may have them all.
+        let is_unknown = self.may_lack_every_copy(partition, former.min_isr);
+        let unknown = if is_unknown { former.unknown_offsets } else { 0 };
+        let known = former.known.map_or(best_end, |known| known.max(best_end));
+        Some(Offset(known.0.saturating_add(unknown))).filter(|end| *end > best_end)
     }
 }
 
@@ -326,7 +371,8 @@ mod tests {
         let extent = LogExtent { last_epoch: LeaderEpoch(1), end_offset: Offset(10) };
         let (followed_epoch, high_watermark) = (LeaderEpoch(1), Offset(10));
         let summary = LogSummary { extent, followed_epoch, high_watermark, epochs: Vec::new() };
-        let log = OwnLog { summary, has_caught_up: true, has_gap: false };
+        let former_end = FormerEnd::default();
+        let log = OwnLog { summary, has_caught_up: true, has_gap: false, former_end };
         let mut replica: IncompleteReplica = IncompleteReplica::new(own);
         let actions = [&eligible, &eligible, &joined].map(|partition| {
             replica.decide(controller.image(), partition, &log, false, MonotonicTime(0))

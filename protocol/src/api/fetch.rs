@@ -88,6 +88,8 @@ message! {
         followed_epoch: LeaderEpoch [12.., default LeaderEpoch(i32::MAX)],
         /// The last epochs of its log; empty once it has followed the current leader.
         epochs: Vec<FetchEpochStart> [12..],
+        /// The end of the lost offsets that it skips if it leads next, or −1.
+        reserved_end: Offset [12.., tag 0, default Offset::NONE],
     }
 
     /// An epoch and the offset of its first record.

@@ -29,6 +29,9 @@ impl Log {
         if evidence.has_loss_report {
             self.register_loss_report();
         }
+        if evidence.has_reserved_offsets {
+            self.load_reserved_offsets()?;
+        }
         let tail = marks.tail.filter(|mark| mark.topic_id == state.topic_id);
         let checkpoint = marks.recovery_point.max(marks.high_watermark);
         let checkpoint = checkpoint.max(tail.map(|mark| mark.offset));

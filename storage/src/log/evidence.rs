@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `reached-offset` | an end offset that the log has reached, in decimal; followed by `+` if it was being written to. The second line repeats the topic id |
 //! | `incomplete` | the log may lack records; the end offset that it had, if that is known, or `tail` |
+//! | `reserved-offsets` | the end of the offsets that the log's leader has lost |
 //! | `lost-records` | one line for each loss of records, until an operator deletes the file |
 //!
 //! An active log ends in allocated space, and an idle one ends at the offset in a checkpoint or in
@@ -25,6 +26,7 @@ use crate::environment::health::is_exhaustion;
 
 pub(crate) const REACHED_OFFSET: &str = "reached-offset";
 pub(crate) const INCOMPLETE: &str = "incomplete";
+pub(crate) const RESERVED_OFFSETS: &str = "reserved-offsets";
 pub(crate) const LOST_RECORDS: &str = "lost-records";
 /// The content of `incomplete` for [`IncompleteLog::is_tail_lost`].
 const LOST_TAIL: &str = "tail\n";
@@ -177,6 +179,7 @@ pub(crate) struct RecoveryEvidence {
     pub(crate) has_deleted_segments: bool,
     pub(crate) is_marked_incomplete: bool,
     pub(crate) has_loss_report: bool,
+    pub(crate) has_reserved_offsets: bool,
     /// Whether the directory or one of its files is a symbolic link, and so may be on another file
     /// system than the data directory.
     pub(crate) is_linked: bool,
@@ -190,6 +193,7 @@ impl RecoveryEvidence {
             REACHED_OFFSET => self.has_reached_offset = true,
             INCOMPLETE => self.is_marked_incomplete = true,
             LOST_RECORDS => self.has_loss_report = true,
+            RESERVED_OFFSETS => self.has_reserved_offsets = true,
             name => self.has_deleted_segments |= name.ends_with(".log.deleted"),
         }
     }

@@ -16,6 +16,7 @@
 //! | `intact_batches`, `producer_doubt` | deriving it around damage |
 //! | `suspicion` | reporting damage that a reader meets |
 //! | `evidence`, `completeness`, `damage` | whether it has lost records |
+//! | `reserved_offsets` | the offsets that its leader has lost |
 //! | `quarantine` | keeping the records that a truncation removes |
 //! | `invariants` | what holds between two calls of its writer |
 //! | `copy_source` | the leader from which a compacted log is being copied |
@@ -45,6 +46,7 @@ pub(crate) mod reader;
 pub mod remote_batches;
 pub(crate) mod remote_bounds;
 pub(crate) mod remote_prefix;
+mod reserved_offsets;
 pub(crate) mod retention;
 pub(crate) mod start_offset;
 pub(crate) mod state;

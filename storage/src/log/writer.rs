@@ -62,6 +62,8 @@ pub struct Log {
     /// The same state, for handles that follow the log when it moves to another directory.
     pub(crate) place: Arc<LogPlace>,
     pub(crate) incomplete: Option<IncompleteLog>,
+    /// See [`Log::reserve_offsets`].
+    pub(crate) reserved_end: Option<Offset>,
     /// The log start offset when the log was opened.
     pub(crate) opened_start: Offset,
     /// Records below this offset are from before the log was opened. They may be committed although
@@ -84,6 +86,7 @@ impl Log {
             state,
             place,
             incomplete: None,
+            reserved_end: None,
             opened_start,
             recovered_end,
             quarantined_from: None,

@@ -8,7 +8,7 @@ use crate::disk::checkpoint::{self, DurabilityLevel};
 use crate::environment::health;
 use crate::error::StorageError;
 use crate::log::copy_source;
-use crate::log::evidence::LOST_RECORDS;
+use crate::log::evidence::{LOST_RECORDS, RESERVED_OFFSETS};
 use crate::log::quarantine;
 use crate::log::state::LogState;
 
@@ -33,10 +33,10 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
     Ok(())
 }
 
-/// Copies the report of lost records and the source of an unfinished initial copy.
+/// Copies the report of lost records, the reserved offsets and the source of an unfinished initial copy.
 pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
     let environment = &copy.environment;
-    for name in [LOST_RECORDS, copy_source::FILE_NAME] {
+    for name in [LOST_RECORDS, RESERVED_OFFSETS, copy_source::FILE_NAME] {
         let (from, to) = (source.directory.join(name), copy.directory.join(name));
         let content = match std::fs::read(&from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

@@ -11,10 +11,6 @@ use crate::index::producers::ActiveProducer;
 use crate::log::writer::Log;
 
 impl Log {
-    /// The number of offsets that are skipped for a lost tail of unknown length. It exceeds the
-    /// uncompressed records that a write buffer or sync journal of the default size can hold.
-    pub const UNKNOWN_TAIL_OFFSETS: i64 = 100_000_000;
-
     /// Extends an [incomplete](Self::incomplete) log to its former end with a batch without
     /// records, as the leader of `epoch`. Call it once no replica has more. A consumer that had
     /// read the lost records would otherwise miss the next ones. If that end is unknown, it skips

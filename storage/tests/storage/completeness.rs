@@ -422,3 +422,24 @@ fn a_damaged_reached_offset_is_not_believed() {
     assert!(expected_end <= Some(Offset(30)), "{expected_end:?}");
     assert!(fixture.log().join("reached-offset.damaged").exists());
 }
+
+#[test]
+fn reserved_offsets_outlast_restarts_until_they_are_released() {
+    let fixture = Fixture::killed(true);
+    fixture.open().1.reserve_offsets(Offset(45)).unwrap();
+    let (directory, mut log) = fixture.open();
+    assert_eq!(log.reserved_end(), Some(Offset(45)));
+    log.release_offsets();
+    drop((log, directory));
+    assert_eq!(fixture.open().1.reserved_end(), None);
+}
+
+#[test]
+fn a_damaged_reservation_covers_a_tail_of_unknown_length() {
+    let fixture = Fixture::killed(true);
+    let (directory, mut log) = fixture.open();
+    log.reserve_offsets(Offset(45)).unwrap();
+    fs::write(log.path().join("reserved-offsets"), "1 41 00000000\n").unwrap();
+    drop((log, directory));
+    assert_eq!(fixture.open().1.reserved_end(), Some(Offset(30 + Log::UNKNOWN_TAIL_OFFSETS)));
+}

@@ -27,7 +27,9 @@ pub(super) fn report(
         for fetch in &topic.partitions {
             if broker.replicas.leading(&found.id, fetch.partition).is_err() {
                 let (leader_epoch, summary) = (fetch.current_leader_epoch, summary(fetch));
-                let log = FollowerLog { broker_epoch, leader_epoch, summary };
+                let log = &fetch.replica_log;
+                let reserved_end = log.reported_epoch().map(|_| log.reserved_end);
+                let log = FollowerLog { broker_epoch, leader_epoch, summary, reserved_end };
                 let partition = TopicIdPartition::new(found.id, fetch.partition);
                 let end = broker.replicas.note_rejected_fetch(partition, follower, log);
                 former_ends.extend(end.map(|end| (partition, end)));

@@ -64,8 +64,8 @@ impl FetchSessionHandler {
 
 fn add(topics: &mut Vec<FetchTopic>, hosted: &Partition, ask: &ReplicaFetch, max_bytes: i32) {
     let topic_id = hosted.topic_id();
-    let mut replica_log =
-        FetchReplicaLog { followed_epoch: ask.followed_epoch, epochs: Vec::new() };
+    let ReplicaFetch { followed_epoch, reserved_end, .. } = *ask;
+    let mut replica_log = FetchReplicaLog { followed_epoch, epochs: Vec::new(), reserved_end };
     // A leader compares the logs before it accepts any.
     if ask.followed_epoch != ask.leadership.epoch {
         let start =

@@ -6,20 +6,25 @@ use std::sync::atomic::Ordering;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::replica::comparison::{EpochStart, LogExtent, LogSummary, MAX_REPORTED_EPOCHS};
 use milena_cluster::replica::follower::LogPosition;
-use milena_cluster::replica::incomplete::OwnLog;
+use milena_cluster::replica::incomplete::{FormerEnd, OwnLog};
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use milena_storage::{IncompleteLog, Log};
 
 use super::super::replica_state::ReplicaState;
-use super::super::role::{FollowerState, ReplicaRole, is_blank, position};
+use super::super::role::{FollowerState, ReplicaRole, position};
 use super::Partition;
 use crate::system::clock::WallClock;
 use crate::system::thread_work::Work;
 
 /// Ends the line of a loss that concerns the partition, and not only this replica.
 const LOST_EVERYWHERE: &str = "no replica had them";
-/// The replica that takes over knows which ones.
-const ABORTED_ELSEWHERE: &str = " (open transactions are aborted)";
+
+/// The replica that leads after a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextLeader {
+    This,
+    Other { skips_offsets: bool },
+}
 
 impl Partition {
     /// Whether its log may lack committed records, so that it must not lead.
@@ -80,10 +85,14 @@ impl Partition {
         state: &mut ReplicaState,
         epoch: LeaderEpoch,
     ) {
-        let former_end = state.leaders_former_end.take().filter(|_| self.tolerates_gaps());
-        let Some(end) = former_end.filter(|end| *end > state.log.log_end_offset()) else { return };
-        if let Err(error) = state.log.skip_to(end, epoch, WallClock.now()) {
-            tracing::error!(partition = %self, %error, "the offsets of lost records may be reused");
+        let Some(end) = state.log.reserved_end() else { return };
+        let log = &mut state.log;
+        let skipped =
+            if self.tolerates_gaps() { log.skip_to(end, epoch, WallClock.now()) } else { Ok(()) };
+        // The reservation has to outlast a power cut that undoes the skip.
+        match skipped.and_then(|()| Ok(log.flush()?)) {
+            Ok(()) => log.release_offsets(),
+            Err(error) => tracing::error!(partition = %self, %error, "lost offsets may be reused"),
         }
         state.log_changed();
     }
@@ -147,12 +156,16 @@ impl Partition {
     }
 
     /// The state of an incomplete log. May read the disk.
-    pub(crate) fn own_log(&self) -> OwnLog {
+    pub(crate) fn own_log(&self, min_isr: usize) -> OwnLog {
         let state = self.state.lock(Work::Describe);
         let LogPosition { last_epoch, end_offset, high_watermark, followed_epoch, .. } =
             position(&state.log);
         let (extent, epochs) = (LogExtent { last_epoch, end_offset }, self.last_epochs());
+        let IncompleteLog { expected_end, is_tail_lost, .. } =
+            state.log.incomplete().unwrap_or_default();
+        let unknown_offsets = if is_tail_lost { Log::UNKNOWN_TAIL_OFFSETS } else { 0 };
         OwnLog {
+            former_end: FormerEnd { known: expected_end, unknown_offsets, min_isr },
             summary: LogSummary { extent, followed_epoch, high_watermark, epochs },
             has_caught_up: state.following().and_then(|it| it.lag(end_offset)) == Some(0),
             has_gap: state.log.has_gap(),
@@ -202,27 +215,29 @@ impl Partition {
     }
 
     /// Reports the records that no replica has, given that the best log ends at `best_end`.
-    pub(crate) fn report_loss(&self, best_end: Offset, is_own_log: bool) {
+    pub(crate) fn report_loss(&self, best_end: Offset, leader: NextLeader) {
         let state = self.state.lock(Work::ChangeRole);
         let log = &state.log;
         let IncompleteLog { expected_end, is_start_lost, is_tail_lost, .. } =
             log.incomplete().unwrap_or_default();
         let start = log
             .missing_start()
-            .filter(|_| is_own_log && is_start_lost)
+            .filter(|_| leader == NextLeader::This && is_start_lost)
             .map(|from| format!("offsets {from} to {} are lost", log.log_start_offset().plus(-1)));
-        let aborted = is_own_log.then(|| describe_aborted(log));
+        let aborted = match leader {
+            NextLeader::This => describe_aborted(log),
+            // That replica knows which ones.
+            NextLeader::Other { skips_offsets: true } => " (open transactions are aborted)".into(),
+            NextLeader::Other { skips_offsets: false } => String::new(),
+        };
         let end = expected_end.filter(|end| *end > best_end).map(|end| {
-            let aborted = aborted.as_deref().unwrap_or(ABORTED_ELSEWHERE);
             let last = end.plus(-1);
             format!("offsets {best_end} to {last} are lost, and any later ones{aborted}")
         });
         let tail = (is_tail_lost && end.is_none()).then(|| {
-            let other = if is_blank(log) { ABORTED_ELSEWHERE } else { "" };
             format!(
                 "offsets from {best_end} on may be lost with the write buffer, the sync journal or \
-                 the log's directory{}",
-                aborted.as_deref().unwrap_or(other)
+                 the log's directory{aborted}"
             )
         });
         start.into_iter().chain(end).chain(tail).for_each(|loss| self.write_report(log, &loss));

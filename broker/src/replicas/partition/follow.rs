@@ -25,10 +25,13 @@ impl Partition {
     pub fn plan_next_fetch(&self) -> NextFetch {
         let now = self.context.clock().now();
         let offsets = self.reader.offsets();
-        let (next, lag) = match self.state.lock(Work::Follow).following() {
+        let state = self.state.lock(Work::Follow);
+        let reserved_end = state.log.reserved_end().unwrap_or(Offset::NONE);
+        let (next, lag) = match state.following() {
             Some(following) => (following.next(now), following.lag(offsets.log_end_offset)),
             None => (NextFetch::Never, None),
         };
+        drop(state);
         let is_unsynced = offsets.flushed_offset < offsets.log_end_offset;
         match next {
             NextFetch::Now(_) if is_unsynced && self.is_durable() => {
@@ -40,9 +43,10 @@ impl Partition {
             NextFetch::Now(_) if let Some(at) = self.throttle.withheld_until(now, lag) => {
                 NextFetch::Withheld { at }
             }
-            // The log start offset advances outside the state machine.
+            // These two change outside the state machine.
             NextFetch::Now(ask) => {
-                NextFetch::Now(ReplicaFetch { log_start_offset: offsets.log_start_offset, ..ask })
+                let log_start_offset = offsets.log_start_offset;
+                NextFetch::Now(ReplicaFetch { log_start_offset, reserved_end, ..ask })
             }
             other => other,
         }
@@ -92,11 +96,12 @@ impl Partition {
         let taken = FollowerStep::take(log, following, (fetch, responded), time);
         let Some((mut follow_up, event)) = taken else { return FetchFollowUp::default() };
         if responded.error_code.is_none() {
-            state.leaders_former_end = None;
+            state.log.release_offsets();
         } else if responded.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
             && responded.high_watermark > end_before
+            && let Err(error) = state.log.reserve_offsets(responded.high_watermark)
         {
-            state.leaders_former_end = Some(responded.high_watermark);
+            tracing::error!(partition = %self, %error, "a restart may reuse lost offsets");
         }
         state.log_changed();
         state.high_watermark_moved();

@@ -12,11 +12,10 @@ use milena_cluster::replica::incomplete::{
 };
 use milena_protocol::ids::{NodeId, Offset, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
-use milena_storage::{IncompleteLog, Log};
 
 use super::super::context::PartitionProposal;
 use super::super::incomplete_replicas::TrackedReplica;
-use super::super::partition::Partition;
+use super::super::partition::{NextLeader, Partition};
 use super::ReplicaManager;
 use crate::system::clock::WallClock;
 use crate::telemetry::names::PartitionName;
@@ -40,16 +39,14 @@ impl ReplicaManager {
             return None;
         }
         hosted.refetch_missing_start(WallClock.now());
-        let (key, own) = (hosted.key(), hosted.own_log());
         let resolver = self.configs.resolver(image);
+        let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
+        let (key, own) = (hosted.key(), hosted.own_log(min_isr));
         let unclean = resolver.topic(hosted.topic(), topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
         let now = self.shared.clock().now();
         let mut is_after_power_loss = false;
         let awaits_bucket = hosted.is_unchecked_against_bucket(partition.leader_epoch);
-        let IncompleteLog { expected_end, is_tail_lost, .. } =
-            hosted.incomplete().unwrap_or_default();
-        let is_whole_log_lost = is_tail_lost && hosted.is_blank();
-        let min_isr = resolver.topic(hosted.topic(), topic_keys::MIN_INSYNC_REPLICAS);
+        let is_whole_log_lost = own.former_end.unknown_offsets > 0 && hosted.is_blank();
         let mut has_other_copy = false;
         let (action, is_new, is_due, has_reported_loss) = self.incomplete.with(|replicas| {
             let new = || TrackedReplica::new(IncompleteReplica::new(self.node));
@@ -60,15 +57,7 @@ impl ReplicaManager {
             let is_due =
                 is_new || tracked.proposed_at.is_none_or(|at| now.since(at) >= PROPOSAL_INTERVAL);
             let has_reported_loss = tracked.has_reported_loss;
-            // Otherwise another replica is eligible, and has every committed record.
-            let is_comparing =
-                matches!(action, IncompleteAction::WaitFor(_) | IncompleteAction::HandOver { .. });
-            tracked.former_end = expected_end.filter(|_| is_comparing);
             has_other_copy = !tracked.machine.may_lack_every_copy(partition, min_isr);
-            // A log that is reported later may still have the records.
-            let is_decided = min_isr <= 1 || !matches!(action, IncompleteAction::WaitFor(_));
-            tracked.has_lost_all =
-                is_whole_log_lost && is_comparing && is_decided && !has_other_copy;
             match action {
                 IncompleteAction::HandOver { .. } if is_due => {
                     (tracked.proposed_at, tracked.has_reported_loss) = (Some(now), true);
@@ -90,9 +79,10 @@ impl ReplicaManager {
             log_action(hosted, &action);
         }
         match &action {
-            IncompleteAction::HandOver { end_offset, proposal, .. } if is_due => {
+            IncompleteAction::HandOver { end_offset, skips_offsets, proposal, .. } if is_due => {
                 if !has_reported_loss {
-                    hosted.report_loss(*end_offset, false);
+                    let leader = NextLeader::Other { skips_offsets: *skips_offsets };
+                    hosted.report_loss(*end_offset, leader);
                 }
                 let (topic_id, index, proposal) = (key.topic_id, key.partition, proposal.clone());
                 self.shared.propose(PartitionProposal { topic_id, index, proposal });
@@ -105,7 +95,8 @@ impl ReplicaManager {
                     if partition.replicas.len() == 1 {
                         hosted.salvage_records(WallClock.now());
                     }
-                    hosted.report_loss(hosted.own_log().summary.extent.end_offset, true);
+                    let end = hosted.own_log(min_isr).summary.extent.end_offset;
+                    hosted.report_loss(end, NextLeader::This);
                     hosted.skip_lost_offsets(partition.leader_epoch, WallClock.now());
                 }
                 hosted.mark_complete();
@@ -133,8 +124,8 @@ impl ReplicaManager {
     }
 
     /// Notes the log of a follower whose fetch was rejected: an incomplete replica that is the
-    /// leader in the metadata compares the logs of all replicas. Returns the offset at which its
-    /// own log ended before, if it is comparing them and the follower lacks records below that.
+    /// leader in the metadata compares the logs of all replicas. Returns the end of the lost
+    /// offsets, if the follower is the successor and has to reserve them.
     pub fn note_rejected_fetch(
         &self,
         key: TopicIdPartition,
@@ -143,15 +134,17 @@ impl ReplicaManager {
     ) -> Option<Offset> {
         let image = self.image.load();
         let partition = image.partition(key.topic_id, key.partition)?;
-        let (follower_end, epoch) = (log.summary.extent.end_offset, log.leader_epoch);
-        let former_end = self.incomplete.with(|replicas| {
+        let is_current = log.leader_epoch == partition.leader_epoch;
+        self.incomplete.with(|replicas| {
             let tracked = replicas.get_mut(&key)?;
             tracked.machine.note_fetch(partition, follower, log);
-            let unknown_end = follower_end.0.saturating_add(Log::UNKNOWN_TAIL_OFFSETS);
-            let end = tracked.former_end.max(tracked.has_lost_all.then_some(Offset(unknown_end)));
-            end.filter(|_| epoch == partition.leader_epoch)
-        });
-        former_end.filter(|end| *end > follower_end)
+            match tracked.last_action {
+                Some(IncompleteAction::Reserve { successor, end_offset }) => {
+                    (successor == follower && is_current).then_some(end_offset)
+                }
+                _ => None,
+            }
+        })
     }
 
     /// Returns once this broker has a replica that may lack records.
@@ -224,7 +217,7 @@ fn log_action_after_power_loss(partition: &Partition, action: &IncompleteAction)
 fn log_action(partition: &Partition, action: &IncompleteAction) {
     let cause = partition.incomplete().unwrap_or_default();
     match action {
-        IncompleteAction::Follow | IncompleteAction::Lead => {}
+        IncompleteAction::Follow | IncompleteAction::Reserve { .. } | IncompleteAction::Lead => {}
         IncompleteAction::Withdraw => tracing::warn!(
             %partition, %cause,
             "the log may lack records: another replica leads until this one has caught up"

@@ -258,6 +258,23 @@ fn a_replica_that_takes_over_does_not_reuse_the_offsets_that_the_leader_has_lost
     assert_eq!(next_offset(&cluster), RECORDS + 5);
 }
 
+#[test]
+fn a_replica_that_takes_over_skips_what_the_leader_may_have_lost_with_its_write_buffer() {
+    let mut cluster = split(2, &["min.insync.replicas=1"]);
+    fill(&cluster, "orders", &[]);
+    stop_brokers(&mut cluster, 3);
+    let log = log_of(&mut cluster, 3, "orders");
+    keep_batches(&log, 12);
+    fs::write(log.join("incomplete"), "tail\n").unwrap();
+    let disk = cluster.node(3).directory().to_owned();
+    delete_checkpoints(&disk);
+    files_ending(&disk, "-marks").iter().for_each(|path| fs::remove_file(path).unwrap());
+    cluster.node(3).start();
+    cluster.node(2).start();
+    until_reported(&cluster, "offsets from 20 on may be lost");
+    assert_eq!(next_offset(&cluster), RECORDS + 100_000_000);
+}
+
 /// Stops all brokers, and starts them again with an empty disk for broker 3, the last in sync.
 fn replace_disk_of_last_leader(min_isr: &str) -> Cluster {
     let mut cluster = split(2, &[min_isr, "broker.session.timeout.ms=3000"]);

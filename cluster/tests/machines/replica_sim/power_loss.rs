@@ -1,7 +1,8 @@
 //! Power cuts of all brokers, after which the controller elects the last known leader.
 
+use milena_cluster::replica::comparison::LogSummary;
 use milena_cluster::replica::incomplete::{
-    IncompleteAction, IncompleteReplica, OwnLog, POWER_LOSS_WAIT,
+    FollowerLog, FormerEnd, IncompleteAction, IncompleteReplica, OwnLog, POWER_LOSS_WAIT,
 };
 use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
 use milena_cluster::time::MonotonicTime;
@@ -107,9 +108,46 @@ fn the_last_known_leader_waits_for_a_missing_broker_only_for_a_limited_time() {
     let mut replica: IncompleteReplica =
         IncompleteReplica::after_power_loss(last, partition, MonotonicTime(0)).unwrap();
     let summary = world.log(last).summary(Offset::ZERO);
-    let own = OwnLog { summary, has_caught_up: false, has_gap: false };
+    let own =
+        OwnLog { summary, has_caught_up: false, has_gap: false, former_end: Default::default() };
     let limit = POWER_LOSS_WAIT.as_millis() as u64;
     let mut decide = |now| replica.decide(&image, partition, &own, false, MonotonicTime(now));
     assert!(matches!(decide(limit - 1), IncompleteAction::WaitFor(_)));
     assert_eq!(decide(limit), IncompleteAction::Lead);
+}
+
+#[test]
+fn a_leader_hands_over_only_after_the_successor_has_reserved_the_lost_offsets() {
+    let mut world = ReplicaSimulation::<KafkaReplicaRules>::scripted_reckless(0);
+    let last = kill_all(&mut world).unwrap();
+    for id in BROKERS {
+        world.cut_power_keeping(id, usize::MAX);
+        world.start(id);
+    }
+    world.until(|world| world.partition().isr.len() == 3).unwrap();
+    let (image, mut partition) = (world.image(), world.partition().clone());
+    (partition.leader, partition.isr, partition.elr) = (last, vec![last], Vec::new());
+    let best = world.log(last).summary(Offset::ZERO);
+    let mut shorter: LogSummary = best.clone();
+    shorter.extent.end_offset = shorter.extent.end_offset.plus(-1);
+    let lost_end = best.extent.end_offset.plus(5);
+    let former_end = FormerEnd { known: Some(lost_end), unknown_offsets: 0, min_isr: 1 };
+    let own = OwnLog { summary: shorter, has_caught_up: false, has_gap: false, former_end };
+    let skips_offsets = |reserved_end| {
+        let mut replica: IncompleteReplica = IncompleteReplica::new(last);
+        for id in BROKERS.into_iter().filter(|id| *id != last) {
+            let (leader_epoch, summary) = (partition.leader_epoch, best.clone());
+            let log = FollowerLog { broker_epoch: None, leader_epoch, summary, reserved_end };
+            replica.note_fetch(&partition, id, log);
+        }
+        match replica.decide(&image, &partition, &own, false, MonotonicTime(0)) {
+            IncompleteAction::HandOver { skips_offsets, .. } => Ok(skips_offsets),
+            IncompleteAction::Reserve { end_offset, .. } => Err(end_offset),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(skips_offsets(Some(Offset::NONE)), Err(lost_end));
+    assert_eq!(skips_offsets(Some(lost_end)), Ok(true));
+    // An earlier release would never confirm it.
+    assert_eq!(skips_offsets(None), Ok(false));
 }

@@ -84,7 +84,8 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
         }
         let has_caught_up = process.leader_high_watermark.is_some_and(|end| end <= log.end());
         let summary = log.summary(process.high_watermark);
-        let own = OwnLog { summary, has_caught_up, has_gap: broker.disk.has_gap };
+        let (has_gap, former_end) = (broker.disk.has_gap, Default::default());
+        let own = OwnLog { summary, has_caught_up, has_gap, former_end };
         let action =
             process.incomplete.as_mut().map(|it| it.decide(&image, partition, &own, false, now));
         let is_complete =
@@ -133,6 +134,7 @@ impl<R: ReplicaRules> ReplicaSimulation<R> {
             broker_epoch: fetch.broker_epoch,
             leader_epoch: fetch.leader_epoch,
             summary,
+            reserved_end: None,
         };
         incomplete.note_fetch(partition, fetch.follower, log);
     }
