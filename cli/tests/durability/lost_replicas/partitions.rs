@@ -84,9 +84,7 @@ fn the_only_replica_that_is_lost_with_its_own_marks_alone_fails_the_health_check
     cluster.node(2).kill();
     fs::remove_dir_all(log_of(&mut cluster, 2, "orders")).unwrap();
     let disk = cluster.node(2).directory().to_owned();
-    for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
-        fs::write(disk.join(name), "0\n0\n").unwrap();
-    }
+    delete_checkpoints(&disk);
     for path in files_ending(&disk, "-marks") {
         let mut bytes = fs::read(&path).unwrap();
         // The slots without a topic id belong to no log.
@@ -95,7 +93,7 @@ fn the_only_replica_that_is_lost_with_its_own_marks_alone_fails_the_health_check
         fs::write(path, bytes).unwrap();
     }
     cluster.node(2).start();
-    until_reported(&cluster, "be lost");
+    until_reported(&cluster, "offsets from 0 on may be lost");
 }
 
 #[test]
