@@ -6,7 +6,7 @@ use milena_auth::authority::Authority;
 use milena_auth::join_token::MAX_LIFETIME;
 use milena_cluster::controller::{Controller, ControllerDecision};
 use milena_cluster::trust::{
-    JoinTokenEntry, MAX_JOIN_TOKENS, NewCa, RotationRejection, TrustRegistry,
+    JoinTokenCreator, JoinTokenEntry, MAX_JOIN_TOKENS, NewCa, RotationRejection, TrustRegistry,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -73,7 +73,12 @@ pub async fn execute(
     let change = match command {
         CaCommand::AddJoinToken { hash, expires_at_ms } => {
             let created_on = Some(context.peer.node.unwrap_or(broker.node_id).0);
-            let token = JoinTokenEntry { expires_at_ms, created_on, used_for: None };
+            let requester = context.origin().requester;
+            let created_by = (!requester.principal.is_of_nodes()).then(|| JoinTokenCreator {
+                principal: requester.principal.to_string(),
+                address: requester.address,
+            });
+            let token = JoinTokenEntry { expires_at_ms, created_on, used_for: None, created_by };
             Some(add_token(broker, hash, token).await?)
         }
         CaCommand::Rotate { replaced } => rotate(broker, files, replaced).await?,

@@ -8,7 +8,9 @@ use milena_auth::authority::{Authority, NODE_PRINCIPAL, RequestedKey};
 use milena_auth::join_token::JoinSecret;
 use milena_auth::node_certificate::NodeCertificate;
 use milena_cluster::configs::broker_keys;
-use milena_cluster::trust::{CaState, JoinRejection, JoinRequest, KeyRejection, NodeStanding};
+use milena_cluster::trust::{
+    CaState, JoinRejection, JoinRequest, JoinTokenCreator, KeyRejection, NodeStanding,
+};
 use milena_protocol::error_code::ErrorCode;
 
 use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
@@ -20,7 +22,9 @@ use crate::broker::Broker;
 use crate::config::{NODE_LISTENER, SecureFiles};
 use crate::controller::active_controller::listener_address;
 use crate::security::audit::AuditedChange;
-use crate::security::{Principal, RequestOrigin, RequestedApi, Requester};
+use crate::security::{
+    AclOperation, AclResource, Principal, RequestOrigin, RequestedApi, Requester,
+};
 use crate::system::blocking::run_blocking_in_place;
 
 /// The client of a request.
@@ -170,11 +174,14 @@ impl Service<'_> {
         let secret = secret.ok_or_else(|| rejected(JoinRejection::UnknownToken))?;
         let token = secret.hash();
         // Checked here too, so that unauthenticated clients put no work on the controller's thread.
-        if !broker.config.nodes.view().registry.tokens.contains_key(&token) {
+        let Some(entry) = broker.config.nodes.view().registry.tokens.get(&token).cloned() else {
             let has_expired = secret.expires_at <= broker.clock.now().0.unsigned_abs() / 1000;
             let why =
                 if has_expired { JoinRejection::Expired } else { JoinRejection::UnknownToken };
             return Err(rejected(why));
+        };
+        if entry.used_for.is_none() && entry.created_by.is_some_and(|it| !self.may_invite(&it)) {
+            return Err(rejected(JoinRejection::CreatorDenied));
         }
         if cluster_id.is_some_and(|id| *id != *broker.cluster_id) {
             return Err(rejected("its log.dirs belong to another cluster; use empty directories"));
@@ -199,6 +206,15 @@ impl Service<'_> {
         };
         audit_join(broker, address, Some(&secret), Ok(&format!("it is node {id}")));
         self.issue((id, &key), certificate, Some(self.files.token_secret()))
+    }
+
+    /// Whether the creator of a join token still has the permission to create one.
+    fn may_invite(&self, creator: &JoinTokenCreator) -> bool {
+        Principal::parse(&creator.principal).is_some_and(|principal| {
+            let requester = Requester { principal, address: creator.address };
+            let authorizer = &self.broker.security.authorizer;
+            authorizer.sees(&requester, AclOperation::Alter, AclResource::Cluster)
+        })
     }
 
     async fn serve_member(&self, node: i32, request: MemberRequest) -> Outcome {

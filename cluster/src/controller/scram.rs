@@ -12,6 +12,7 @@ use milena_protocol::metadata_record::{
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
 use crate::metadata::image::{ConfigResource, MetadataImage};
+use crate::trust::TrustRegistry;
 
 /// The numbers of SCRAM-SHA-256 and SCRAM-SHA-512.
 const MECHANISMS: RangeInclusive<i8> = 1..=2;
@@ -69,7 +70,7 @@ pub type CredentialResults = Vec<(Text, Result<(), ControllerError>)>;
 impl Controller {
     /// Changes credentials, at most one for each user. An error for one user leaves the others
     /// alone. Users that are reserved get no credential: they log in in another way.
-    /// Replacing or removing a credential also removes the user's delegation tokens.
+    /// Replacing or removing a credential also removes the user's delegation and join tokens.
     #[must_use]
     pub fn alter_credentials(
         &self,
@@ -101,6 +102,10 @@ impl Controller {
             response.push((user, result));
         }
         records.extend(self.remove_tokens_of(&revoked));
+        let is_revoked = |principal: &str| {
+            principal.strip_prefix("User:").is_some_and(|user| revoked.contains(&Text::from(user)))
+        };
+        records.extend(TrustRegistry::decide(&self.image, |it| it.revoke_tokens_of(is_revoked)).0);
         ControllerDecision { records, response }
     }
 

@@ -34,10 +34,16 @@ pub struct JoinRequest {
 pub enum JoinRejection {
     /// The registry has no such token.
     #[error(
-        "the token is not valid in this cluster, or was revoked by a CA rotation or the removal \
-         of a node; create another one with `milena cluster token`"
+        "the token is not valid in this cluster, or was revoked by a CA rotation or together with \
+         the node or password that created it; create another one with `milena cluster token`"
     )]
     UnknownToken,
+    /// The user that created the token could not create one now.
+    #[error(
+        "the user that created the token has lost Alter on the cluster; create another token with \
+         `milena cluster token`"
+    )]
+    CreatorDenied,
     /// The token has expired.
     #[error("the token has expired; create another one with `milena cluster token`")]
     Expired,
@@ -110,6 +116,14 @@ impl TrustRegistry {
         // A repeated request must not make a used token valid again.
         self.tokens.entry(hash).or_insert(token);
         true
+    }
+
+    /// Revokes the unused join tokens of the principals that `is_revoked`.
+    pub fn revoke_tokens_of(&mut self, is_revoked: impl Fn(&str) -> bool) {
+        self.tokens.retain(|_, token| {
+            token.used_for.is_some()
+                || token.created_by.as_ref().is_none_or(|it| !is_revoked(&it.principal))
+        });
     }
 
     /// Uses up a token and registers the node's key. Returns the node's id. A node whose response

@@ -11,6 +11,7 @@
 //! | `revoked.KEY` | the id of the node that had the key |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_protocol::codec::Text;
@@ -150,6 +151,18 @@ pub struct JoinTokenEntry {
     pub created_on: Option<i32>,
     /// The fingerprint of the key that it was used for.
     pub used_for: Option<String>,
+    /// The user that created it; `None` if a node did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<JoinTokenCreator>,
+}
+
+/// The user that created a join token, as ACLs see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinTokenCreator {
+    /// Its principal, such as `User:alice`.
+    pub principal: String,
+    /// The address from which it sent the request.
+    pub address: IpAddr,
 }
 
 impl TrustRegistry {

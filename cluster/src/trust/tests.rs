@@ -53,7 +53,7 @@ fn cluster() -> TrustRegistry {
 
 fn add_token(registry: &mut TrustRegistry, hash: &str, created_on: i32) {
     let created_on = Some(created_on);
-    let token = JoinTokenEntry { expires_at_ms: NOW + 1, created_on, used_for: None };
+    let token = JoinTokenEntry { expires_at_ms: NOW + 1, created_on, ..JoinTokenEntry::default() };
     assert!(registry.add_token(hash.to_owned(), token, NOW));
 }
 

@@ -3,12 +3,17 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use milena_auth::join_token::JoinToken;
+use milena_auth::join_token::{JoinSecret, JoinToken};
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::{ClientConnection, StreamOwned};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
-use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL};
+use milena_broker::tools::{
+    CA_COMMAND_KEY, CA_PROTOCOL, CaCommand, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL,
+};
+use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::process::broker::until;
 
 use crate::nodes::secure_nodes::SecureNode;
@@ -89,4 +94,42 @@ fn a_broker_renews_its_certificate_and_invites_others_without_the_cas_key() {
     until("a renewal", || broker.read("node.pem") != first);
     assert!(!broker.file("authority.key").exists());
     broker.invite(&roles[..2]).await_healthy(3, 1);
+}
+
+/// Adds a user with Alter on the cluster, which registers a join token through the Kafka API.
+async fn token_of_new_user(node: &SecureNode, user: &str) -> String {
+    let path = node.file(&format!("{user}.properties"));
+    node.run(&format!("user add {user} --client-config={}", path.display()));
+    node.run(&format!("acl add {user} alter --cluster"));
+    let secret = JoinSecret::random(SystemTime::now(), Duration::from_secs(3600)).unwrap();
+    let expires_at_ms = i64::try_from(secret.expires_at * 1000).unwrap();
+    let command = CaCommand::AddJoinToken { hash: secret.hash(), expires_at_ms };
+    let command = serde_json::to_string(&command).unwrap();
+    let change = [ConfigChange::Set(CA_COMMAND_KEY.to_owned(), command)];
+    let settings = ClientSettings::read(PropertiesFile { profile: None, path }).unwrap();
+    let admin = Admin::new(node.client(&settings).await);
+    admin.alter_configs(&Resource::AllBrokers, &change, false).await.unwrap();
+    JoinToken { secret, ..node.token().parse().unwrap() }.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_ends_with_the_password_or_the_permission_of_its_creator() {
+    let node = SecureNode::founder(&[]);
+    let of_other_user = token_of_new_user(&node, "other").await;
+    for (user, commands, reason) in [
+        ("ann", &["user remove ann", "user add ann --generate"][..], "password that created it"),
+        ("bob", &["user password bob --generate"], "password that created it"),
+        ("eve", &["acl remove eve alter --cluster"], "has lost Alter"),
+        ("joe", &["acl add joe alter --cluster --deny"], "has lost Alter"),
+    ] {
+        let token = token_of_new_user(&node, user).await;
+        for command in commands {
+            node.run(command);
+        }
+        let mut joiner = SecureNode::new();
+        joiner.spawn(&["--join", &token]);
+        let output = joiner.await_exit();
+        assert!(output.contains(reason), "{user}: {output}");
+    }
+    SecureNode::new().start(&["--join", &of_other_user, "--set", "process.roles=broker"]);
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
+use milena_client::client::{Client, ClientOptions};
 use milena_client::connection::{Connection, ConnectionOptions, Transport};
 use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::milena;
@@ -167,6 +168,14 @@ impl SecureNode {
         std::fs::write(self.file(&format!("{name}.pem")), keystore).unwrap();
         let properties = self.read("local.properties").replace("node.pem", &format!("{name}.pem"));
         std::fs::write(self.file(&format!("{name}.properties")), properties).unwrap();
+    }
+
+    /// Authenticates to this node's listener for clients.
+    pub async fn client(&self, settings: &ClientSettings) -> Client {
+        let transport =
+            Transport { security: settings.security().unwrap(), ..Transport::default() };
+        let options = ClientOptions::new(&format!("127.0.0.1:{}", self.client_port));
+        Client::connect_over(options, transport).await.unwrap()
     }
 
     /// Connects to the listener for nodes with this keystore; `None` if that is rejected.
