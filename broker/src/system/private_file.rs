@@ -23,7 +23,8 @@ pub fn replace_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     create_data_directory(directory)?;
-    let temporary = path.with_extension("tmp");
+    // `authority.pem` and `authority.key` may be replaced at the same time.
+    let temporary = path.with_added_extension("tmp");
     // A file left by a crash may have been created by another program, with other permissions.
     remove(&temporary)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
@@ -56,6 +57,22 @@ pub fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_that_differ_in_their_extension_are_replaced_independently() {
+        let root = tempfile::tempdir().unwrap();
+        std::thread::scope(|scope| {
+            for name in ["authority.pem", "authority.key"] {
+                let path = root.path().join(name);
+                scope.spawn(move || {
+                    for _ in 0..20 {
+                        replace(&path, name).unwrap();
+                        assert_eq!(fs::read_to_string(&path).unwrap(), name);
+                    }
+                });
+            }
+        });
+    }
 
     /// The warning about readable password hashes takes the parent directories into account.
     #[test]
