@@ -126,12 +126,7 @@ impl Authority {
         let public_key = ca_key_fingerprint(certificate).ok_or(AuthorityError::NoCertificate)?;
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|_| AuthorityError::NoCertificate)?;
-        let keys: Vec<KeyPair> = PrivatePkcs8KeyDer::pem_slice_iter(keys.as_bytes())
-            .map_while(Result::ok)
-            .filter_map(|key| {
-                KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).ok()
-            })
-            .collect();
+        let keys = parse_keys(keys);
         let error = if keys.is_empty() { AuthorityError::NoKey } else { AuthorityError::OtherKey };
         let is_own = |key: &KeyPair| Fingerprint::of(&key.subject_public_key_info()) == public_key;
         let key = keys.into_iter().find(is_own).ok_or(error)?;
@@ -231,6 +226,23 @@ impl Authority {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.issuer.key().serialized_der());
         hmac::sign(&key, message)
     }
+}
+
+fn parse_keys(text: &str) -> Vec<KeyPair> {
+    PrivatePkcs8KeyDer::pem_slice_iter(text.as_bytes())
+        .map_while(Result::ok)
+        .filter_map(|key| KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).ok())
+        .collect()
+}
+
+/// Whether a text consists of valid private keys of CAs in PEM. Anything else in it may be what is
+/// left of another key.
+#[must_use]
+pub fn has_only_ca_keys(text: &str) -> bool {
+    let keys = parse_keys(text);
+    let encoded: String = keys.iter().map(|key| pem("PRIVATE KEY", key.serialized_der())).collect();
+    let compact = |text: &str| text.split_whitespace().collect::<String>();
+    !keys.is_empty() && compact(&encoded) == compact(text)
 }
 
 /// The fingerprint of the public key of a certificate in PEM.

@@ -5,11 +5,13 @@
 pub mod certificates;
 mod commands;
 mod controller;
+mod file_warnings;
 pub mod identity;
 mod peers;
 pub mod rotation;
 mod service;
 mod status;
+mod token_key;
 
 pub use commands::{CA_COMMAND_KEY, CaCommand, execute, on_voter_removed};
 pub use controller::{lead, trusted_cas};

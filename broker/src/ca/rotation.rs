@@ -13,13 +13,15 @@ use milena_cluster::trust::{CaState, NodeEntry, NodeReport, RotationStage};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;
+use super::file_warnings::file_warnings;
 use super::identity::protocol::{CaResponse, CertificateRequest, MemberRequest};
 use super::identity::{
     AuthorityFileError, IdentityFiles, certificate_hosts, renew_shared_certificate,
 };
+use super::token_key::{self, TokenKeyFile};
 use crate::broker::Broker;
 use crate::ca::{self, CaPeers, CaStatus};
-use crate::config::{SecureFiles, SettingSource};
+use crate::config::SecureFiles;
 use crate::controller::QuorumView;
 use crate::security::{CredentialKind, TrustView};
 use crate::system::blocking::run_blocking_in_place;
@@ -68,6 +70,7 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
     let role = |view: &QuorumView| (view.has_leader_contact, view.is_leading, view.members.clone());
     let (mut cut_off_since, mut failing_since) = (None, None);
     let (mut pause, mut failures) = (RETRY_INTERVALS.0, LogSuppressor::default());
+    let token_key = TokenKeyFile::default();
     loop {
         let view = registry.borrow_and_update().clone();
         let seen = role(&quorum.borrow_and_update());
@@ -78,7 +81,14 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
         }
         let is_cut_off =
             !has_contact && cut_off_since.get_or_insert_with(Instant::now).elapsed() >= QUERY_AFTER;
-        let pass = Pass { broker: &broker, files: &files, view: &view, has_contact, is_leading };
+        let pass = Pass {
+            broker: &broker,
+            files: &files,
+            view: &view,
+            token_key: &token_key,
+            has_contact,
+            is_leading,
+        };
         let is_pending = match pass.run(is_cut_off).await {
             Ok(is_pending) => {
                 failing_since = None;
@@ -142,6 +152,7 @@ struct Pass<'a> {
     broker: &'a Broker,
     files: &'a SecureFiles,
     view: &'a TrustView,
+    token_key: &'a TokenKeyFile,
     has_contact: bool,
     is_leading: bool,
 }
@@ -150,6 +161,8 @@ impl Pass<'_> {
     /// Returns whether the next pass should come soon.
     async fn run(&self, is_cut_off: bool) -> Result<bool, Interruption> {
         let _keys = self.broker.config.nodes.lock_keys().await;
+        // A file that cannot be restored must not keep the certificate from being renewed.
+        let awaits_token_key = self.restore_files().await;
         if self.view.is_committed {
             self.publish_warnings();
         }
@@ -164,44 +177,40 @@ impl Pass<'_> {
         // Also after a failure: this node may be waiting for its own grant of the CA's key.
         let leads = self.is_leading && self.view.is_enabled && self.view.is_committed;
         let is_waiting = leads && ca::lead(self.broker, self.files).await?;
-        own.map(|()| is_waiting)
+        own.and(awaits_token_key).map(|awaits_token_key| is_waiting || awaits_token_key)
+    }
+
+    /// Restores lost files. Returns whether another node may yet send the key for delegation tokens.
+    async fn restore_files(&self) -> Result<bool, Interruption> {
+        self.token_key.reconcile(self.broker, self.files)?;
+        if !token_key::is_missing(self.broker) || self.view.registry.nodes.len() < 2 {
+            return Ok(false);
+        }
+        if self.has_contact && self.view.is_committed {
+            let (_, certificate) = IdentityFiles(self.files).identity()?;
+            if let Err(error) = self.token_key.fetch(&self.peers(&certificate)).await {
+                tracing::debug!(target: LOGGER, error, "cannot fetch the key for delegation tokens");
+            }
+        }
+        Ok(token_key::is_missing(self.broker))
     }
 
     /// Shows the warnings in health checks, and logs new ones unless they pass by themselves.
     fn publish_warnings(&self) {
-        let status = CaStatus::of(self.view);
-        let mut warnings = status.warnings();
-        warnings.extend(self.check_token_key());
+        let mut status = CaStatus::of(self.view);
+        // The files are more recent than this node's last report.
+        if let Some(entry) = status.nodes.get_mut(&self.broker.node_id.0) {
+            entry.report.warnings.clear();
+        }
+        let own = file_warnings(self.broker, self.files);
+        let warnings = [status.warnings(), own.clone()].concat();
         let previous = self.broker.metrics.observed.replace_ca_warnings(warnings.clone());
         let is_settled =
             |ca: &CaState| ca.stage == RotationStage::Stable && !ca.accepts_shared_identity;
-        if status.ca.as_ref().is_some_and(is_settled) {
-            for warning in warnings.iter().filter(|warning| !previous.contains(warning)) {
-                tracing::warn!(target: LOGGER, "{warning}");
-            }
+        let lasting = if status.ca.as_ref().is_some_and(is_settled) { warnings } else { own };
+        for warning in lasting.iter().filter(|warning| !previous.contains(warning)) {
+            tracing::warn!(target: LOGGER, "{warning}");
         }
-    }
-
-    /// Restores a lost `delegation-token.key` while this process still has the key. Otherwise
-    /// returns a warning.
-    fn check_token_key(&self) -> Option<String> {
-        let (config, node) = (&self.broker.config, self.broker.node_id);
-        let setting = broker_keys::DELEGATION_TOKEN_SECRET_KEY;
-        if !matches!(config.effective(setting.name()).1, SettingSource::Secure { .. }) {
-            return None;
-        }
-        let Some(key) = config.get(setting).filter(|key| !key.reveal().is_empty()) else {
-            return Some(format!(
-                "node {node} rejects delegation tokens, because it started without \
-                 delegation-token.key: copy that file from another node or a backup, and restart"
-            ));
-        };
-        if !self.files.ca_state().exists() || !self.files.token_secret().is_empty() {
-            return None;
-        }
-        let files = IdentityFiles(self.files);
-        let error = run_blocking_in_place(|| files.store_token_secret(key.reveal())).err()?;
-        Some(format!("node {node} cannot restore its key for delegation tokens: {error}"))
     }
 
     async fn update_files(&self, is_cut_off: bool) -> Result<(), Interruption> {
@@ -365,6 +374,7 @@ impl Pass<'_> {
             certificate_generation: issuer.map_or(0, |ca| ca.generation),
             ca_key_generation: held.map_or(0, |ca| ca.generation),
             key: certificate.key.to_hex(),
+            warnings: file_warnings(self.broker, self.files),
         };
         if report != entry.report {
             self.use_files()?;

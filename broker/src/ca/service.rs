@@ -228,6 +228,7 @@ impl Service<'_> {
             MemberRequest::Certify(request) => self.certify(node, caller, &request).await,
             _ if caller.node_id.is_none() => Err(rejected("the node needs its own certificate")),
             MemberRequest::CaKeys => self.ca_keys(node, &ca),
+            MemberRequest::TokenSecret => self.token_secret(node),
             MemberRequest::Report(report) => {
                 self.as_controller().await?;
                 if report.key != caller.key.to_hex() {
@@ -307,6 +308,19 @@ impl Service<'_> {
         files.authority(&ca.newest).ok_or_else(|| retry("the node does not have the CA's key"))?;
         self.audit(AuditedChange::new(format!("NODE:{node}"), "received the CA's key"));
         Ok(CaResponse::CaKeys(files.ca_keys(ca)))
+    }
+
+    fn token_secret(&self, node: i32) -> Outcome {
+        let secret = self.files.token_secret();
+        // Only a node in contact with the active controller knows that the caller was not removed.
+        let is_current = self.broker.config.nodes.view().is_committed
+            && self.broker.controllers.local.quorum().has_leader_contact;
+        if secret.is_empty() || !is_current {
+            return Err(retry("the node cannot provide the key for delegation tokens"));
+        }
+        let change = "received the key for delegation tokens";
+        self.audit(AuditedChange::new(format!("NODE:{node}"), change));
+        Ok(CaResponse::TokenSecret(secret))
     }
 
     fn audit(&self, change: AuditedChange) {

@@ -85,6 +85,7 @@ impl CaStatus {
                     .to_owned(),
             );
         }
+        warnings.extend(self.nodes.values().flat_map(|it| it.report.warnings.iter().cloned()));
         warnings
     }
 }

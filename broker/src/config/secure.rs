@@ -109,11 +109,12 @@ impl SecureFiles {
     pub fn token_secret(&self) -> String {
         let derived = || {
             let key = milena_auth::text::read(self.authority_key()).ok();
-            key.filter(|_| !self.ca_state().exists())
+            // Once nodes have their own identities, the CA may have been rotated.
+            key.filter(|_| !self.ca_state().exists() && !self.has_own_identity())
                 .map(|it| common_secret(&it, "delegation tokens"))
         };
         let stored = milena_auth::text::read(self.token_secret_file()).ok();
-        stored.or_else(derived).unwrap_or_default()
+        stored.filter(|key| !key.trim().is_empty()).or_else(derived).unwrap_or_default()
     }
 
     /// The path of this node's private key and certificate.

@@ -102,8 +102,7 @@ async fn try_change(
     if !requester.may_use_tokens() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let key =
-        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key = broker.security.token_key.get().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     // Secrets are not stored, so each token's must be computed. Keep that work off the controller
     // thread.
     let image = broker.controllers.local.committed().await?;

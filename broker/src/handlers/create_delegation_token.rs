@@ -107,8 +107,7 @@ async fn create(
     if request.renewers.iter().any(|renewer| renewer.principal_type != USER) {
         return Err(ErrorCode::INVALID_PRINCIPAL_TYPE);
     }
-    let key =
-        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key = broker.security.token_key.get().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let renewers = request.renewers.iter();
     let max_lifetime = u64::try_from(request.max_lifetime_ms).ok().filter(|millis| *millis > 0);
     let token = NewToken {

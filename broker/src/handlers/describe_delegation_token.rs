@@ -38,8 +38,7 @@ fn describe(
     if !requester.principal.may_use_tokens() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let key =
-        broker.security.token_key.as_ref().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    let key = broker.security.token_key.get().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let name = |kind: &str, name: &str| format!("{kind}:{name}");
     let owners: Option<BTreeSet<String>> = request.owners.as_ref().map(|owners| {
         owners.iter().map(|owner| name(&owner.principal_type, &owner.principal_name)).collect()

@@ -29,8 +29,15 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Runs until the runtime ends; returns at once if delegation tokens are disabled.
 pub async fn expire_orphaned_tokens(broker: Arc<Broker>) {
-    let Some(key) = &broker.security.token_key else { return };
     let mut before = broker.metadata.image_owned();
+    let key = loop {
+        match broker.security.token_key.get() {
+            Some(key) => break key,
+            // A secure node recovers a lost key while it runs.
+            None if broker.config.secure.is_some() => tokio::time::sleep(RETRY_BACKOFF).await,
+            None => return,
+        }
+    };
     if has_only_scram_users(&broker.config) {
         let is_node = |name: &str| Principal::parse(name).is_some_and(|it| it.is_of_nodes());
         for id in tokens_of_unknown_users(&before, is_node) {

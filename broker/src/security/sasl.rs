@@ -2,7 +2,7 @@
 //! `network::authentication`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use milena_auth::sasl::oauthbearer::{self, OAuthBearerLogin};
@@ -28,8 +28,8 @@ pub struct SaslSettings {
     pub mechanisms: Vec<ServedMechanism>,
     /// The users of PLAIN with their passwords.
     pub plain_users: BTreeMap<String, Secret<String>>,
-    /// The key for delegation token secrets; `None` if clients cannot authenticate with tokens.
-    pub token_key: Option<TokenKey>,
+    /// The key for delegation token secrets; unset if clients cannot authenticate with tokens.
+    pub token_key: OnceLock<TokenKey>,
     /// The rules for the tokens of OAUTHBEARER, if it is enabled.
     pub tokens: Option<Arc<TokenVerifier>>,
 }
@@ -205,7 +205,7 @@ impl SaslExchange {
             let credential = stored.as_ref().map(password);
             return (stored, AuthenticatedUser { credential, ..user });
         }
-        let Some(key) = &self.settings.token_key else { return (None, user) };
+        let Some(key) = self.settings.token_key.get() else { return (None, user) };
         let token = token_login(image, key, mechanism, &first.user, WallClock.now());
         let Some(token) = token else {
             return (None, user);

@@ -1,6 +1,6 @@
 //! The security state of a node.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use milena_auth::sasl::token::TokenKey;
 
@@ -17,6 +17,6 @@ pub struct SecurityState {
     pub audit: AuditLog,
     /// The authenticated sessions, which end when their credentials do.
     pub sessions: Arc<Sessions>,
-    /// The key for delegation token secrets; `None` if tokens are disabled.
-    pub token_key: Option<TokenKey>,
+    /// The key for delegation token secrets; unset if tokens are disabled.
+    pub token_key: OnceLock<TokenKey>,
 }

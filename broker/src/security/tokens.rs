@@ -1,5 +1,7 @@
 //! Authentication with a delegation token (KIP-48).
 
+use std::sync::OnceLock;
+
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_auth::sasl::token::TokenKey;
 use milena_cluster::configs::Secret;
@@ -9,11 +11,12 @@ use milena_protocol::ids::Timestamp;
 
 use super::principal::Principal;
 
-/// The key in `delegation.token.secret.key`; `None` if there are no tokens.
+/// The key in `delegation.token.secret.key`; unset if there are no tokens. A secure node that has
+/// lost the key sets it once it has recovered it.
 #[must_use]
-pub fn token_key(setting: Option<Secret<String>>) -> Option<TokenKey> {
-    let key = setting.filter(|key| !key.reveal().is_empty())?;
-    Some(TokenKey::new(key.reveal()))
+pub fn token_key(setting: Option<Secret<String>>) -> OnceLock<TokenKey> {
+    let key = setting.filter(|key| !key.reveal().is_empty());
+    key.map(|key| OnceLock::from(TokenKey::new(key.reveal()))).unwrap_or_default()
 }
 
 /// The details of a token that authentication needs.

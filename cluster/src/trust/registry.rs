@@ -139,6 +139,9 @@ pub struct NodeReport {
     pub ca_key_generation: u32,
     /// The fingerprint of its certificate's key.
     pub key: String,
+    /// What an operator has to do about its files, in sentences.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A join token, without its secret.

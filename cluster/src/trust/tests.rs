@@ -37,6 +37,7 @@ fn step(registry: &mut TrustRegistry, alive: &[i32]) {
             certificate_generation: signer,
             ca_key_generation: if *id <= 3 { newest } else { 0 },
             key,
+            warnings: Vec::new(),
         };
         registry.record_report(*id, report);
     }

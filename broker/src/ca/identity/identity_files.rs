@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use milena_auth::authority::Authority;
+use milena_auth::authority::{Authority, has_only_ca_keys};
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::ClientConfig;
 use milena_auth::tls::{CertificateStore, Identity, PinnedCa, pinned_client_config};
@@ -12,6 +12,7 @@ use milena_auth::{properties, text};
 use milena_cluster::trust::{CaCertificate, CaState};
 use parking_lot::Mutex;
 
+use super::damaged_files::set_aside;
 use super::error::AuthorityFileError;
 use super::protocol::CA_PROTOCOL;
 use crate::config::SecureFiles;
@@ -115,9 +116,8 @@ impl IdentityFiles<'_> {
         let all = format!("{received}{}", stored.as_deref().unwrap_or_default());
         let found = state.trusted().filter_map(|ca| Authority::read(&ca.certificate, &all).ok());
         match found.map(|ca| ca.key_pem()).collect::<String>() {
-            keys if keys.is_empty() => self.delete_ca_keys(),
             keys if stored.as_ref() == Some(&keys) => Ok(()),
-            keys => write(&self.0.authority_key(), &keys),
+            keys => self.replace_ca_keys(&keys),
         }
     }
 
@@ -126,15 +126,31 @@ impl IdentityFiles<'_> {
     /// # Errors
     /// When the file cannot be written.
     pub fn add_ca_key(self, state: &CaState, new: &Authority) -> Result<(), AuthorityFileError> {
-        write(&self.0.authority_key(), &(new.key_pem() + &self.ca_keys(state)))
+        self.replace_ca_keys(&(new.key_pem() + &self.ca_keys(state)))
     }
 
-    /// Deletes the keys of all CAs.
+    /// Deletes the keys of all CAs. A damaged file is set aside instead.
     ///
     /// # Errors
     /// When the file cannot be removed.
     pub fn delete_ca_keys(self) -> Result<(), AuthorityFileError> {
-        remove(&self.0.authority_key())
+        self.replace_ca_keys("")
+    }
+
+    /// Whether `authority.key` exists, and cannot be read or has anything but valid keys.
+    #[must_use]
+    pub fn is_ca_key_damaged(self) -> bool {
+        let stored = read_optional(&self.0.authority_key());
+        !stored.is_ok_and(|text| text.is_none_or(|text| has_only_ca_keys(&text)))
+    }
+
+    /// A damaged file may hold the only copy of a key, which an operator may be able to repair.
+    fn replace_ca_keys(self, keys: &str) -> Result<(), AuthorityFileError> {
+        let path = self.0.authority_key();
+        if self.is_ca_key_damaged() {
+            set_aside(&path)?;
+        }
+        if keys.is_empty() { remove(&path) } else { write(&path, keys) }
     }
 
     /// This node's key and certificate.

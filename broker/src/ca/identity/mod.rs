@@ -3,6 +3,7 @@
 //! TOKEN` gets that node's certificate (`docs/decisions/0012`). The server side is `ca::service`.
 
 mod ca_connection;
+mod damaged_files;
 mod error;
 mod identity_files;
 mod join;
@@ -13,6 +14,7 @@ mod store;
 mod token;
 
 pub use ca_connection::CaConnection;
+pub use damaged_files::damaged_versions;
 pub use error::AuthorityFileError;
 pub use identity_files::IdentityFiles;
 pub use join::{TokenJoinError, join_by_token};

@@ -56,6 +56,8 @@ pub enum MemberRequest {
     Certify(CertificateRequest),
     /// The keys of the trusted CAs. Only voters get them.
     CaKeys,
+    /// The default of `delegation.token.secret.key`, which it has lost.
+    TokenSecret,
     /// Stores its progress in the metadata.
     Report(NodeReport),
 }
@@ -76,6 +78,8 @@ pub enum CaResponse {
     State(Box<CaState>),
     /// Private keys of CAs, in PEM.
     CaKeys(String),
+    /// The default of `delegation.token.secret.key`.
+    TokenSecret(String),
     /// The report is stored.
     Done,
     /// The active controller, at this address, has to decide.
