@@ -41,7 +41,7 @@ pub mod embedded;
 pub mod server {
     pub use crate::node::{
         BoundHttpListener, Node, SecureError, ServeError, StartError, StartupBanner, check_secure,
-        make_secure, make_secure_by_token,
+        make_secure, make_secure_by_token, restore_secure_files,
     };
     pub use crate::system::environment::{NodeEnvironment, ThreadingMode};
     #[cfg(feature = "simulation")]
@@ -121,7 +121,7 @@ pub mod monitoring {
 pub mod tools {
     pub use crate::ca::identity::protocol::{CA_PROTOCOL, CaRequest, CertificateRequest};
     pub use crate::ca::identity::{
-        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, issue_token,
+        IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
     };
     pub use crate::ca::{CA_COMMAND_KEY, CaCommand, CaStatus, CaStatusQuery};
     pub use crate::controller::metadata_log::DIRECTORY;

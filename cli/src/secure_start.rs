@@ -5,7 +5,9 @@ use std::fmt;
 use std::io::{IsTerminal as _, stdout};
 
 use milena_auth::join_token::JoinToken;
-use milena_broker::server::{SecureError, check_secure, make_secure, make_secure_by_token};
+use milena_broker::server::{
+    SecureError, check_secure, make_secure, make_secure_by_token, restore_secure_files,
+};
 use milena_broker::settings::{ADMINISTRATOR, Config, ConfigSources, HostPort, SecureFiles};
 use milena_broker::tools::NewAdministrator;
 
@@ -60,7 +62,10 @@ pub fn load(
         Some(JoinTarget::Server(server)) => Some(server),
         None => None,
     };
-    let mut config = Config::load(sources)?;
+    let mut config = match Config::load(sources) {
+        Err(_) if restore_secure_files(sources)? => Config::load(sources)?,
+        loaded => loaded?,
+    };
     config.join = server;
     Ok(config)
 }

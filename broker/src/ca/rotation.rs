@@ -9,14 +9,15 @@ use std::time::{Duration, SystemTime};
 
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_cluster::configs::broker_keys;
-use milena_cluster::trust::{CaState, NodeEntry, NodeReport, RotationStage};
+use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::certificates::reload;
 use super::file_warnings::file_warnings;
 use super::identity::protocol::{CaResponse, CertificateRequest, MemberRequest};
 use super::identity::{
-    AuthorityFileError, IdentityFiles, certificate_hosts, renew_shared_certificate,
+    AuthorityFileError, IdentityFiles, admitted_key, certificate_hosts, end_admission,
+    mirror_keystore, renew_shared_certificate,
 };
 use super::token_key::{self, TokenKeyFile};
 use crate::broker::Broker;
@@ -71,6 +72,9 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
     let (mut cut_off_since, mut failing_since) = (None, None);
     let (mut pause, mut failures) = (RETRY_INTERVALS.0, LogSuppressor::default());
     let token_key = TokenKeyFile::default();
+    if let Some(advice) = admission_advice(&broker, &files) {
+        tracing::warn!(target: LOGGER, "{advice}");
+    }
     loop {
         let view = registry.borrow_and_update().clone();
         let seen = role(&quorum.borrow_and_update());
@@ -147,6 +151,17 @@ pub async fn await_certificate(broker: &Broker, files: &SecureFiles, is_new: boo
     }
 }
 
+/// What an operator has to do while this node has a key that it has certified itself.
+fn admission_advice(broker: &Broker, files: &SecureFiles) -> Option<String> {
+    let node = broker.node_id;
+    let (_, certificate) = IdentityFiles(files).identity().ok()?;
+    let key = admitted_key(files, node.0).filter(|key| *key == certificate.key.to_hex())?;
+    Some(format!(
+        "this node has lost node.pem and node.backup, and has a new key. Unless it is the only \
+         voter, run `milena cluster ca admit {node} {key}` on the machine of each other voter"
+    ))
+}
+
 /// One comparison of the files with the registry.
 struct Pass<'a> {
     broker: &'a Broker,
@@ -180,8 +195,13 @@ impl Pass<'_> {
         own.and(awaits_token_key).map(|awaits_token_key| is_waiting || awaits_token_key)
     }
 
-    /// Restores lost files. Returns whether another node may yet send the key for delegation tokens.
+    /// Restores lost files. Returns whether another node may yet send `delegation-token.key`.
     async fn restore_files(&self) -> Result<bool, Interruption> {
+        run_blocking_in_place(|| {
+            mirror_keystore(self.files)?;
+            IdentityFiles(self.files).restore_truststore()?;
+            self.end_admissions()
+        })?;
         self.token_key.reconcile(self.broker, self.files)?;
         if !token_key::is_missing(self.broker) || self.view.registry.nodes.len() < 2 {
             return Ok(false);
@@ -189,10 +209,27 @@ impl Pass<'_> {
         if self.has_contact && self.view.is_committed {
             let (_, certificate) = IdentityFiles(self.files).identity()?;
             if let Err(error) = self.token_key.fetch(&self.peers(&certificate)).await {
-                tracing::debug!(target: LOGGER, error, "cannot fetch the key for delegation tokens");
+                tracing::debug!(target: LOGGER, error, "cannot fetch delegation-token.key");
             }
         }
         Ok(token_key::is_missing(self.broker))
+    }
+
+    /// Deletes the admissions that have expired, or whose key is registered.
+    fn end_admissions(&self) -> Result<(), AuthorityFileError> {
+        let registry = &self.view.registry;
+        let nodes = registry.nodes.keys().copied().filter(|_| self.view.is_committed);
+        for node in nodes.filter(|node| self.files.admission(*node).exists()) {
+            match admitted_key(self.files, node).map(|key| registry.standing(Some(node), &key)) {
+                Some(NodeStanding::Unknown) => continue,
+                Some(NodeStanding::Member) if node == self.broker.node_id.0 => {
+                    IdentityFiles(self.files).set_revoked(false)?;
+                }
+                _ => {}
+            }
+            end_admission(self.files, node)?;
+        }
+        Ok(())
     }
 
     /// Shows the warnings in health checks, and logs new ones unless they pass by themselves.
@@ -262,11 +299,12 @@ impl Pass<'_> {
             CaResponse::Removed => Err(Interruption::Removed),
             CaResponse::NotRegistered => {
                 IdentityFiles(self.files).set_revoked(true)?;
-                Err(Interruption::Failed(
+                let advice = admission_advice(self.broker, self.files).unwrap_or_else(|| {
                     "the cluster does not accept this node's certificate: restart it with --join \
                      and a new token of `milena cluster token`"
-                        .to_owned(),
-                ))
+                        .to_owned()
+                });
+                Err(Interruption::Failed(advice))
             }
             response => Ok(response),
         }

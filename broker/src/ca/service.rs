@@ -17,7 +17,7 @@ use super::controller::{catch_up, change_registry, cluster_nodes, trusted_cas};
 use super::identity::protocol::{
     CaRequest, CaResponse, CertificateRequest, MAX_HOSTS, MemberRequest,
 };
-use super::identity::{IdentityFiles, redeem_shared_token, shared_join_response};
+use super::identity::{IdentityFiles, admitted_key, redeem_shared_token, shared_join_response};
 use crate::broker::Broker;
 use crate::config::{NODE_LISTENER, SecureFiles};
 use crate::controller::active_controller::listener_address;
@@ -258,12 +258,30 @@ impl Service<'_> {
         };
         if standing().0 == NodeStanding::Unknown {
             self.as_controller().await?;
+            self.register_if_admitted(node, caller).await?;
         }
         match standing() {
             (NodeStanding::Member, _) => Ok(()),
             (NodeStanding::Unknown, true) => Err(CaResponse::NotRegistered),
             (NodeStanding::Unknown | NodeStanding::Revoked, _) => Err(CaResponse::Removed),
         }
+    }
+
+    /// Registers the caller's key if an operator has admitted it in place of a lost one.
+    async fn register_if_admitted(&self, node: i32, caller: &NodeCertificate) -> Outcome<()> {
+        let key = caller.key.to_hex();
+        let is_admitted = caller.node_id.is_some()
+            && run_blocking_in_place(|| admitted_key(self.files, node)).as_ref() == Some(&key);
+        if !is_admitted {
+            return Ok(());
+        }
+        let change =
+            AuditedChange::new(format!("NODE:{node}"), format!("lost key replaced by {key}"));
+        let replaced = change_registry(self.broker, move |it, _| it.replace_lost_key(node, &key));
+        if replaced.await.map_err(undecided)?.is_ok() {
+            self.audit(change);
+        }
+        Ok(())
     }
 
     async fn certify(

@@ -58,6 +58,14 @@ impl Config {
         Ok(config)
     }
 
+    /// As [`Self::secure_files`], without checking the settings.
+    #[must_use]
+    pub fn locate_secure_files(sources: &ConfigSources) -> SecureFiles {
+        let mut gathered = ConfigLoader::default();
+        gathered.read_sources(sources);
+        gathered.secure_files(sources)
+    }
+
     /// Returns the paths of the built-in CA's files for a node with these sources, whether or not
     /// they exist.
     ///

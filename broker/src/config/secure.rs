@@ -123,6 +123,18 @@ impl SecureFiles {
         self.directory.join("node.pem")
     }
 
+    /// A copy of [`Self::node_certificate`], from level 2 of `milena.version`.
+    #[must_use]
+    pub fn node_backup(&self) -> PathBuf {
+        self.directory.join("node.backup")
+    }
+
+    /// The fingerprint of the key with which this node admits a node that has lost its own.
+    #[must_use]
+    pub fn admission(&self, node: i32) -> PathBuf {
+        self.directory.join(format!("admitted-node-{node}"))
+    }
+
     /// The path of the administrator's client properties. Only the first node has this file.
     #[must_use]
     pub fn administrator(&self) -> PathBuf {
@@ -140,6 +152,7 @@ impl SecureFiles {
     pub fn exist(&self) -> bool {
         self.authority_key().exists()
             || self.ca_state().exists()
+            || self.node_backup().exists()
             || (self.authority_certificate().exists() && self.has_own_identity())
     }
 

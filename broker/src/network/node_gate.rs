@@ -10,15 +10,16 @@ use milena_auth::rustls::ServerConfig;
 use milena_auth::rustls::server::ClientHello;
 use milena_auth::tls::{TlsError, pinned_server_config, without_resumption};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::trust::NodeStanding;
+use milena_cluster::trust::{NodeEntry, NodeStanding};
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::ca::identity::SHARED_JOIN_PROTOCOL;
 use crate::ca::identity::protocol::{CA_PROTOCOL, CaResponse};
+use crate::ca::identity::{SHARED_JOIN_PROTOCOL, admitted_key};
 use crate::ca::{self, CaCaller};
 use crate::config::ListenerSecurity;
 use crate::security::{Credential, TrustView};
+use crate::system::blocking::run_blocking_in_place;
 use crate::system::tasks;
 
 /// How long a node waits for the registration of a key that was just certified.
@@ -96,9 +97,18 @@ impl NodeGate {
     pub async fn admit(&self, certificate: NodeCertificate) -> Option<Credential> {
         let (nodes, controller) =
             (self.broker.config.nodes.clone(), self.broker.controllers.local.clone());
+        let replaced = self.entry_replaced_by(&certificate);
         let is_admitted = move |view: &TrustView| match view.standing(&certificate) {
             NodeStanding::Member => true,
             NodeStanding::Revoked => false,
+            // The admission ends once the node has another registered key.
+            NodeStanding::Unknown
+                if replaced.as_ref().is_some_and(|(node, lost)| {
+                    view.registry.nodes.get(node).is_some_and(|entry| entry.key == lost.key)
+                }) =>
+            {
+                true
+            }
             // A node that was down may have to vote for a node that it has never heard of.
             NodeStanding::Unknown => {
                 !view.is_committed || !controller.watch().borrow().has_leader_contact
@@ -111,5 +121,15 @@ impl NodeGate {
         }
         let check = Arc::new(move |_: &MetadataImage| is_admitted(&nodes.view()));
         Some(Credential::Node { check })
+    }
+
+    /// The node whose lost key an operator has allowed this certificate's key to replace.
+    fn entry_replaced_by(&self, certificate: &NodeCertificate) -> Option<(i32, NodeEntry)> {
+        let (config, node) = (&self.broker.config, certificate.node_id?);
+        let (files, view) = (config.secure.as_ref()?, config.nodes.view());
+        let is_admitted = view.standing(certificate) == NodeStanding::Unknown
+            && run_blocking_in_place(|| admitted_key(files, node))
+                == Some(certificate.key.to_hex());
+        Some((node, view.registry.nodes.get(&node).filter(|_| is_admitted)?.clone()))
     }
 }

@@ -20,6 +20,8 @@ mod startup_banner;
 
 pub use error::{ServeError, StartError};
 pub use ports::BoundHttpListener;
-pub use secure::{SecureError, check_secure, make_secure, make_secure_by_token};
+pub use secure::{
+    SecureError, check_secure, make_secure, make_secure_by_token, restore_secure_files,
+};
 pub use start::Node;
 pub use startup_banner::StartupBanner;

@@ -21,7 +21,9 @@ use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
 use super::startup_banner::LoginOptions;
 use crate::broker::Broker;
-use crate::ca::identity::{self, AuthorityFileError, NewAdministrator, TokenJoinError};
+use crate::ca::identity::{
+    self, AuthorityFileError, IdentityFiles, KeystoreState, NewAdministrator, TokenJoinError,
+};
 use crate::config::{
     ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
     SecureFiles,
@@ -100,7 +102,27 @@ pub fn check_secure(sources: &ConfigSources) -> Result<(), SecureError> {
 pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Result<(), SecureError> {
     let files = Config::secure_files(sources)?;
     let node_id = Config::configured_node_id(sources);
-    identity::join_by_token(&files, token, node_id).map_err(SecureError::Join)
+    IdentityFiles(&files).restore_truststore()?;
+    // The token comes first: deleting node.pem is how an operator requests a new identity.
+    let Err(error) = identity::join_by_token(&files, token, node_id) else { return Ok(()) };
+    if matches!(error, TokenJoinError::Rejected { .. } | TokenJoinError::Unreachable { .. })
+        && !files.revocation_notice().exists()
+        && matches!(identity::mirror_keystore(&files), Ok(KeystoreState::Restored))
+    {
+        tracing::warn!(%error, "this node keeps its previous identity");
+        return Ok(());
+    }
+    Err(SecureError::Join(error))
+}
+
+/// Restores the lost or damaged truststore and keystore of a secure node, without which
+/// [`Config::load`] fails. Returns whether a file has changed.
+///
+/// # Errors
+/// [`SecureError`].
+pub fn restore_secure_files(sources: &ConfigSources) -> Result<bool, SecureError> {
+    let files = Config::locate_secure_files(sources);
+    Ok(files.exist() && identity::restore_stores(&files)?)
 }
 
 /// The record with which a new secure cluster gives each node its own identity.

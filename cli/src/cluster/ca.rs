@@ -4,11 +4,13 @@
 //! it can be interrupted and run again.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use milena_auth::authority::ca_fingerprint;
-use milena_broker::tools::{CaCommand, CaStatus};
+use milena_broker::settings::SecureFiles;
+use milena_broker::tools::{CaCommand, CaStatus, admit_key};
 use milena_client::admin::Admin;
 use milena_cluster::trust::{CaCertificate, CaState, RotationRejection, RotationStage};
 use serde_json::json;
@@ -17,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::arguments::ClusterArguments;
 use super::ca_client;
 use crate::connect::block_on;
+use crate::local_node;
 use crate::output::{CliError, print_stderr, write_json};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -50,9 +53,42 @@ Examples:
         #[arg(long)]
         finish: bool,
     },
+    /// Let the voter on this machine accept the new key of a node that has lost its own. This needs
+    /// no quorum.
+    #[command(after_help = "\
+Example:
+  milena cluster ca admit 2 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08")]
+    Admit {
+        /// The id of the node that has lost its key.
+        #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+        node: i32,
+        /// The fingerprint of its new key, from its log.
+        #[arg(value_name = "FINGERPRINT", value_parser = parse_fingerprint)]
+        key: String,
+        /// The data directory of the voter on this machine, if it is not the default one.
+        #[arg(long, value_name = "DIR")]
+        log_dir: Option<PathBuf>,
+    },
+}
+
+fn parse_fingerprint(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_valid.then(|| text.to_ascii_lowercase()).ok_or("expected 64 hexadecimal digits")
 }
 
 pub fn run(arguments: &Ca, out: &mut impl Write) -> Result<(), CliError> {
+    if let Some(Action::Admit { node, key, log_dir }) = &arguments.action {
+        let files = log_dir.as_deref().map_or_else(local_node::files, SecureFiles::of);
+        admit_key(&files, *node, key).map_err(|error| CliError::Cannot(error.to_string()))?;
+        if arguments.shared.json {
+            return Ok(write_json(&json!({ "node_id": node, "key": key }), out)?);
+        }
+        return Ok(writeln!(
+            out,
+            "for one hour, the voter on this machine accepts this key for node {node}; repeat the \
+             command on the other voters"
+        )?);
+    }
     let status = block_on(async {
         let admin = arguments.shared.admin().await?;
         let status = ca_client::status(&admin).await?.ok_or_else(|| {

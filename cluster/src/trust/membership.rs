@@ -203,6 +203,25 @@ impl TrustRegistry {
         Ok(())
     }
 
+    /// Registers the key that an operator has admitted for a node that lost its own, and revokes
+    /// the lost one.
+    ///
+    /// # Errors
+    /// [`KeyRejection`]. Nothing is changed then.
+    pub fn replace_lost_key(&mut self, node: i32, new_key: &str) -> Result<(), KeyRejection> {
+        match self.owner_of(new_key) {
+            Some(owner) if owner == node => return Ok(()),
+            None if !self.revoked.contains_key(new_key) => {}
+            _ => return Err(KeyRejection::Conflict),
+        }
+        let generation = self.signer_generation();
+        let entry = self.nodes.get_mut(&node).ok_or(KeyRejection::Removed)?;
+        self.revoked.extend(entry.keys().map(|key| (key.clone(), node)));
+        (entry.key, entry.previous_key) = (Some(new_key.to_owned()), None);
+        entry.key_generation = generation;
+        Ok(())
+    }
+
     /// Stores what a node reports. Outside a rotation that retires the key that it has replaced.
     pub fn record_report(&mut self, node: i32, report: NodeReport) {
         let is_stable = self.ca.as_ref().is_some_and(|ca| ca.stage == RotationStage::Stable);

@@ -205,3 +205,16 @@ fn the_key_of_a_removed_voter_is_exposed_until_a_later_ca_replaces_it() {
     step(&mut registry, &[1, 2]);
     assert_eq!(ca(&registry).exposed_by, [(3, 2)].into());
 }
+
+#[test]
+fn a_lost_key_is_revoked_and_replaced_only_by_an_unused_one() {
+    let mut registry = cluster();
+    assert_eq!(registry.replace_lost_key(2, "key 1.1"), Err(KeyRejection::Conflict));
+    assert_eq!(registry.replace_lost_key(9, "a"), Err(KeyRejection::Removed));
+    for _ in 0..2 {
+        assert_eq!(registry.replace_lost_key(2, "a"), Ok(()));
+        assert_eq!(registry.standing(Some(2), "a"), NodeStanding::Member);
+    }
+    assert_eq!(registry.standing(Some(2), "key 2.1"), NodeStanding::Revoked);
+    assert_eq!(registry.replace_lost_key(2, "key 2.1"), Err(KeyRejection::Conflict));
+}

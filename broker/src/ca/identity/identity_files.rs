@@ -62,6 +62,23 @@ impl IdentityFiles<'_> {
         Ok(state.clone())
     }
 
+    /// Rewrites `authority.pem` if it lacks a trusted CA. Returns whether it did.
+    ///
+    /// # Errors
+    /// When a file cannot be read or written.
+    pub fn restore_truststore(self) -> Result<bool, AuthorityFileError> {
+        let _adopting = ADOPTING.lock();
+        let Some(state) = self.ca_state()? else { return Ok(false) };
+        let path = self.0.authority_certificate();
+        let stored = read_or_empty(&path)?;
+        let is_lost = state.trusted().any(|ca| !stored.contains(ca.certificate.trim()));
+        if is_lost {
+            write(&path, &state.truststore())?;
+            tracing::warn!(file = %path.display(), "restored a lost or damaged file");
+        }
+        Ok(is_lost)
+    }
+
     /// Replaces the CAs in `admin.properties`, if the file is still there and lists them.
     fn update_administrator(self, truststore: &str) -> Result<(), AuthorityFileError> {
         const KEY: &str = "ssl.truststore.certificates";
@@ -200,7 +217,10 @@ impl IdentityFiles<'_> {
         if NodeCertificate::from_pem(chain).is_none_or(|it| it.key != key.fingerprint()) {
             return Err(AuthorityFileError::at(&path)("the new certificate is for another key"));
         }
-        write(&path, &(key.to_pem() + chain))
+        let keystore = key.to_pem() + chain;
+        // First, so that the backup never has a key that was replaced.
+        write(&self.0.node_backup(), &keystore)?;
+        write(&path, &keystore)
     }
 
     /// Records whether the cluster rejects this node's certificate, so that `--join` with a token
@@ -249,10 +269,22 @@ fn read_optional(path: &Path) -> Result<Option<String>, AuthorityFileError> {
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), AuthorityFileError> {
+/// The content of a file; empty if it is missing or not text.
+pub(super) fn read_or_empty(path: &Path) -> Result<String, AuthorityFileError> {
+    match text::read(path) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
+        {
+            Ok(String::new())
+        }
+        read => read.map_err(AuthorityFileError::at(path)),
+    }
+}
+
+pub(super) fn write(path: &Path, text: &str) -> Result<(), AuthorityFileError> {
     private_file::replace(path, text).map_err(AuthorityFileError::at(path))
 }
 
-fn remove(path: &Path) -> Result<(), AuthorityFileError> {
+pub(super) fn remove(path: &Path) -> Result<(), AuthorityFileError> {
     private_file::remove(path).map_err(AuthorityFileError::at(path))
 }

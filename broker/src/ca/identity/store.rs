@@ -18,7 +18,7 @@ use crate::system::local_hosts::local_hosts;
 use crate::system::private_file;
 
 /// The lifetime of a node's first certificate. The node renews it at startup.
-const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+pub(super) const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Creates a CA, a certificate for this node, and the password of an administrator whom the
 /// node adds as soon as it has metadata. The CA's key comes last: until it is there, the
@@ -84,7 +84,7 @@ pub fn renew_shared_certificate(
     certify_node(files, &read(files)?, &certificate_hosts(config), lifetime)
 }
 
-fn certify_node(
+pub(super) fn certify_node(
     files: &SecureFiles,
     authority: &Authority,
     hosts: &[String],

@@ -1,6 +1,11 @@
 //! Nodes that have lost a file of their identity.
 
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use milena_auth::node_certificate::NodeCertificate;
 use milena_client::settings::{ClientSettings, PropertiesFile};
+use milena_harness::milena;
 use milena_harness::process::broker::until;
 
 use crate::nodes::secure_nodes::{SecureNode, stdout};
@@ -100,10 +105,139 @@ fn a_new_token_replaces_a_lost_key() {
     let voter = SecureNode::founder(&[]);
     let mut broker = voter.invite(&BROKER_ONLY);
     broker.kill();
+    let lost = key_of(&broker);
     std::fs::remove_file(broker.file("node.pem")).unwrap();
     let token = voter.token();
     broker.start(&[&["--join", token.as_str()], &BROKER_ONLY[..]].concat());
     broker.await_healthy(2, 1);
+    assert_ne!(key_of(&broker), lost);
+}
+
+fn key_of(node: &SecureNode) -> String {
+    NodeCertificate::from_pem(&node.read("node.pem")).unwrap().key.to_hex()
+}
+
+/// Stops a node and deletes both copies of its key.
+fn lose_key(node: &mut SecureNode) {
+    node.kill();
+    for name in ["node.pem", "node.backup"] {
+        std::fs::remove_file(node.file(name)).unwrap();
+    }
+}
+
+#[test]
+fn a_voter_that_the_quorum_needs_restores_its_keystore_and_truststore() {
+    let first = SecureNode::founder(&[]);
+    let (mut second, token) = (SecureNode::new(), first.token());
+    second.start(&["--join", &token, "--set", "process.roles=controller"]);
+    first.await_healthy(1, 2);
+    let key = key_of(&second);
+    second.kill();
+    std::fs::write(second.file("node.pem"), [0x80; 200]).unwrap();
+    std::fs::remove_file(second.file("authority.pem")).unwrap();
+    second.start(&["--set", "process.roles=controller"]);
+    first.await_healthy(1, 2);
+    assert_eq!(key_of(&second), key);
+}
+
+#[test]
+fn a_broker_with_a_used_token_needs_a_new_one_only_without_the_backup() {
+    let voter = SecureNode::founder(&[]);
+    let (mut broker, token) = (SecureNode::new(), voter.token());
+    let arguments = [&["--join", token.as_str()], &BROKER_ONLY[..]].concat();
+    broker.start(&arguments);
+    let key = key_of(&broker);
+    broker.kill();
+    std::fs::remove_file(broker.file("node.pem")).unwrap();
+    broker.start(&arguments);
+    assert_eq!(key_of(&broker), key);
+    lose_key(&mut broker);
+    broker.spawn(&BROKER_ONLY);
+    let output = broker.await_exit();
+    assert!(output.contains("--join and a new token"), "{output}");
+}
+
+#[test]
+fn a_running_node_restores_its_keystore_and_truststore() {
+    let voter = SecureNode::founder(&FREQUENT_CHECKS);
+    voter.await_ca(1);
+    let key = key_of(&voter);
+    let files = ["node.pem", "authority.pem"].map(|name| voter.file(name));
+    files.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    until("the restored files", || files.iter().all(|file| file.exists()));
+    assert_eq!(key_of(&voter), key);
+}
+
+#[test]
+fn a_node_with_the_shared_identity_reissues_its_keystore() {
+    let mut node = SecureNode::founder_with_shared_identity();
+    node.kill();
+    std::fs::remove_file(node.file("node.pem")).unwrap();
+    node.start(&[]);
+    assert!(node.succeeds("admin.properties", "topic list"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_replaces_a_lost_key_and_revokes_it() {
+    let mut voter = SecureNode::founder(&[]);
+    voter.await_ca(1);
+    let lost = voter.read("node.pem");
+    lose_key(&mut voter);
+    voter.start(&[]);
+    voter.await_ca(1);
+    until("the end of the admission", || !voter.file("admitted-node-1").exists());
+    assert!(!voter.file("revoked").exists());
+    assert!(voter.connect_with(&lost).await.is_none());
+}
+
+/// Runs the command that a node with a new key logs, on the machine of a voter.
+fn admit(node: &SecureNode, voter: &SecureNode) {
+    until("the advice", || node.log().contains("`milena cluster ca admit"));
+    let log = node.log();
+    let line = log.split('`').find_map(|it| it.strip_prefix("milena cluster ca admit ")).unwrap();
+    let mut command = Command::new(milena());
+    command.args(["cluster", "ca", "admit"]).args(line.split(' '));
+    stdout(&command.arg("--log-dir").arg(voter.file("")).output().unwrap());
+}
+
+#[test]
+fn an_admitted_key_restores_the_quorum() {
+    let first = SecureNode::founder(&[]);
+    let (mut second, mut third) = (first.invite(&[]), first.invite(&[]));
+    first.await_healthy(3, 3);
+    until("the voter's copy of the key", || second.file("authority.key").exists());
+    lose_key(&mut second);
+    // Its log is behind, so it cannot become the active controller and register the key itself.
+    first.run("acl add ann describe --cluster");
+    third.kill();
+    second.spawn(&[]);
+    admit(&second, &first);
+    second.await_start();
+    until("the end of the admission", || !first.file("admitted-node-2").exists());
+    until("a change of the metadata", || {
+        second.succeeds("local.properties", "acl add bob describe --cluster")
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_is_rejected_unless_it_is_the_admitted_one_and_the_admission_is_recent() {
+    let first = SecureNode::founder(&[]);
+    let (mut second, _third) = (first.invite(&[]), first.invite(&[]));
+    first.await_healthy(3, 3);
+    until("the voter's copy of the key", || second.file("authority.key").exists());
+    lose_key(&mut second);
+    first.run("acl add ann describe --cluster");
+    second.spawn(&[]);
+    until("the advice", || second.log().contains("`milena cluster ca admit"));
+    second.kill();
+    let (keystore, admission) = (second.read("node.pem"), first.file("admitted-node-2"));
+    std::fs::write(&admission, "0".repeat(64)).unwrap();
+    assert!(first.connect_with(&keystore).await.is_none());
+    admit(&second, &first);
+    assert!(first.connect_with(&keystore).await.is_some());
+    let file = std::fs::File::options().write(true).open(&admission).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_secs(3601)).unwrap();
+    assert!(first.connect_with(&keystore).await.is_none());
 }
 
 #[test]
