@@ -135,12 +135,18 @@ impl Connection {
         stream.set_nodelay(true).map_err(|error| unreachable(error.to_string()))?;
         size_receive_buffer(&stream, transport.receive_buffer_bytes);
         let retirement = transport.security.identity().map(Retirement::new);
+        let trust = transport.security.server_trust();
         let secured = transport.security.encrypt(address, stream);
-        let (read, write, certificate) = match timeout(options.connect_timeout, secured).await {
+        let (read, write, chain) = match timeout(options.connect_timeout, secured).await {
             Ok(secured) => secured.map_err(unreachable)?,
             Err(_) => return Err(unreachable("the TLS handshake timed out".to_owned())),
         };
-        let wire = FramedTransport::new(address.to_owned(), read, write, options.max_answer_bytes);
+        let certificate = chain.first().map(|leaf| leaf.to_vec());
+        let mut wire =
+            FramedTransport::new(address.to_owned(), read, write, options.max_answer_bytes);
+        if let Some(trust) = trust {
+            wire.close_when(trust.until_rejected(chain));
+        }
         let mut connection = Self { retirement, certificate, ..Self::new(wire, options) };
         connection.negotiate_versions().await?;
         let lifetime = connection.log_in(&transport.security).await?;

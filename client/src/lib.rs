@@ -77,6 +77,7 @@ mod retirement;
 pub mod schema_registry;
 pub mod security;
 mod security_keys;
+mod server_trust;
 pub mod settings;
 pub mod share;
 #[cfg(feature = "simulation")]

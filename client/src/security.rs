@@ -12,12 +12,14 @@ use milena_auth::tls::{
     LiveTruststore, StorePasswords, TlsError, TlsVersions, TruststoreFiles, live_client_config,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 use crate::login::Login;
 use crate::security_keys;
+use crate::server_trust::ServerTrust;
 use crate::stream::{ReadHalf, WriteHalf, join_for_tls};
 use crate::tcp::TcpStream;
 
@@ -27,6 +29,8 @@ pub struct Security {
     tls: Option<Arc<ClientConfig>>,
     identity: Option<Arc<LiveIdentity>>,
     truststore: Option<Arc<LiveTruststore>>,
+    /// Notifies open connections of a change of the truststore; `None` without TLS.
+    trust_changes: Option<watch::Sender<()>>,
     login: Option<Arc<Login>>,
     follows_files: bool,
 }
@@ -97,6 +101,20 @@ impl Security {
         self.truststore.as_ref()
     }
 
+    /// Verifies the servers of all open Kafka connections with these settings against the current
+    /// [`Self::truststore`], and closes the connections to those that it rejects.
+    pub fn recheck_servers(&self) {
+        if let Some(changes) = &self.trust_changes {
+            changes.send_replace(());
+        }
+    }
+
+    /// Call it before the TLS handshake, so that no change of the truststore is missed.
+    pub(crate) fn server_trust(&self) -> Option<ServerTrust> {
+        let changes = self.trust_changes.as_ref()?.subscribe();
+        Some(ServerTrust { truststore: self.truststore.clone()?, changes })
+    }
+
     /// Rereads the keystore and the truststore before each connection, for files that are replaced
     /// while the client runs. A file that cannot be used leaves its previous content in use.
     #[must_use]
@@ -133,15 +151,15 @@ impl Security {
     }
 
     /// Encrypts a new connection to `HOST:PORT`, if that is wanted. Also returns the server's
-    /// certificate.
+    /// certificate chain, leaf first.
     pub(crate) async fn encrypt(
         &self,
         address: &str,
         stream: TcpStream,
-    ) -> Result<(ReadHalf, WriteHalf, Option<Vec<u8>>), String> {
+    ) -> Result<(ReadHalf, WriteHalf, Vec<CertificateDer<'static>>), String> {
         let (read, write) = stream.into_split();
         let Some(config) = &self.tls else {
-            return Ok((ReadHalf::Plain(read), WriteHalf::Plain(write), None));
+            return Ok((ReadHalf::Plain(read), WriteHalf::Plain(write), Vec::new()));
         };
         if self.follows_files {
             self.reload_files();
@@ -160,10 +178,9 @@ impl Security {
             }
             _ => format!("the TLS handshake failed: {error}"),
         })?;
-        let chain = stream.get_ref().1.peer_certificates();
-        let certificate = chain.and_then(|chain| chain.first()).map(|leaf| leaf.to_vec());
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let (read, write) = tokio::io::split(stream);
-        Ok((ReadHalf::Tls(read), WriteHalf::Tls(write), certificate))
+        Ok((ReadHalf::Tls(read), WriteHalf::Tls(write), chain))
     }
 
     /// Returns the SASL credentials, if any are configured.
@@ -260,7 +277,8 @@ impl Properties<'_> {
         let identity = identity.transpose().map_err(|error| wrong("ssl.keystore", &error))?;
         let config = live_client_config(identity.clone(), truststore.clone(), host_check, versions);
         let tls = Some(config.map_err(failed)?);
-        Ok(Security { tls, identity, truststore: Some(truststore), ..Security::default() })
+        let (truststore, trust_changes) = (Some(truststore), Some(watch::Sender::new(())));
+        Ok(Security { tls, identity, truststore, trust_changes, ..Security::default() })
     }
 }
 

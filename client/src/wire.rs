@@ -125,6 +125,17 @@ impl FramedTransport {
         Ok(outcome)
     }
 
+    /// Closes the connection once `reason` resolves.
+    pub fn close_when(&mut self, reason: impl Future<Output = String> + Send + 'static) {
+        let (shared, tasks) = (Arc::clone(&self.shared), self.tasks.clone());
+        let closer = tokio::spawn(async move {
+            let why = reason.await;
+            shared.disconnect(shared.disconnected(why));
+            tasks.iter().for_each(AbortHandle::abort);
+        });
+        self.tasks.push(closer.abort_handle());
+    }
+
     /// Closes the connection; every pending request fails.
     pub fn close(&self, why: ClientError) {
         self.shared.disconnect(why);

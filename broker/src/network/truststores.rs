@@ -1,4 +1,5 @@
-//! Reloads truststores and revocation lists, and ends the sessions of clients that they reject.
+//! Reloads truststores and revocation lists, and ends the connections of clients and to other nodes
+//! that they reject.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ const LOGGER: &str = "milena_broker::background::truststores";
 
 /// How often the files are checked for changes.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same where a change can revoke a client, which has to take effect within a second.
+/// The same where a change can revoke a peer, which has to take effect within a second.
 const REVOCATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches the files of all truststores. Returns at once on a node without any.
@@ -22,7 +23,7 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
     if config.truststores().next().is_none() {
         return;
     }
-    let interval = if can_revoke_clients(config) { REVOCATION_INTERVAL } else { INTERVAL };
+    let interval = if can_revoke_peers(config) { REVOCATION_INTERVAL } else { INTERVAL };
     let (mut checked_generation, mut reported) = (0, BTreeSet::new());
     loop {
         tokio::time::sleep(interval).await;
@@ -35,6 +36,12 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
                     target: LOGGER, "a truststore or certificate revocation list has changed"
                 );
                 broker.security.sessions.recheck(CredentialKind::Certificate);
+                // A secure cluster revokes nodes through the metadata. After its CA rotation, open
+                // connections may still rest on a server certificate of the previous CA.
+                if config.secure.is_none() {
+                    config.peer_security.brokers.recheck_servers();
+                    config.peer_security.controllers.recheck_servers();
+                }
             }
             for problem in problems.difference(&reported) {
                 tracing::warn!(
@@ -48,14 +55,13 @@ pub async fn watch_truststores(broker: Arc<Broker>) {
     }
 }
 
-/// Whether there is a revocation list, or a truststore file for the certificates of clients.
-fn can_revoke_clients(config: &Config) -> bool {
+/// Whether there is a revocation list, or a truststore file of the operator.
+fn can_revoke_peers(config: &Config) -> bool {
     // Nodes are revoked through the metadata.
     let cluster_ca = config.secure.as_ref().map(SecureFiles::authority_certificate);
-    let listeners = config.listener_security.values().chain([&config.http_security]);
-    let mut files = listeners.filter_map(|it| it.truststore.as_ref()?.files().truststore.as_ref());
-    files.any(|file| Some(file) != cluster_ca.as_ref())
-        || config.truststores().any(|truststore| truststore.files().crl.is_some())
+    config.truststores().map(|truststore| truststore.files()).any(|files| {
+        files.crl.is_some() || files.truststore.is_some() && files.truststore != cluster_ca
+    })
 }
 
 /// Reads the files that have changed. Returns what is wrong with any of them.

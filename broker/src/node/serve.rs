@@ -94,6 +94,8 @@ impl Node {
         for bound in for_quorum {
             tasks::spawn(listener::accept(broker.clone(), bound));
         }
+        // Before the registration, which may wait long for a quorum.
+        tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         tasks.spawn("leader contact", reachability::watch_leader_contact(broker.clone()));
         let logs = maintenance_context(&broker);
         let mut registration = None;
@@ -118,7 +120,6 @@ impl Node {
         start_failure_detection(&broker);
         let candidacy = quorum_member.and_then(|member| member.take(broker.metadata.clone()));
         tasks.spawn("certificates", certificates::keep_certificates(broker.clone()));
-        tasks.spawn("truststores", truststores::watch_truststores(broker.clone()));
         if let Some(files) = &broker.config.secure {
             tokio::select! {
                 () = rotation::await_certificate(&broker, files, self.is_new) => {}

@@ -5,5 +5,6 @@ pub mod issuers;
 mod matrix;
 mod node_removal;
 mod reauthentication;
+mod servers;
 mod ways;
 pub mod wire;
