@@ -148,6 +148,44 @@ fn a_certificate_logs_its_owner_in() {
     assert_eq!(get(&rest, "/metrics").status, 200);
 }
 
+#[test]
+fn authentication_does_not_carry_over_to_the_next_request() {
+    let mut rest = launch(&[REQUIRED, USERS]);
+    for path in ["/console", "/v3/clusters"] {
+        log_in(&mut rest, "alice", "canary2");
+        let page = get(&rest, path);
+        assert!(page.status == 200 && page.header("set-cookie").is_none(), "{page:?}");
+        rest.login.clear();
+        assert_eq!(get(&rest, path).status, 401);
+    }
+}
+
+#[test]
+fn a_wrong_password_is_rejected_although_authentication_is_optional() {
+    let mut rest = launch(&["http.authentication=optional", USERS]);
+    assert_eq!(get(&rest, "/v3/clusters").status, 200);
+    log_in(&mut rest, "alice", "wrong");
+    assert_eq!(get(&rest, "/v3/clusters").status, 401);
+}
+
+#[test]
+fn metrics_include_only_the_topics_that_the_user_may_describe() {
+    let mut rest = launch(&[AUTHORIZER, SUPER_USERS, REQUIRED, USERS]);
+    for line in [
+        "topic create public-orders hidden-orders",
+        "acl add alice describe --cluster --topic public-orders",
+    ] {
+        let mut command = Command::new(milena());
+        command.args(line.split(' ')).args(["-b", &rest.process.address]);
+        assert!(command.output().unwrap().status.success(), "{line}");
+    }
+    log_in(&mut rest, "admin", "canary1");
+    until("the hidden topic's series", || get(&rest, "/metrics").body.contains("hidden-orders"));
+    log_in(&mut rest, "alice", "canary2");
+    until("the public topic's series", || get(&rest, "/metrics").body.contains("public-orders"));
+    assert!(!get(&rest, "/metrics").body.contains("hidden-orders"));
+}
+
 /// The console shows and changes only what its user is permitted to.
 #[test]
 fn the_console_checks_permissions() {

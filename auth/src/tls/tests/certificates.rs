@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
+use super::super::encryption::IterationBudget;
 use super::super::signing::certified_key;
+use super::super::store_entries::{KeyEntry, StoredKey};
 use super::*;
 
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
@@ -112,6 +114,29 @@ fn a_certificate_with_the_subject_of_its_ca_is_still_verified() {
         let identity = issue(issuer, P256, "/CN=a.example", &[NO_KEY_IDS, extension].concat(), "");
         assert_eq!(verify(&identity, &store(&ca), host), Err(reason.to_owned()), "{extension}");
     }
+}
+
+#[test]
+fn a_certificate_with_the_subject_of_its_ca_needs_an_alternative_name_and_is_no_ca() {
+    let ca = authority_with("basicConstraints=CA:TRUE");
+    let without_names =
+        NO_KEY_IDS.replace("subjectAltName=DNS:a.example", "basicConstraints=CA:FALSE");
+    for extensions in [without_names, format!("{NO_KEY_IDS}basicConstraints=CA:TRUE")] {
+        let identity = issue(&ca, P256, "/CN=a.example", &extensions, "");
+        assert!(verify(&identity, &store(&ca), "a.example").is_err(), "{extensions}");
+    }
+}
+
+#[test]
+fn an_ec_key_is_preferred_and_then_the_alias_that_java_finds_first() {
+    let ca = Authority::new();
+    let mut entries = StoreEntries::new(IterationBudget(0));
+    // A Java `HashMap` iterates these aliases in alphabetical order.
+    for (alias, key) in [("a", "rsa:2048"), ("c", P256), ("b", P256)] {
+        let Identity { chain, key } = issue(&ca, key, &format!("/CN={alias}"), "", "");
+        entries.keys.push(KeyEntry { alias: alias.to_owned(), key: StoredKey::Plain(key), chain });
+    }
+    assert_eq!(subject(&entries.chain()[0]).as_deref(), Some("CN=b"));
 }
 
 #[test]

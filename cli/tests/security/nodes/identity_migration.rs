@@ -68,6 +68,13 @@ fn the_rotation_of_a_ca_that_cannot_cross_sign_waits_for_the_clients() {
 }
 
 #[test]
+fn the_shared_ca_cannot_be_rotated_online() {
+    let node = SecureNode::founder_with_shared_identity();
+    let output = node.command("local.properties", "cluster ca rotate").output().unwrap();
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(RAISE));
+}
+
+#[test]
 fn replacing_the_shared_ca_replaces_every_credential_of_the_administrator() {
     let mut node = SecureNode::founder_with_shared_identity();
     let jaas = |file: &str| file.lines().find(|it| it.starts_with("sasl.jaas")).unwrap().to_owned();

@@ -1,5 +1,6 @@
 //! Nodes that have lost a file of their identity.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
@@ -36,6 +37,17 @@ fn restart_without_state(node: &mut SecureNode, arguments: &[&str]) {
     until("the restored state", || node.file(STATE).exists());
     let key = |pem: &str| pem.split("-----BEGIN CERTIFICATE").next().unwrap().to_owned();
     assert!(key(&node.read("node.pem")) == key(&identity), "the registered key is replaced");
+}
+
+#[test]
+fn only_the_user_of_a_node_can_read_its_files() {
+    let node = SecureNode::founder(&[]);
+    node.await_ca(1);
+    let keys = ["node.pem", "node.backup", "authority.pem", "authority.key", STATE, TOKEN_KEY];
+    for name in keys.into_iter().chain(["local.properties", "admin.properties"]) {
+        let mode = std::fs::metadata(node.file(name)).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{name}");
+    }
 }
 
 #[test]

@@ -45,6 +45,12 @@ async fn removal_ends_open_and_new_connections_on_every_node() {
 }
 
 #[test]
+fn the_certificate_of_a_member_does_not_authenticate_over_http() {
+    let node = SecureNode::founder(&[]);
+    assert_eq!(http_status(&node, &node.read("node.pem")), "401");
+}
+
+#[test]
 fn a_removed_node_returns_only_with_a_new_token() {
     let controller = SecureNode::founder(&[]);
     let (mut node, token) = (SecureNode::new(), controller.token());

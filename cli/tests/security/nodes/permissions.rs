@@ -26,3 +26,18 @@ fn a_denied_command_does_not_report_that_nothing_exists() {
         until(line, || node.succeeds("app.properties", line));
     }
 }
+
+#[test]
+fn a_password_change_replaces_the_credential_of_each_mechanism() {
+    let node = SecureNode::founder(&[]);
+    node.run(&format!("user add app --client-config={}", node.file("app.properties").display()));
+    let accepts = |mechanism: &str| {
+        let file = node.read("app.properties") + &format!("\nsasl.mechanism={mechanism}\n");
+        std::fs::write(node.file("probe.properties"), file).unwrap();
+        node.succeeds("probe.properties", "topic list")
+    };
+    let mechanisms = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
+    assert_eq!(mechanisms.map(accepts), [true; 2]);
+    node.run("user password app --generate");
+    assert_eq!(mechanisms.map(accepts), [false; 2]);
+}
