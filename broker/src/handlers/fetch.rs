@@ -32,8 +32,8 @@ use crate::replicas::fetch_session::{
 };
 use crate::replicas::partition::Partition;
 use crate::replicas::sweep::max_follower_sweep_interval;
-use crate::request::RequestContext;
 use crate::request::tracer::FetchTimes;
+use crate::request::{ListenerScope, RequestContext};
 use crate::security::{AclOperation, AclResource};
 use crate::telemetry::otlp::span::OpenSpan;
 
@@ -92,6 +92,10 @@ pub async fn handle(
     let by_id = context.version >= 13;
     let max_wait = full_wait(request.max_wait_ms);
     let fault = |error_code| FetchResponse { error_code, ..Default::default() }.into();
+    // A controller listener serves only the metadata log, and may be less protected than others.
+    if context.peer.scope == ListenerScope::Controllers && !context.peer.is_forwarded {
+        return fault(ErrorCode::INVALID_REQUEST);
+    }
     let fetcher = match fetcher(context.version, &request) {
         Ok(fetcher) => fetcher,
         Err(code) => return fault(code),

@@ -23,8 +23,7 @@ fn a_controller_listener_does_not_serve_clients() {
     let process = cluster.node(1).process();
     let mut connection = process.connect_by("CONTROLLER");
     let fetched = connection.ask(&fetch_request("orders", 0, 0), 12);
-    let mut partitions = fetched.responses.iter().flat_map(|topic| &topic.partitions);
-    assert!(!fetched.error_code.is_none() || partitions.all(|it| !it.error_code.is_none()));
+    assert_eq!((fetched.error_code, fetched.responses.len()), (ErrorCode::INVALID_REQUEST, 0));
     connection.send(&MetadataRequest::default(), 12);
     assert_eq!(connection.frame(), None);
     let mut connection = process.connect_by("CONTROLLER");
