@@ -80,6 +80,11 @@ impl Standby {
             for record in Records::new(batch.records_bytes(), batch.record_count()) {
                 let record = record.map_err(|error| error.to_string())?;
                 let offset = batch.base_offset().0 + i64::from(record.offset_delta);
+                // Earlier releases let WriteTxnMarkers append to this log.
+                if batch.attributes().is_control() {
+                    self.replay.advance_past(offset);
+                    continue;
+                }
                 let applied = self.replay.apply(offset, record.value.unwrap_or_default());
                 applied.map_err(|error| error.to_string())?;
             }

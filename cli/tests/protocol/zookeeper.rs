@@ -1,13 +1,19 @@
 //! ZooKeeper's client protocol on one node.
 
+use std::fs;
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use milena_harness::milena;
+use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, TOPIC, batch, until};
 use milena_harness::zookeeper_client::{LISTENER, ZooKeeperConnection, four_letter_word};
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::error_code::ErrorCode as KafkaError;
+use milena_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
+use milena_protocol::record::batch::{Batch, patch};
+use milena_protocol::record::control::{ControlType, end_transaction_marker};
 use milena_zookeeper::wire::{
     CreateMode, ErrorCode, EventType, MAX_FRAME_BYTES, Opcode, Request, Response,
 };
@@ -38,6 +44,42 @@ fn the_tree_and_its_sessions_survive_snapshots_and_a_kill() {
     assert!(!client.session.is_expired());
     assert_eq!(client.exists("/lock", false), Ok(lock));
     assert_eq!(client.exists("/config", false).ok(), config);
+}
+
+/// Appends to the log of a killed node what `kafka-transactions abort` did on an earlier release.
+fn append_abort_marker(directory: &std::path::Path) {
+    let path = directory.join(format!("{LOG}-0/{:020}.log", 0));
+    let segment = fs::read(&path).unwrap();
+    let (mut last, mut rest) = Batch::parse(&segment).unwrap();
+    while let Ok(next) = Batch::parse(rest) {
+        (last, rest) = next;
+    }
+    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
+    let marker = end_transaction_marker(ControlType::Abort, id, epoch, 0, Timestamp(1));
+    let mut marker = marker.unwrap().to_vec();
+    patch::place(&mut marker, last.next_offset(), last.leader_epoch());
+    let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+    file.write_all_at(&marker, (segment.len() - rest.len()) as u64).unwrap();
+}
+
+#[test]
+fn a_log_with_a_transaction_marker_loads_whole() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Process::start(directory.path(), &[LISTENER]);
+    let node = start();
+    let mut client = ZooKeeperConnection::open(&node);
+    let before = client.create("/before", b"", CreateMode::Persistent).unwrap();
+    // Without sessions, the log is idle when the node is killed.
+    client.call(&Request::CloseSession).unwrap();
+    node.kill();
+    append_abort_marker(directory.path());
+    let node = start();
+    let after = ZooKeeperConnection::open(&node).create("/after", b"", CreateMode::Persistent);
+    node.kill();
+    let node = start();
+    let mut client = ZooKeeperConnection::open(&node);
+    assert_eq!(client.exists("/before", false), Ok(before));
+    assert_eq!(client.exists("/after", false), Ok(after.unwrap()));
 }
 
 #[test]

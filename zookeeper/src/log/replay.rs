@@ -78,13 +78,19 @@ impl Replay {
     /// # Errors
     /// [`ReplayError::Unreadable`]. The replay must be discarded then.
     pub fn apply(&mut self, offset: i64, value: &[u8]) -> Result<(), ReplayError> {
+        self.advance_past(offset);
+        self.apply_entries(value).map_err(|cause| ReplayError::Unreadable { offset, cause })?;
+        self.state.log_bytes += value.len() + RECORD_OVERHEAD_BYTES;
+        Ok(())
+    }
+
+    /// Counts the record at `offset` as present. That is all that a record without entries, such as
+    /// a transaction marker, needs.
+    pub fn advance_past(&mut self, offset: i64) {
         if offset != self.next_offset {
             *self = Self { missing_before: Some(offset), ..Self::default() };
         }
         self.next_offset = offset + 1;
-        self.apply_entries(value).map_err(|cause| ReplayError::Unreadable { offset, cause })?;
-        self.state.log_bytes += value.len() + RECORD_OVERHEAD_BYTES;
-        Ok(())
     }
 
     fn apply_entries(&mut self, value: &[u8]) -> Result<(), DecodeError> {
