@@ -132,7 +132,7 @@ impl<'a> Transaction<'a> {
         check_version(version, node.version)?;
         let node = Node {
             data: data.map(Arc::from),
-            version: node.version.wrapping_add(1),
+            version: next_version(node.version),
             mzxid: self.zxid,
             mtime: self.wall_ms,
             ..node.clone()
@@ -153,7 +153,7 @@ impl<'a> Transaction<'a> {
         let acl = StoredAcl::resolve(acl, caller)?;
         let (path, node) = self.find(path, caller, Acl::ADMIN)?;
         check_version(version, node.aversion)?;
-        let node = Node { acl, aversion: node.aversion.wrapping_add(1), ..node.clone() };
+        let node = Node { acl, aversion: next_version(node.aversion), ..node.clone() };
         self.put(path.clone(), node, None)
     }
 
@@ -308,11 +308,14 @@ fn requested_lifetime(
         (CreateMode::Ttl | CreateMode::TtlSequential, _) | (_, Opcode::CreateTtl) => {
             Err(ErrorCode::BadArguments)
         }
-        (CreateMode::Container, _) | (_, Opcode::CreateContainer) => Ok(Lifetime::Container),
+        // As in ZooKeeper, the opcode makes a container, and the flag alone does not.
+        (_, Opcode::CreateContainer) => Ok(Lifetime::Container),
         (CreateMode::Ephemeral | CreateMode::EphemeralSequential, _) => {
             Ok(Lifetime::Ephemeral { session })
         }
-        (CreateMode::Persistent | CreateMode::PersistentSequential, _) => Ok(Lifetime::Persistent),
+        (CreateMode::Persistent | CreateMode::PersistentSequential | CreateMode::Container, _) => {
+            Ok(Lifetime::Persistent)
+        }
     }
 }
 
@@ -322,4 +325,12 @@ fn parent_of(path: &str) -> Result<&str, ErrorCode> {
 
 fn check_version(expected: i32, actual: i32) -> Result<(), ErrorCode> {
     if expected == ANY_VERSION || expected == actual { Ok(()) } else { Err(ErrorCode::BadVersion) }
+}
+
+/// Skips the version that a client could not name in a condition, because it matches all.
+fn next_version(version: i32) -> i32 {
+    match version.wrapping_add(1) {
+        ANY_VERSION => 0,
+        next => next,
+    }
 }

@@ -47,6 +47,9 @@ impl Server {
 
     /// Serves exists, getData and getChildren.
     pub(super) fn read_node(&mut self, caller: &Caller, path: &str, request: &Request<'_>) {
+        if matches!(request, Request::Exists { .. }) && path.contains('\0') {
+            return self.respond_to_read(caller, 0, Err(ErrorCode::BadArguments));
+        }
         let node = self.tree.node(path).cloned();
         let changed_zxid = match &node {
             Some(node) => node.mzxid.max(node.children.pzxid),
@@ -122,6 +125,7 @@ impl Server {
 
     pub(super) fn list_ephemerals(&mut self, caller: &Caller, prefix: &str) {
         let barrier = self.read_barrier(caller.connection, ALL_CHANGES);
+        let prefix = if matches!(prefix.trim_ascii(), "" | "/") { "/" } else { prefix };
         let paths = self.tree.ephemerals_with_prefix(caller.session, prefix);
         caller.respond(&mut self.outboxes, barrier, Ok(Response::Names(paths)));
     }
@@ -150,6 +154,9 @@ impl Server {
     }
 
     /// Sets the watches of a client that has reconnected, and fires those whose change it missed.
+    ///
+    /// As in ZooKeeper, these events ignore ACLs: some clients restore their watches before their
+    /// credentials, and would otherwise wait forever.
     pub(super) fn restore_watches(&mut self, caller: &Caller, request: &SetWatches<'_>) {
         type MissedEvent = fn(Option<&Node>, i64) -> Option<EventType>;
         let lists: [(&[&str], WatchSet, MissedEvent); 5] = [
@@ -180,10 +187,8 @@ impl Server {
                     }
                     continue;
                 };
-                if node.is_none_or(|node| node.acl.permits(&caller.identities, Acl::READ)) {
-                    let event = WatchEvent { event_type, path };
-                    self.outboxes.push(connection, barrier.0, 0, |out| event.encode(-1, out));
-                }
+                let event = WatchEvent { event_type, path };
+                self.outboxes.push(connection, barrier.0, 0, |out| event.encode(-1, out));
             }
         }
         caller.respond(&mut self.outboxes, barrier, Ok(Response::Empty));

@@ -53,6 +53,20 @@ impl<'a> Create<'a> {
         };
         Self { opcode, path, data: Some(data), acl: vec![Acl::OPEN], flags: mode as i32, ttl_ms: 0 }
     }
+
+    /// Inside a multi, ZooKeeper derives the opcode from the flags. Flags that fit no opcode make
+    /// the whole request malformed.
+    fn into_multi_operation(self) -> Result<Self, DecodeError> {
+        use CreateMode::{Container, Ttl, TtlSequential};
+        let opcode = match (CreateMode::from_flags(self.flags), self.opcode) {
+            (None | Some(Ttl | TtlSequential), Opcode::CreateTtl) => return Ok(self),
+            (None | Some(Ttl | TtlSequential), _) => return Err(DecodeError::Invalid("mode")),
+            (Some(Container), _) => Opcode::CreateContainer,
+            (Some(_), Opcode::CreateTtl) => Opcode::Create,
+            (Some(_), opcode) => opcode,
+        };
+        Ok(Self { opcode, ttl_ms: 0, ..self })
+    }
 }
 
 /// The watches that a client restores after it has reconnected.
@@ -315,7 +329,10 @@ impl<'a> Request<'a> {
             }
             let opcode = Opcode::from_code(opcode).filter(|opcode| allowed.contains(opcode));
             let opcode = opcode.ok_or(DecodeError::Invalid("operation in a multi"))?;
-            operations.push(Self::read(opcode, reader)?);
+            operations.push(match Self::read(opcode, reader)? {
+                Self::Create(create) => Self::Create(create.into_multi_operation()?),
+                operation => operation,
+            });
         }
     }
 

@@ -116,7 +116,8 @@ pub enum CreateMode {
     PersistentSequential = 2,
     /// Ephemeral, with a ten-digit counter appended to its name.
     EphemeralSequential = 3,
-    /// Is deleted once it has had a child and has none.
+    /// Is deleted once it has had a child and has none. Outside of a multi, it needs the opcode
+    /// `CreateContainer`.
     Container = 4,
     /// Is deleted when it has no children and has not changed for its TTL.
     Ttl = 5,

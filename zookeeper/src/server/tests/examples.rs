@@ -8,7 +8,8 @@ use crate::log::{Recovered, Replay, ReplayError, TreeBackup};
 use crate::transaction::MAX_EPHEMERAL_BYTES;
 use crate::wire::{
     Acl, ConnectRequest, ConnectResponse, Create, CreateMode, EVENT_XID, ErrorCode, EventType,
-    MultiResult, Request, Response, ResponseHeader, Stat, WatchEvent, split_frame,
+    MultiResult, Opcode, Request, Response, ResponseHeader, SetWatches, Stat, WatchEvent,
+    split_frame,
 };
 
 pub fn settings() -> ServerSettings {
@@ -236,6 +237,78 @@ fn a_node_without_read_permission_reveals_neither_data_nor_events() {
 }
 
 #[test]
+fn watches_that_are_restored_before_authentication_report_their_missed_events() {
+    let mut fixture = Fixture::new(settings());
+    let acl = vec![Acl { permissions: Acl::ALL, scheme: "digest", id: "alice:hash" }];
+    let private = Create { acl, ..Create::new("/a", b"x", CreateMode::Persistent) };
+    fixture.call(1, Request::Create(private)).unwrap();
+    let (data, exist, children) = (vec!["/a"], vec!["/a"], vec!["/a"]);
+    let watches = SetWatches { data, exist, children, ..SetWatches::default() };
+    fixture.call(2, Request::SetWatches(watches)).unwrap();
+    let expected = [EventType::DataChanged, EventType::Created, EventType::ChildrenChanged];
+    assert_eq!(fixture.events, expected.map(|event| (2, event, "/a".to_owned())));
+}
+
+#[test]
+fn a_world_entry_grants_its_permissions_to_another_client() {
+    let mut fixture = Fixture::new(settings());
+    let acl = vec![Acl { permissions: Acl::READ, ..Acl::OPEN }];
+    let public = Create { acl, ..Create::new("/a", b"x", CreateMode::Persistent) };
+    fixture.call(1, Request::Create(public)).unwrap();
+    assert!(fixture.call(2, Request::GetData { path: "/a", watch: false }).is_ok());
+    let write = Request::SetData { path: "/a", data: None, version: -1 };
+    assert_eq!(fixture.call(2, write), Err(ErrorCode::NoAuth));
+}
+
+#[test]
+fn the_container_flag_needs_its_opcode_except_in_a_multi() {
+    let mut fixture = Fixture::new(settings());
+    let flagged = |path, opcode| {
+        Request::Create(Create { opcode, ..Create::new(path, b"", CreateMode::Container) })
+    };
+    fixture.call(1, flagged("/a", Opcode::Create)).unwrap();
+    fixture.call(1, flagged("/b", Opcode::Create2)).unwrap();
+    let operations = vec![flagged("/c", Opcode::Create), flagged("/d", Opcode::CreateTtl)];
+    fixture.call(1, Request::Multi(operations)).unwrap();
+    let paths = ["/a", "/b", "/c", "/d"];
+    for child in paths.map(|path| format!("{path}/child")) {
+        fixture.create(1, &child, CreateMode::Persistent).unwrap();
+        fixture.call(1, delete(&child)).unwrap();
+    }
+    fixture.pass(1000);
+    assert_eq!(paths.map(|path| fixture.stat(path).is_some()), [true, true, false, false]);
+}
+
+#[test]
+fn malformed_requests_fail_with_zookeepers_errors() {
+    let mut fixture = Fixture::new(settings());
+    let exists = Request::Exists { path: "/a\0", watch: true };
+    assert_eq!(fixture.call(1, exists), Err(ErrorCode::BadArguments));
+    for flags in [CreateMode::Ttl as i32, 7] {
+        let create =
+            Request::Create(Create { flags, ..Create::new("/a", b"", CreateMode::Persistent) });
+        assert_eq!(fixture.call(1, create.clone()), Err(ErrorCode::BadArguments));
+        assert_eq!(fixture.call(1, Request::Multi(vec![create])), Err(ErrorCode::Marshalling));
+    }
+}
+
+#[test]
+fn versions_skip_the_one_that_matches_all() {
+    let mut fixture = Fixture::new(settings());
+    fixture.call(1, Request::Auth { scheme: "digest", credential: b"super:test" }).unwrap();
+    let stat = Stat { version: -2, aversion: -2, ..Stat::default() };
+    for request in [
+        Request::Import { path: "/a", data: None, acl: vec![Acl::OPEN], stat },
+        Request::SetData { path: "/a", data: None, version: -2 },
+        Request::SetAcl { path: "/a", acl: vec![Acl::OPEN], version: -2 },
+    ] {
+        fixture.call(1, request).unwrap();
+    }
+    let stat = fixture.stat("/a").unwrap();
+    assert_eq!((stat.version, stat.aversion), (0, 0));
+}
+
+#[test]
 fn a_silent_session_expires_with_its_nodes_and_a_pinging_one_does_not() {
     let mut fixture = Fixture::new(settings());
     fixture.create(1, "/one", CreateMode::Ephemeral).unwrap();
@@ -373,6 +446,8 @@ fn ephemeral_nodes_are_listed_by_a_prefix_of_their_text() {
     }
     let listed = fixture.call(1, Request::GetEphemerals { prefix: "/b" });
     assert_eq!(listed, Ok(Response::Names(vec!["/b", "/bb"])));
+    let listed = fixture.call(1, Request::GetEphemerals { prefix: " " });
+    assert_eq!(listed, Ok(Response::Names(vec!["/a", "/b", "/bb", "/c"])));
 }
 
 #[test]
