@@ -8,6 +8,7 @@
 //! not count as a sequence gap: see `request::rejected_batches`.
 
 pub mod batches;
+mod offset_conflicts;
 pub mod transaction_verification;
 
 use std::sync::Arc;
@@ -305,9 +306,15 @@ impl ProduceAppender<'_> {
     ) -> ProducePartitionResponse {
         let records = produced.batch.map_err(|fault| *fault);
         let records = records.and_then(|records| charge_expansion(&mut self.expansion, records));
-        let stored = records.and_then(|records| match batch.error_before {
-            Some(code) => self.store_after_rejection(&partition, &records, batch.at, code),
-            None => self.store(&partition, &records, batch.at),
+        let stored = records.and_then(|records| {
+            let stored = match batch.error_before {
+                Some(code) => self.store_after_rejection(&partition, &records, batch.at, code),
+                None => self.store(&partition, &records, batch.at),
+            };
+            stored.map_err(|fault| {
+                let client = self.context.peer.software();
+                offset_conflicts::adapt_to_client(client, &partition, &records.view(), fault)
+            })
         });
         match stored {
             Ok(receipt) => self.appended(partition, &receipt, batch),

@@ -61,6 +61,16 @@ pub struct ClientSoftware {
     pub version: String,
 }
 
+impl ClientSoftware {
+    /// Whether it is librdkafka, or one of its bindings that reports a name of its own.
+    #[must_use]
+    pub fn is_librdkafka(&self) -> bool {
+        self.name.contains("rdkafka")
+            || self.name.starts_with("confluent-kafka")
+            || self.version.contains("rdkafka")
+    }
+}
+
 /// A library that did not name itself.
 static UNKNOWN_SOFTWARE: LazyLock<ClientSoftware> = LazyLock::new(|| {
     let unknown = || "unknown".to_owned();

@@ -7,7 +7,13 @@ use milena_client::producer::{
     AppendAtError, NewRecord, OffsetConflict, Producer, ProducerOptions,
 };
 use milena_harness::features::enable_own_formats;
-use milena_harness::process::broker::{Broker, TOPIC, batch, now_ms, until};
+use milena_harness::process::broker::{
+    Broker, TOPIC, batch, idempotent as unconditional, now_ms, produce_request, until,
+};
+use milena_protocol::api::api_versions::ApiVersionsRequest;
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{
     Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -15,6 +21,8 @@ use milena_protocol::ids::{
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 
 const SETTING: &str = "milena.conditional.append";
+/// Lets a test write transactions without their coordinator.
+const UNVERIFIED: &str = "transaction.partition.verification.enable=false";
 const P0: PartitionIndex = PartitionIndex(0);
 
 fn broker_with_topic(mode: &str, settings: &[&str]) -> Broker {
@@ -41,9 +49,52 @@ fn expecting(offsets: &[i64]) -> Bytes {
 }
 
 fn idempotent(sequence: i32, offset: i64) -> Bytes {
+    in_epoch(0, sequence, offset)
+}
+
+fn in_epoch(epoch: i16, sequence: i32, offset: i64) -> Bytes {
     let mut builder = builder(Compression::None, &[offset]);
-    builder.set_producer(ProducerId(9), ProducerEpoch(0), Sequence(sequence));
+    builder.set_producer(ProducerId(9), ProducerEpoch(epoch), Sequence(sequence));
     builder.build().unwrap()
+}
+
+/// Connects again, as a client with this library.
+fn connect_as(broker: &mut Broker, name: &str, version: &str) {
+    let request = ApiVersionsRequest {
+        client_software_name: name.into(),
+        client_software_version: version.into(),
+        ..Default::default()
+    };
+    broker.connection = broker.process.connect();
+    assert_eq!(broker.connection.ask(&request, 3).error_code, ErrorCode::NONE);
+}
+
+/// Writes a record in a transaction of version 1, which keeps its epoch when it ends.
+fn write_in_transaction(broker: &mut Broker, sequence: i32, offset: i64) -> ErrorCode {
+    let mut builder = BatchBuilder::new(BatchOptions {
+        producer_id: ProducerId(9),
+        producer_epoch: ProducerEpoch(1),
+        base_sequence: Sequence(sequence),
+        is_transactional: true,
+        ..Default::default()
+    });
+    let offset = offset.to_string();
+    let header = ("milena.expected.offset", Some(offset.as_bytes()));
+    builder.append(Timestamp(now_ms()), None, Some(b"v"), &[header]);
+    let mut request = produce_request("t", builder.build().unwrap(), -1);
+    request.transactional_id = Some("writer".into());
+    broker.connection.ask(&request, 11).responses[0].partition_responses[0].error_code
+}
+
+fn abort(broker: &mut Broker) {
+    let marker = WriteTxnMarkersMarker {
+        producer_id: ProducerId(9),
+        producer_epoch: ProducerEpoch(1),
+        topics: vec![WriteTxnMarkersTopic { name: "t".into(), partition_indexes: vec![P0] }],
+        ..Default::default()
+    };
+    let response = broker.connection.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
 }
 
 fn records(count: usize) -> Vec<NewRecord> {
@@ -100,6 +151,74 @@ fn a_retried_batch_returns_its_first_offset_after_a_restart() {
     assert_eq!((retried.error_code, retried.base_offset), (ErrorCode::NONE, Offset(0)));
     assert_eq!(broker.produce("t", idempotent(1, 1)).error_code, ErrorCode::INVALID_RECORD);
     assert_eq!(broker.produce("t", idempotent(1, 2)).base_offset, Offset(2));
+}
+
+#[test]
+fn a_producer_whose_epoch_wraps_continues_and_stores_nothing_twice() {
+    let mut broker = broker_with_topic("optional", &[]);
+    for (epoch, sequence, offset) in [(32_767, 0, 0), (0, 0, 1), (0, 1, 2), (0, 0, 3), (0, 1, 4)] {
+        for attempt in ["first attempt", "retry"] {
+            let response = broker.produce("t", in_epoch(epoch, sequence, offset));
+            let outcome = (response.error_code, response.base_offset);
+            assert_eq!(outcome, (ErrorCode::NONE, Offset(offset)), "{attempt}");
+        }
+    }
+    assert_eq!(broker.produce("t", in_epoch(32_767, 0, 0)).error_code, ErrorCode::INVALID_RECORD);
+    assert_eq!(broker.produce("t", in_epoch(7, 0, 5)).base_offset, Offset(5));
+    for stale in [in_epoch(6, 1, 6), unconditional(9, 6, 0)] {
+        assert_eq!(broker.produce("t", stale).error_code, ErrorCode::INVALID_PRODUCER_EPOCH);
+    }
+    assert_eq!(broker.list("t", -1).offset, Offset(6));
+}
+
+#[test]
+fn a_condition_does_not_lift_the_fencing_of_a_transactional_producer() {
+    let mut broker = broker_with_topic("required", &[]);
+    abort(&mut broker);
+    let fenced = broker.produce("t", in_epoch(0, 0, 1));
+    assert_eq!(fenced.error_code, ErrorCode::INVALID_PRODUCER_EPOCH);
+}
+
+#[test]
+fn the_transaction_after_a_conflict_may_skip_exactly_the_rejected_sequences() {
+    let (conflict, gap) = (ErrorCode::INVALID_RECORD, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    for (name, version) in [("librdkafka", "2.16.0"), ("kafka-python", "3.0.0")] {
+        let mut broker = broker_with_topic("required", &[UNVERIFIED]);
+        connect_as(&mut broker, name, version);
+        assert_eq!(write_in_transaction(&mut broker, 0, 99), conflict);
+        abort(&mut broker);
+        assert_eq!(write_in_transaction(&mut broker, 1, 99), conflict, "{name}");
+        assert_eq!(write_in_transaction(&mut broker, 2, 1), gap, "before the abort");
+        abort(&mut broker);
+        assert_eq!(write_in_transaction(&mut broker, 3, 2), gap);
+        for _attempt in 0..2 {
+            assert_eq!(write_in_transaction(&mut broker, 2, 2), ErrorCode::NONE);
+        }
+        assert_eq!(broker.list("t", -1).offset, Offset(3));
+    }
+}
+
+#[test]
+fn a_client_that_may_reuse_rejected_sequences_cannot_skip_them() {
+    let mut broker = broker_with_topic("required", &[UNVERIFIED]);
+    assert_eq!(write_in_transaction(&mut broker, 0, 99), ErrorCode::INVALID_RECORD);
+    abort(&mut broker);
+    assert_eq!(write_in_transaction(&mut broker, 1, 1), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(write_in_transaction(&mut broker, 0, 1), ErrorCode::NONE);
+}
+
+#[test]
+fn only_the_idempotent_producer_of_kafka_python_3_gets_another_code_for_a_conflict() {
+    let mut broker = broker_with_topic("required", &[]);
+    connect_as(&mut broker, "kafka-python", "3.0.13");
+    let conflict = broker.produce("t", idempotent(0, 5));
+    assert_eq!(conflict.error_code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert!(conflict.error_message.unwrap().starts_with("offset conflict"));
+    for rejected in [expecting(&[5]), unconditional(9, 0, 0)] {
+        assert_eq!(broker.produce("t", rejected).error_code, ErrorCode::INVALID_RECORD);
+    }
+    connect_as(&mut broker, "kafka-python", "2.3.0");
+    assert_eq!(broker.produce("t", idempotent(0, 5)).error_code, ErrorCode::INVALID_RECORD);
 }
 
 #[tokio::test]

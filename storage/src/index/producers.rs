@@ -16,6 +16,7 @@
 //! The snapshot holds only a producer's last batch. All five are in the [`window`] file, which is
 //! used after a restart under the same kernel.
 
+mod spent_sequences;
 pub(crate) mod window;
 
 use std::collections::{BTreeMap, HashMap};
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, HashMap};
 use milena_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use milena_protocol::record::batch::{Batch, crc32c};
 
+use self::spent_sequences::SpentSequences;
 use crate::error::AppendError;
 use crate::index::AbortedTransaction;
 
@@ -208,6 +210,7 @@ pub(crate) struct ProducerStateManager {
     /// Open transactions by first offset: the first of them bounds the last stable offset.
     open: BTreeMap<Offset, ProducerId>,
     doubt: Option<ProducerDoubt>,
+    spent: SpentSequences,
 }
 
 /// The state was derived without some damaged batches: see `log/producer_doubt.rs`.
@@ -267,7 +270,9 @@ impl ProducerStateManager {
         } else {
             Sequence(0)
         };
-        if write.base_sequence != expected && known.epoch != ProducerEpoch::NONE {
+        let is_next = write.base_sequence == expected
+            || self.spent.ends_at(producer_id, write.producer_epoch, write.base_sequence);
+        if !is_next && known.epoch != ProducerEpoch::NONE {
             return Err(AppendError::OutOfOrderSequence {
                 producer_id,
                 last: known.last_sequence(),
@@ -278,6 +283,35 @@ impl ProducerStateManager {
             return Err(AppendError::InvalidTransactionState { producer_id });
         }
         Ok(None)
+    }
+
+    /// As [`Self::check`], for a batch that may be stored only at `expected`.
+    ///
+    /// librdkafka bumps its epoch after each offset conflict, and wraps from 32767 to 0. Sequence 0
+    /// therefore starts anew in any epoch. That stores no batch twice, because the expected offset
+    /// of a stored one is taken.
+    pub(crate) fn check_conditional(
+        &self,
+        write: &ProducerWrite,
+        expected: Offset,
+    ) -> Result<Option<ProducerBatch>, AppendError> {
+        let checked = self.check(write);
+        // The epoch of a transactional producer fences its predecessors, so it must not fall.
+        let uses_transactions = write.is_transactional
+            || self.by_id.get(&write.producer_id).is_some_and(|known| {
+                known.coordinator_epoch >= 0 || known.transaction_start.is_some()
+            });
+        if uses_transactions || write.base_sequence != Sequence(0) {
+            return checked;
+        }
+        // After a wrap, a new batch can have the epoch and the sequence of a stored one.
+        Ok(checked.ok().flatten().filter(|stored| stored.first_offset() == expected))
+    }
+
+    /// Lets the producer's next transaction continue after a batch that has met an offset conflict.
+    pub(crate) fn spend_sequences(&mut self, rejected: &ProducerWrite) {
+        let next = rejected.last_sequence().plus(1);
+        self.spent.spend(rejected.producer_id, rejected.producer_epoch, next);
     }
 
     /// Takes each producer's batches from `recent`, if they end with the same one.
@@ -339,6 +373,10 @@ impl ProducerStateManager {
             .entry(write.producer_id)
             .or_insert_with(|| ProducerStateEntry::new(write.producer_epoch));
         producer.bump(write.producer_epoch);
+        // Batches from before a restart of the sequence must not be taken for later ones.
+        if write.base_sequence == Sequence(0) && producer.last_sequence().plus(1) != Sequence(0) {
+            producer.batch_count = 0;
+        }
         producer.remember(ProducerBatch {
             last_sequence: write.last_sequence(),
             last_offset: write.base_offset.plus(i64::from(write.last_offset_delta)),
@@ -349,10 +387,12 @@ impl ProducerStateManager {
             producer.transaction_start = Some(write.base_offset);
             self.open.insert(write.base_offset, write.producer_id);
         }
+        self.spent.forget(write.producer_id);
     }
 
     /// Records an appended marker and returns the first offset of the transaction that it ended.
     pub(crate) fn record_marker(&mut self, marker: &TransactionMarker) -> Option<Offset> {
+        self.spent.end_transaction(marker.producer_id);
         let producer = self
             .by_id
             .entry(marker.producer_id)
@@ -411,6 +451,7 @@ impl ProducerStateManager {
             producer.transaction_start.is_some()
                 || now.0.saturating_sub(producer.last_timestamp.0) < expiration_ms
         });
+        self.spent.retain(|id| self.by_id.contains_key(&id));
     }
 
     /// Notes that the next batches, from `from` on, cannot be applied because they are damaged.
@@ -602,6 +643,15 @@ mod tests {
         assert_eq!(producers.check(&write(0, 2, 4, 1)), Ok(None));
         let retry = producers.check(&write(0, i32::MAX - 1, 9, 4)).unwrap().unwrap();
         assert_eq!(retry.first_offset(), Offset(0));
+    }
+
+    #[test]
+    fn an_open_transaction_does_not_expire_with_its_producer() {
+        let mut producers = ProducerStateManager::default();
+        producers.record_append(&ProducerWrite { is_transactional: true, ..write(3, 0, 100, 1) });
+        producers.expire(Timestamp(i64::MAX), 1);
+        assert!(producers.has_open_transaction(ProducerId(9), ProducerEpoch(3)));
+        assert_eq!(producers.first_open_offset(), Some(Offset(100)));
     }
 
     /// A late marker must not end the following transaction (KIP-1228).

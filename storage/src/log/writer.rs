@@ -11,12 +11,12 @@ use std::sync::Arc;
 use milena_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, Uuid,
 };
-use milena_protocol::record::batch::{HEADER_BYTES, patch};
+use milena_protocol::record::batch::{Batch, HEADER_BYTES, patch};
 use milena_protocol::record::expected_offset::OffsetConflict;
 
 use crate::config::{LogConfig, LogTimestamps};
 use crate::error::{AppendError, StorageError};
-use crate::index::producers::{ActiveProducer, ProducerChange};
+use crate::index::producers::{ActiveProducer, ProducerChange, ProducerWrite};
 use crate::log::admission::{self, AdmittedBatch, AppendOrigin, StoredForm};
 use crate::log::append::IncomingBatch;
 use crate::log::current_location::LogPlace;
@@ -236,6 +236,13 @@ impl Log {
         self.state.tail.lock().producers.knows(id)
     }
 
+    /// Lets a producer's next transaction skip the sequence numbers of a batch that was rejected
+    /// with [`AppendError::OffsetConflict`]. The producer must be one that does not reuse them.
+    pub fn spend_sequences(&mut self, rejected: &Batch<'_>) {
+        let write = ProducerWrite::of(rejected, Offset::NONE);
+        self.state.tail.lock().producers.spend_sequences(&write);
+    }
+
     /// Returns the offset of a producer's newest record, if it has one in its current epoch.
     #[must_use]
     pub fn last_offset_of(&self, id: ProducerId) -> Option<Offset> {
@@ -283,7 +290,8 @@ impl Log {
             return Err(AppendError::StaleLeaderEpoch { latest, found: context.leader_epoch });
         }
         let change = admission::producer_change(&batch, base_offset);
-        if let Some(retried) = check_producer(&self.state, &tail, &change, context.origin)? {
+        let checked = check_producer(state, &tail, &change, context.origin, expected_offset);
+        if let Some(retried) = checked? {
             return Ok(AppendInfo { log_start_offset: state.earliest_offset(), ..retried });
         }
         // After the producer check: the retry of a stored batch is no conflict.
@@ -483,13 +491,18 @@ fn check_producer(
     tail: &LogTail,
     change: &ProducerChange,
     origin: AppendOrigin,
+    expected_offset: Option<Offset>,
 ) -> Result<Option<AppendInfo>, AppendError> {
     match change {
         ProducerChange::Write(write) if origin == AppendOrigin::Client => {
             if let Some(doubt) = tail.producers.unaccepted_doubt() {
                 return Err(state.doubt_error(doubt).into());
             }
-            Ok(tail.producers.check(write)?.map(|first| AppendInfo {
+            let retried = match expected_offset {
+                Some(expected) => tail.producers.check_conditional(write, expected)?,
+                None => tail.producers.check(write)?,
+            };
+            Ok(retried.map(|first| AppendInfo {
                 base_offset: first.first_offset(),
                 last_offset: first.last_offset,
                 log_append_time: (state.config.load().timestamp_type

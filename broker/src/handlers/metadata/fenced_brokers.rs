@@ -13,7 +13,7 @@ use milena_cluster::metadata::image::MetadataImage;
 
 use crate::broker::Broker;
 use crate::broker::advertised_endpoints::AdvertisedEndpoint;
-use crate::request::{ClientSoftware, ConnectionPeer};
+use crate::request::ConnectionPeer;
 
 /// The fenced brokers that this client's Metadata responses still list.
 pub(super) fn still_listed(
@@ -21,7 +21,7 @@ pub(super) fn still_listed(
     image: &MetadataImage,
     peer: &ConnectionPeer,
 ) -> Vec<AdvertisedEndpoint> {
-    if !is_librdkafka(peer.software()) {
+    if !peer.software().is_librdkafka() {
         return Vec::new();
     }
     let is_recent = |id| {
@@ -30,11 +30,4 @@ pub(super) fn still_listed(
     };
     let listed = image.brokers().filter(|known| known.fenced && is_recent(known.id));
     listed.filter_map(|known| broker.endpoints.of_broker(known, peer)).collect()
-}
-
-/// Whether a client is librdkafka, or one of its bindings that reports a name of its own.
-fn is_librdkafka(software: &ClientSoftware) -> bool {
-    software.name.contains("rdkafka")
-        || software.name.starts_with("confluent-kafka")
-        || software.version.contains("rdkafka")
 }

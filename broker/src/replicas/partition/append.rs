@@ -74,6 +74,12 @@ impl Partition {
         self.state.lock(Work::Append).log.knows_producer(producer)
     }
 
+    /// Lets a producer's next transaction skip the sequence numbers of a batch that has met an
+    /// offset conflict.
+    pub fn spend_sequences(&self, rejected: &Batch<'_>) {
+        self.state.lock(Work::Append).log.spend_sequences(rejected);
+    }
+
     /// Whether this producer has a transaction open here.
     #[must_use]
     pub fn has_open_transaction(&self, producer: ProducerIdentity) -> bool {

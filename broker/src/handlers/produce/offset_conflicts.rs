@@ -1,0 +1,39 @@
+//! Keeps the producers of particular clients usable after an offset conflict.
+//!
+//! - librdkafka and kafka-python 3 neither reuse the sequence numbers of a rejected batch nor bump
+//!   their epoch when they abort its transaction, so their next transaction starts with a gap.
+//! - The idempotent producer of kafka-python 3 stops for good after INVALID_RECORD. After
+//!   OUT_OF_ORDER_SEQUENCE_NUMBER it fails the batch and continues with a new producer id. It does
+//!   not resend earlier batches under that id, so nothing is stored twice.
+
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::record::Batch;
+use milena_protocol::record::expected_offset::OffsetConflict;
+
+use crate::replicas::error_codes::AppendFault;
+use crate::replicas::partition::Partition;
+use crate::request::ClientSoftware;
+
+/// Returns the fault to report for a rejected batch. Faults other than conflicts are unchanged.
+pub(super) fn adapt_to_client(
+    client: &ClientSoftware,
+    partition: &Partition,
+    batch: &Batch<'_>,
+    fault: AppendFault,
+) -> AppendFault {
+    let message = fault.message.as_deref().unwrap_or_default();
+    if batch.producer_id().0 < 0 || OffsetConflict::from_response(fault.code, message).is_none() {
+        return fault;
+    }
+    let is_kafka_python_3 = client.name == "kafka-python" && client.version.starts_with("3.");
+    if batch.attributes().is_transactional() {
+        if is_kafka_python_3 || client.is_librdkafka() {
+            partition.spend_sequences(batch);
+        }
+        fault
+    } else if is_kafka_python_3 {
+        AppendFault { code: ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, ..fault }
+    } else {
+        fault
+    }
+}
