@@ -167,13 +167,37 @@ fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
     assert_ne!(successor(&node), "1\n");
 }
 
-#[test]
-fn a_paused_leader_of_the_manual_cannot_write_after_the_standby_has_taken_over() {
+/// Starts a node with the manual's `leader.sh`, and a journal with this mode of conditional append.
+fn node_with_leader_script(mode: &str) -> ZooKeeperNode {
     let page = include_str!("../../../docs/locks.md");
     let script = page.split("```sh\n").find(|block| block.starts_with("# leader.sh")).unwrap();
     let node = ZooKeeperNode::start();
     node.write("leader.sh", script.split("```").next().unwrap());
-    node.out("milena topic create journal --config milena.conditional.append=required");
+    node.out(&format!("milena topic create journal --config milena.conditional.append={mode}"));
+    node
+}
+
+#[test]
+fn the_leader_of_the_manual_takes_over_a_journal_whose_records_are_deleted() {
+    let node = node_with_leader_script("required");
+    node.out("seq 12 | milena topic produce journal --key 1 --expect-offset 0");
+    node.out("milena topic trim journal --all");
+    let _ann = node.hold("l", "exec sh leader.sh ann");
+    let journal = || node.out("milena topic consume journal --exit --format '%o %s;'");
+    until("ann works", || journal().contains("ann works"));
+    assert!(journal().starts_with("12 ann takes over;"), "{}", journal());
+}
+
+#[test]
+fn the_leader_of_the_manual_ends_after_an_error_that_is_no_conflict() {
+    let node = node_with_leader_script("off");
+    assert_eq!(node.hold("l", "exec sh leader.sh ann").exit_code(), Some(1));
+    assert!(node.read("log").contains("does not check expected offsets"), "{}", node.read("log"));
+}
+
+#[test]
+fn a_paused_leader_of_the_manual_cannot_write_after_the_standby_has_taken_over() {
+    let node = node_with_leader_script("required");
     let journal = || node.out("milena topic consume journal --exit");
     let ann = node.hold(SHORT_SESSION, "echo $$ > pid; exec sh leader.sh ann > ann.out");
     until("ann works", || journal().contains("ann works"));
