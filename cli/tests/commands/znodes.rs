@@ -134,6 +134,15 @@ fn an_import_does_not_overwrite_a_single_znode_by_default() {
 }
 
 #[test]
+fn an_import_that_overwrites_deletes_no_znode() {
+    let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
+    source.out("milena zk set /a/imported x");
+    target.out("milena zk set /a/own y");
+    target.out(&format!("{} --overwrite", import_command(&source, &target, "/a")));
+    assert_eq!(target.out("milena zk list /a"), "/a/imported\n/a/own\n");
+}
+
+#[test]
 fn the_largest_znodes_are_imported_with_their_version() {
     let (source, target) = (ZooKeeperNode::start(), ZooKeeperNode::start());
     // The first is the largest that fits into one request with its metadata.

@@ -177,6 +177,20 @@ async fn members_share_and_take_over() {
     }
 }
 
+#[tokio::test]
+async fn offsets_are_committed_periodically() {
+    let world = GroupFixture::start().await;
+    let options = GroupOptions::new("g");
+    assert_eq!(options.auto_commit, Some(Duration::from_secs(5)));
+    let mut reader = world.reader(GroupOptions { auto_commit: Some(POLL), ..options });
+    until(&mut [&mut reader], "all records", |all| all[0].values.len() == 40).await;
+    let deadline = Instant::now() + TIMEOUT;
+    while world.committed("g").await != [10; 4] {
+        assert!(Instant::now() < deadline, "the offsets are not committed");
+        reader.turn().await.unwrap();
+    }
+}
+
 /// With manual commits, processed records are not reread and unprocessed ones are not skipped.
 #[tokio::test]
 async fn commits_are_the_callers() {

@@ -83,6 +83,11 @@ impl Disk for GatedDisk {
     }
 }
 
+/// A request for which [`EchoMachine`] appends nothing.
+const READ: u8 = 254;
+/// A request whose record is larger than a segment.
+const OVERSIZED: u8 = 255;
+
 /// Appends a record for each request, responds, and emits an effect once the record is committed.
 pub struct EchoMachine;
 
@@ -98,7 +103,11 @@ impl CoordinatorMachine for EchoMachine {
         request: u8,
         outputs: &mut CoordinatorOutputs<Self>,
     ) {
-        let record = CoordinatorRecord { key: Bytes::from(vec![request]), value: None };
+        if request == READ {
+            return outputs.push(CoordinatorOutput::Reply(ticket, request));
+        }
+        let key_bytes = if request == OVERSIZED { 2 << 20 } else { 1 };
+        let record = CoordinatorRecord { key: Bytes::from(vec![request; key_bytes]), value: None };
         let (records, on_failure) = (vec![record], OnFailure::Reject);
         outputs.push(CoordinatorOutput::Append(AtomicAppend {
             records,
@@ -141,7 +150,7 @@ fn begin() -> GatedShard {
     let disk = Arc::new(GatedDisk(Arc::clone(&gate)));
     let directory = LogDirectory::open(root.path(), options, disk).unwrap();
     let (id, index) = (Uuid::from_u128(9 << 64), PartitionIndex(0));
-    let config = LogConfig { flush_messages: 1, ..LogConfig::default() };
+    let config = LogConfig { flush_messages: 1, segment_bytes: 1 << 20, ..LogConfig::default() };
     let log = directory.open_log("t", id, index, config).unwrap();
     let partition = Partition::led_alone(directory.id(), log);
     let (sender, effects) = unbounded_channel();
@@ -166,6 +175,26 @@ async fn an_effect_waits_for_the_commit_longer_than_the_caller() {
     assert!(case.effects.try_recv().is_err(), "nothing is committed");
     case.gate.set(true);
     assert_eq!(next(&mut case.effects).await, Some(7));
+}
+
+#[tokio::test]
+async fn a_read_waits_for_the_commit_of_earlier_records() {
+    let mut case = begin();
+    assert_eq!(case.shard.ask(READ).await, Ok(READ));
+    case.gate.set(false);
+    let responses = [case.shard.ask(7).await, case.shard.ask(READ).await];
+    case.gate.set(true);
+    assert_eq!(responses, [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); 2]);
+    assert_eq!(next(&mut case.effects).await, Some(7));
+    assert_eq!(case.shard.ask(READ).await, Ok(READ));
+}
+
+#[tokio::test]
+async fn a_failed_append_rejects_only_its_request() {
+    let mut case = begin();
+    assert!(case.shard.ask(OVERSIZED).await.is_err());
+    assert!(case.effects.try_recv().is_err());
+    assert_eq!(case.shard.ask(READ).await, Ok(READ));
 }
 
 /// A stopped coordinator's effects must not run alongside the next one's, or stay in memory while
