@@ -99,6 +99,7 @@ pub mod admission {
 pub mod monitoring {
     pub use crate::status::balance::balance_report;
     pub use crate::status::group_lag::{local_range, read_age};
+    pub use crate::status::marker_lag::clear_marker_lags;
     pub use crate::status::offset_ranges::OffsetRanges;
     pub use crate::status::reports::query_status;
     pub use crate::status::visibility::{hide_in_balance, hide_in_client, hide_in_client_details};

@@ -22,6 +22,8 @@ use crate::offsets::{OffsetRange, offset_ranges};
 
 /// The maximum number of concurrent fetches for the oldest unread records.
 pub const MAX_FETCHES: usize = 16;
+/// The largest lag that is checked for being only transaction markers where no age is needed.
+pub const MAX_MARKER_LAG: i64 = 15;
 
 /// The progress of a group in a partition, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +69,13 @@ impl PartitionLag {
         let unread = unread.map(|unread| if self.is_caught_up { 0 } else { unread });
         // A share group's count includes records that have since been deleted.
         unread.into_iter().chain(self.unprocessed).min()
+    }
+
+    /// Returns whether the log has not been read, and the lag is small enough to be nothing but
+    /// transaction markers.
+    #[must_use]
+    pub fn may_be_only_markers(&self) -> bool {
+        self.age.is_none() && self.offsets().is_some_and(|lag| lag <= MAX_MARKER_LAG)
     }
 
     /// Returns the age of the oldest unread record in seconds.

@@ -1,7 +1,7 @@
 //! Samples the total lag of the groups that this broker coordinates.
 //!
-//! Unlike a scrape, a sample covers every partition of a group. It reads no log, and holds only a
-//! bounded number of committed offsets at a time.
+//! Unlike a scrape, a sample covers every partition of a group. It reads a log only where a lag may
+//! be nothing but transaction markers, and holds a bounded number of committed offsets at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use milena_protocol::ids::Offset;
 use tokio::time::timeout;
 
 use super::group_scrape::committed;
+use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use super::share_lag;
 use crate::broker::{Broker, groups};
@@ -109,17 +110,19 @@ impl Sampling {
     async fn add_lags(&mut self, broker: &Broker) {
         let partitions = self.batch.iter().map(|(_, partition, _)| partition.clone()).collect();
         let ranges = OffsetRanges::of(broker, partitions, RESPONSE_TIMEOUT).await;
-        for (group, partition, offset) in self.batch.drain(..) {
-            let Some(sample) = self.groups.get_mut(&group) else { continue };
-            if !sample.topics.contains(&partition.0) {
-                sample.topics.insert(partition.0.clone());
+        let mut lags = Vec::with_capacity(self.batch.len());
+        for (_, partition, offset) in &self.batch {
+            let mut lag = PartitionLag::new(partition.clone(), Some(*offset));
+            if let Some(range) = ranges.get(partition) {
+                lag.set_range(*range);
             }
-            let lag = ranges.get(&partition).copied().and_then(|range| {
-                let mut lag = PartitionLag::new(partition, Some(offset));
-                lag.set_range(range);
-                lag.offsets()
-            });
-            sample.lag = sample.lag.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
+            lags.push(lag);
+        }
+        clear_marker_lags(broker, &mut lags, RESPONSE_TIMEOUT).await;
+        for ((group, partition, _), lag) in self.batch.drain(..).zip(lags) {
+            let Some(sample) = self.groups.get_mut(&group) else { continue };
+            sample.topics.insert(partition.0);
+            sample.lag = sample.lag.zip(lag.offsets()).map(|(sum, lag)| sum.saturating_add(lag));
         }
     }
 

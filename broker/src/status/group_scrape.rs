@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_admin::groups::lag::PartitionLag;
-use milena_admin::offsets::OffsetRange;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
 use milena_cluster::group::{
@@ -17,9 +16,11 @@ use milena_cluster::group::{
 };
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::Offset;
 use tokio::sync::Semaphore;
 
 use super::group_lag::{GroupOffset, local_range, read_age};
+use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use crate::broker::Broker;
 use crate::system::{blocking, tasks};
@@ -36,13 +37,15 @@ const PAGE_ROWS: usize = 500;
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for responses from the leaders of partitions without a local replica.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The least time for finding out which of those lags are only transaction markers.
+const MIN_MARKER_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time limit for looking up ages.
 const LAG_AGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Limits how many scrapes read logs at the same time.
 static SCRAPE_PERMITS: Semaphore = Semaphore::const_new(1);
 
-/// The offsets of partitions without a local replica.
-type RemoteRanges = BTreeMap<TopicPartition, OffsetRange>;
+/// The lag from each committed offset in partitions without a local replica.
+type RemoteLags = BTreeMap<(TopicPartition, Offset), PartitionLag>;
 
 /// The rows of a scrape.
 #[derive(Debug, Default)]
@@ -107,14 +110,13 @@ pub(super) async fn groups(broker: &Arc<Broker>) -> GroupsState {
             Ok(Err(_)) | Err(_) => state.coordinators_left_out += 1,
         }
     }
-    let remote = remote_partitions(broker, &rows.rows).into_iter().collect();
-    let ranges = OffsetRanges::of(broker, remote, LEADER_TIMEOUT).await;
+    let remote = remote_lags(broker, remote_offsets(broker, &rows.rows)).await;
     let Ok(turn) = SCRAPE_PERMITS.acquire().await else { return state };
     let broker = Arc::clone(broker);
     let measured = blocking::spawn(move || {
         // This task keeps running after a timeout, so it must own the permit.
         let _turn = turn;
-        add_group_states((&broker, &ranges), rows.rows, &mut state);
+        add_group_states((&broker, &remote), rows.rows, &mut state);
         state
     });
     measured.await.unwrap_or_default()
@@ -128,12 +130,31 @@ fn expected_coordinators(broker: &Broker) -> usize {
     partitions.filter(|(_, partition)| partition.leader == broker.node_id).count()
 }
 
-/// Returns the partitions in these rows that have no replica on this broker.
-fn remote_partitions(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<TopicPartition> {
+/// Returns the committed offsets in the partitions that have no replica on this broker.
+fn remote_offsets(broker: &Broker, rows: &[GroupProgress]) -> BTreeSet<(TopicPartition, Offset)> {
     let image = broker.metadata.image_owned();
     let committed = rows.iter().filter_map(|row| row.committed.as_ref().map(committed));
     let there = committed.filter(|one| one.is_there(&image) && one.find(broker).is_none());
-    there.map(|one| (one.topic.to_string(), one.partition)).collect()
+    there.map(|one| ((one.topic.to_string(), one.partition), one.offset)).collect()
+}
+
+/// Returns the lags in the partitions whose leaders respond in time.
+async fn remote_lags(broker: &Broker, offsets: BTreeSet<(TopicPartition, Offset)>) -> RemoteLags {
+    let began_at = tokio::time::Instant::now();
+    let partitions = offsets.iter().map(|(partition, _)| partition.clone()).collect();
+    let ranges = OffsetRanges::of(broker, partitions, LEADER_TIMEOUT).await;
+    let (mut keys, mut lags) = (Vec::new(), Vec::new());
+    for (partition, offset) in offsets {
+        let Some(range) = ranges.get(&partition) else { continue };
+        let mut lag = PartitionLag::new(partition.clone(), Some(offset));
+        lag.set_range(*range);
+        keys.push((partition, offset));
+        lags.push(lag);
+    }
+    // A leader that does not respond must not use up the time of the others.
+    let limit = LEADER_TIMEOUT.saturating_sub(began_at.elapsed()).max(MIN_MARKER_TIMEOUT);
+    clear_marker_lags(broker, &mut lags, limit).await;
+    keys.into_iter().zip(lags).collect()
 }
 
 pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {
@@ -147,7 +168,7 @@ pub(super) fn committed(position: &CommittedPosition) -> GroupOffset {
 
 /// Groups the rows and adds the lag of each. Blocks.
 fn add_group_states(
-    (broker, ranges): (&Broker, &RemoteRanges),
+    (broker, remote): (&Broker, &RemoteLags),
     rows: Vec<GroupProgress>,
     state: &mut GroupsState,
 ) {
@@ -164,7 +185,7 @@ fn add_group_states(
         if !committed.is_there(&image) {
             continue;
         }
-        let Some(one) = partition_state((broker, ranges), committed, until) else {
+        let Some(one) = partition_state((broker, remote), committed, until) else {
             state.rows_left_out += 1;
             continue;
         };
@@ -177,21 +198,23 @@ fn add_group_states(
 /// Returns the state of a group in one partition, from the local log or from the leader, which does
 /// not report ages.
 fn partition_state(
-    (broker, ranges): (&Broker, &RemoteRanges),
+    (broker, remote): (&Broker, &RemoteLags),
     committed: GroupOffset,
     until: Instant,
 ) -> Option<GroupPartitionState> {
     let (local, isolation) = (committed.find(broker), Isolation::ReadUncommitted);
     let partition = (committed.topic.to_string(), committed.partition);
-    let range = match &local {
-        Some(local) => local_range(local, isolation),
-        None => *ranges.get(&partition)?,
+    let lag = match local {
+        Some(local) => {
+            let mut lag = PartitionLag::new(partition, Some(committed.offset));
+            lag.set_range(local_range(&local, isolation));
+            if Instant::now() < until {
+                read_age(broker, &mut lag, &local, isolation);
+            }
+            lag
+        }
+        None => remote.get(&(partition, committed.offset))?.clone(),
     };
-    let mut lag = PartitionLag::new(partition, Some(committed.offset));
-    lag.set_range(range);
-    if let Some(local) = local.filter(|_| Instant::now() < until) {
-        read_age(broker, &mut lag, &local, isolation);
-    }
     Some(GroupPartitionState {
         lag: lag.offsets()?,
         lag_seconds: lag.seconds(),

@@ -10,6 +10,7 @@ pub mod group_lag;
 mod group_samples;
 mod group_scrape;
 mod health_report;
+pub mod marker_lag;
 pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_admin::groups::lag::PartitionLag;
 use milena_admin::offsets::OffsetRange;
 use milena_cluster::metadata::image::TopicImage;
 use milena_cluster::share::state::{SharePartitionKey, ShareStateSummary};
@@ -10,6 +11,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};
 
+use super::marker_lag::clear_marker_lags;
 use super::offset_ranges::OffsetRanges;
 use crate::broker::Broker;
 
@@ -17,6 +19,8 @@ use crate::broker::Broker;
 const MAX_CONCURRENT: usize = 1000;
 /// How long to wait for the offsets from a partition's leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for finding out which lags are only transaction markers.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads a group's state in each partition from the share coordinators; `None` where that fails.
 pub async fn summaries(
@@ -56,10 +60,21 @@ pub async fn lags(
     }
     let started = positions.iter().flatten().map(|(partition, _)| partition.clone()).collect();
     let ranges = OffsetRanges::at_leaders(broker, started, LEADER_TIMEOUT).await;
-    let lags = positions.into_iter().map(|position| {
+    // These begin at the start offset, because any record after that may be incomplete.
+    let mut unread = Vec::with_capacity(partitions.len());
+    for (index, summary) in partitions.iter().zip(summaries) {
+        let start = summary.and_then(|summary| summary.start);
+        let mut lag = PartitionLag::new((topic.name().to_string(), *index), start);
+        if let Some(range) = ranges.get(&lag.partition) {
+            lag.set_range(*range);
+        }
+        unread.push(lag);
+    }
+    clear_marker_lags(broker, &mut unread, MARKER_TIMEOUT).await;
+    let lags = positions.into_iter().zip(unread).map(|(position, unread)| {
         let Some((partition, done)) = position else { return Ok(None) };
         let range = ranges.get(&partition).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
-        Ok(Some(lag(done, *range)))
+        Ok(Some(if unread.offsets() == Some(0) { 0 } else { lag(done, *range) }))
     });
     lags.collect()
 }

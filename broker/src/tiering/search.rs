@@ -138,6 +138,9 @@ impl Tiering {
             if let Some((_, timestamp)) = first {
                 return Ok(Some(timestamp));
             }
+            if Batches::new(&found.slice.records).any(|batch| batch.next_offset() >= upper) {
+                return Ok(None);
+            }
         } else {
             self.load_in_background(&log, from, limit, Duration::ZERO);
         }

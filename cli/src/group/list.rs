@@ -21,8 +21,6 @@ use crate::table::Table;
 const MAX_REQUESTS: usize = 32;
 /// How long to wait for offsets. Without them, a group is listed without its lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
-/// The largest lag that is checked for being only transaction markers.
-const MAX_MARKER_LAG: i64 = 15;
 
 /// The arguments of `milena group list`.
 #[derive(Args, Clone, Debug)]
@@ -89,8 +87,7 @@ async fn total_lags(admin: &Admin, groups: &[ListedGroup]) -> Vec<Option<i64>> {
     let ranges = lag::add_ranges(admin, &mut partitions, Isolation::ReadUncommitted);
     let _ = timeout(LAG_TIMEOUT, ranges).await;
     // Only a fetch shows whether a small lag is nothing but transaction markers.
-    let is_small = |lag: &&mut PartitionLag| lag.offsets().is_some_and(|it| it <= MAX_MARKER_LAG);
-    let small = partitions.iter_mut().filter(is_small).collect();
+    let small = partitions.iter_mut().filter(|lag| lag.may_be_only_markers()).collect();
     let ages = lag::add_ages(admin, small, Isolation::ReadUncommitted, WallClock.now());
     let _ = timeout(LAG_TIMEOUT, ages).await;
     let mut partitions = partitions.into_iter();

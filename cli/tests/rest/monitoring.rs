@@ -5,9 +5,13 @@ use std::time::{Duration, Instant};
 
 use milena_harness::milena;
 use milena_harness::process::broker::{create_replicated, large, produce, until};
-use milena_harness::process::cluster::{Cluster, Node, topic};
+use milena_harness::process::cluster::{Cluster, FindBy, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, ProducerId};
 use serde_json::{Value, json};
 
 /// Longer than two samples of a group take.
@@ -41,6 +45,11 @@ fn cluster_with_topic(replicas: i16) -> Cluster {
 
 /// Waits until a series has a value of at least `least`, and returns that value.
 fn await_value(node: &Node, path: &str, name: &str, least: f64) -> f64 {
+    await_matching(node, path, name, |value| value >= least)
+}
+
+/// Waits until a series has a value that matches, and returns that value.
+fn await_matching(node: &Node, path: &str, name: &str, matches: impl Fn(f64) -> bool) -> f64 {
     let deadline = Instant::now() + SAMPLE_TIMEOUT;
     loop {
         let history = get(node, path);
@@ -48,7 +57,7 @@ fn await_value(node: &Node, path: &str, name: &str, least: f64) -> f64 {
         let values = &all.find(|series| series["name"] == name).expect("a series")["values"];
         let values = values.as_array().expect("a list");
         assert_eq!(Some(values.len()), history["timestamps_ms"].as_array().map(Vec::len));
-        if let Some(value) = values.iter().filter_map(Value::as_f64).find(|it| *it >= least) {
+        if let Some(value) = values.iter().filter_map(Value::as_f64).find(|it| matches(*it)) {
             return value;
         }
         assert!(Instant::now() < deadline, "no {name} on node {}: {history}", node.id);
@@ -107,4 +116,60 @@ fn a_killed_node_is_one_cause_everywhere_and_never_healthy() {
         assert_eq!(text.matches("Next step").count(), 1, "{text}");
     }
     assert!(!printed.contains('`'), "{printed}");
+}
+
+/// Appends a transaction marker to `orders`.
+fn write_marker(cluster: &Cluster, producer: i64) {
+    let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
+    let leader = cluster.nodes.iter().find(|node| node.id == leader).expect("a node");
+    let partition_indexes = vec![PartitionIndex(0)];
+    let topics = vec![WriteTxnMarkersTopic { name: "orders".into(), partition_indexes }];
+    let marker =
+        WriteTxnMarkersMarker { producer_id: ProducerId(producer), topics, ..Default::default() };
+    let response = leader.connect().ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+/// Most of the groups have a coordinator without a replica of the partition.
+#[test]
+fn transaction_markers_are_no_lag_in_metrics_and_charts() {
+    let cluster = cluster_with_topic(1);
+    write_marker(&cluster, 7);
+    write_marker(&cluster, 8);
+    let node = &cluster.nodes[0];
+    let reset = |group: &str, offset: i64| {
+        let path = format!("{}/{group}/offsets:alter", cluster_path(node));
+        let body = json!({ "topic_name": "orders", "to": { "type": "OFFSET", "offset": offset } });
+        until(group, || call(node, "POST", &path, &body.to_string()).status == 200);
+    };
+    // The offset of each group, and its lag.
+    let groups = (b'a'..=b'l').map(char::from).zip([(0, 3), (1, 0), (1, 0), (2, 0)].iter().cycle());
+    for (group, (offset, _)) in groups.clone() {
+        reset(&format!("consumer-groups/{group}"), *offset);
+    }
+    reset("share-groups/workers", 1);
+    until("the metrics have each lag", || {
+        let pages = cluster.nodes.iter().map(|node| call(node, "GET", "/metrics", "").body);
+        let pages: String = pages.collect();
+        groups.clone().all(|(group, (_, lag))| {
+            let labels = format!(r#"consumergroup="{group}",topic="orders",partition="0""#);
+            pages.contains(&format!("kafka_consumergroup_lag{{{labels}}} {lag}\n"))
+        })
+    });
+    let lags = groups.map(|(group, (_, lag))| (group.to_string(), f64::from(*lag)));
+    for (group, lag) in lags.chain([("workers".to_owned(), 0.0)]) {
+        await_matching(node, &format!("/consumer-groups/{group}/history"), "lag", |it| it == lag);
+    }
+}
+
+#[test]
+fn a_dedicated_controller_serves_the_console_metrics_probes_and_history() {
+    let cluster = Cluster::split(1, 1, FindBy::Voters, &["http.listeners=http://127.0.0.1:0"]);
+    cluster.until_live(&[2]);
+    for node in &cluster.nodes {
+        let history = format!("{}/history", cluster_path(node));
+        for path in ["/readyz", "/healthz", "/metrics", "/console", &history] {
+            until(path, || call(node, "GET", path, "").status == 200);
+        }
+    }
 }

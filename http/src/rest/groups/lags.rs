@@ -10,7 +10,7 @@ use milena_admin::groups::SHARE;
 use milena_admin::groups::lag::{self, PartitionLag};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::api::Broker;
-use milena_broker::monitoring::{OffsetRanges, local_range, read_age};
+use milena_broker::monitoring::{OffsetRanges, clear_marker_lags, local_range, read_age};
 use milena_broker::os::blocking;
 use milena_client::admin::{DescribedGroup, GroupMember, TopicPartition};
 use milena_client::consumer::Isolation;
@@ -219,6 +219,8 @@ impl HttpRequestContext {
             let message = format!("the leader of {topic}-{index} does not respond").into();
             return Err(Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message)));
         }
+        // The ages below need the permission to read, and small lags get theirs last.
+        clear_marker_lags(&self.broker, &mut remote, AGE_TIMEOUT).await;
         // A fetch without the permission would be audited as a denial.
         let mut readable: Vec<&mut PartitionLag> =
             remote.iter_mut().filter(|lag| self.may_read(&lag.partition.0)).collect();
