@@ -7,7 +7,7 @@ use milena_cluster::configs::{
     CompressionType, ConfigKey, ConfigResolver, StaticValues, TopicTiering, broker_keys,
     topic_keys as keys,
 };
-use milena_cluster::metadata::image::{MetadataImage, ZOOKEEPER_TOPIC};
+use milena_cluster::metadata::image::{MetadataImage, TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
 use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
@@ -127,6 +127,10 @@ fn resolve(
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),
         max_lag: resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS),
     };
+    if topic == TRANSACTIONS_TOPIC {
+        // A transaction whose record is deleted stays open forever, and blocks consumers.
+        log.cleanup = LogCleanupPolicy { delete: false, compact: true };
+    }
     if topic == ZOOKEEPER_TOPIC {
         pin_zookeeper_settings(resolver, &mut log, &mut leader);
     }

@@ -11,7 +11,7 @@ use super::failure::print_topic_failure;
 use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
-use crate::output::{CliError, write_json};
+use crate::output::{CliError, print_stderr, write_json};
 
 /// The arguments of `milena topic delete`.
 #[derive(Args, Clone, Debug)]
@@ -32,6 +32,11 @@ pub struct Delete {
 }
 
 pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
+    for name in &arguments.names {
+        if let Some(consequence) = consequence_of_deleting(name) {
+            print_stderr(format_args!("warning: deleting the internal topic {name} {consequence}"));
+        }
+    }
     let question = format!("Delete topic {} with all records", arguments.names.join(", "));
     arguments.confirmation.ask(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
@@ -63,4 +68,17 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
         write_json(&told, out)?;
     }
     if failed { Err(CliError::PartialFailure) } else { Ok(()) }
+}
+
+/// Describes what is lost with a coordinator's topic. As in Kafka, one can be deleted as a last
+/// resort.
+fn consequence_of_deleting(topic: &str) -> Option<&'static str> {
+    match topic {
+        "__consumer_offsets" => Some("deletes all groups with their committed offsets"),
+        "__share_group_state" => Some("deletes the progress of all share groups"),
+        "__transaction_state" => {
+            Some("leaves all open transactions hanging; find them with `milena txn list --hanging`")
+        }
+        _ => None,
+    }
 }

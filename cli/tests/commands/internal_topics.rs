@@ -2,10 +2,15 @@
 
 use milena_client::admin::{Admin, HangingTransaction, PartitionProducer};
 use milena_client::client::{Client, ClientOptions};
+use milena_harness::group_client::{init_producer, write_in_open_transaction};
+use milena_harness::process::broker::{now_ms, until};
+use milena_protocol::api::write_txn_markers::{
+    WriteTxnMarkersMarker, WriteTxnMarkersRequest, WriteTxnMarkersTopic,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::shell::{Shell, assert_failed};
+use crate::shell::{Shell, assert_failed, succeeded};
 use crate::zookeeper_node::ZooKeeperNode;
 
 #[test]
@@ -41,4 +46,70 @@ fn groups_cannot_be_lost_by_adding_partitions_to_their_topic() {
         assert_failed(&shell.run(&format!("topic alter {topic} -p 61")), 1, &["internal topic"]);
     }
     shell.out("group describe readers");
+}
+
+const TRANSACTIONS: &str = "__transaction_state";
+
+/// Starts a node on which the transactional id `open` has an open transaction in topic `t`.
+fn with_open_transaction() -> Shell {
+    let shell = Shell::start_with(&[
+        "transaction.state.log.num.partitions=1",
+        "log.initial.task.delay.ms=0",
+        "log.retention.check.interval.ms=50",
+    ]);
+    shell.out("topic create t");
+    write_in_open_transaction(&mut shell.node.connect(), "open", "t", now_ms());
+    shell
+}
+
+#[test]
+fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
+    let shell = with_open_transaction();
+    for (line, message) in [
+        ("topic create TOPIC", "already exists"),
+        ("topic alter TOPIC -p 2", "internal topic"),
+        ("topic trim TOPIC --all", "INVALID_TOPIC_EXCEPTION"),
+        ("topic produce TOPIC -K :", "INVALID_TOPIC_EXCEPTION"),
+        ("txn abort --topic TOPIC --partition 0 --start-offset 0", "no transaction is open"),
+    ] {
+        let output = shell.run_with_input(&line.replace("TOPIC", TRANSACTIONS), "key:value\n");
+        assert_failed(&output, 1, &[message]);
+    }
+    let topic = WriteTxnMarkersTopic {
+        name: TRANSACTIONS.into(),
+        partition_indexes: vec![PartitionIndex(0)],
+    };
+    let marker = WriteTxnMarkersMarker {
+        producer_id: ProducerId(7),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    shell.node.connect().ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    shell.out(&format!("topic move {TRANSACTIONS} --to 1"));
+    shell.out(&format!("cluster leaders elect {TRANSACTIONS}"));
+    let settings = "-s cleanup.policy=delete -s retention.ms=1ms -s retention.bytes=1B";
+    shell.out(&format!("topic alter {TRANSACTIONS} {settings} -s max.message.bytes=10B"));
+    // Retention has passed over all logs once it has emptied a later topic twice.
+    shell.out("topic create expiring -c retention.ms=1ms");
+    for _ in 0..2 {
+        succeeded(shell.run_with_input("topic produce expiring", "a\n"));
+        until("retention", || {
+            shell.out("topic describe expiring").contains("0 between first and end")
+        });
+    }
+    let shell = shell.restart(|_| {});
+    assert!(shell.out("txn abort open").contains("its transaction is aborted"));
+    write_in_open_transaction(&mut shell.node.connect(), "next", "t", now_ms());
+    assert!(shell.out("txn describe next").contains("Ongoing"));
+}
+
+#[test]
+fn deleting_the_topic_of_transactions_warns_and_leaves_a_way_out() {
+    let shell = with_open_transaction();
+    let deleted = shell.run(&format!("topic delete {TRANSACTIONS}"));
+    assert_failed(&deleted, 0, &["milena txn list --hanging"]);
+    let aborted = shell.out("txn abort --topic t --partition 0 --start-offset 0");
+    assert!(aborted.contains("aborted the transaction"), "{aborted}");
+    until("the topic is gone", || !shell.out("topic list --internal").contains(TRANSACTIONS));
+    init_producer(&mut shell.node.connect(), "next");
 }

@@ -13,10 +13,11 @@ use milena_protocol::metadata_record::{MetadataRecord, PartitionChangeRecord};
 use crate::coordinator::placement::{
     KeyPlacement, ends_legacy_placement, may_have_legacy_keys, paired_partition,
 };
-use crate::metadata::image::{BrokerImage, MILENA_VERSION, MetadataImage, TopicImage};
+use crate::metadata::image::{
+    BrokerImage, MILENA_VERSION, MetadataImage, TRANSACTIONS_TOPIC, TopicImage,
+};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// Returns the records that accompany a feature update. If the update ends the legacy placement,
 /// every partition that exchanges keys gets a new leader epoch in the same batch, so a leader in

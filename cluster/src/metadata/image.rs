@@ -34,8 +34,10 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const MINIMUM_METADATA_VERSION: i16 = 7;
 /// Topics that brokers create for their own use.
 pub const INTERNAL_TOPICS: [&str; 4] =
-    ["__consumer_offsets", "__transaction_state", "__share_group_state", ZOOKEEPER_TOPIC];
+    ["__consumer_offsets", TRANSACTIONS_TOPIC, "__share_group_state", ZOOKEEPER_TOPIC];
 
+/// The log of the transaction coordinators.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The log of the ZooKeeper service. It holds session passwords, so no client may read or write it.
 pub const ZOOKEEPER_TOPIC: &str = "__milena_zookeeper";
 
