@@ -17,6 +17,7 @@ pub mod history;
 pub mod key_hash;
 pub mod offsets;
 pub mod reassignment;
+pub mod record_loss;
 pub mod status;
 pub mod tier;
 pub mod transactions;

@@ -25,7 +25,6 @@ mod output;
 mod profile;
 mod quorum;
 mod quota;
-mod record_loss;
 mod secure_start;
 mod setting;
 mod shell_docs;

@@ -21,8 +21,9 @@ pub fn setting_with_unit(text: &str) -> Result<(String, String), String> {
     Ok((name, value))
 }
 
-/// Like [`setting_with_unit`], for a topic. Warns if the unit seems to be missing.
-pub fn topic_setting(text: &str) -> Result<(String, String), String> {
+/// Like [`setting_with_unit`], for a topic or its default on brokers. Warns if the unit seems to
+/// be missing.
+pub fn log_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = setting(text)?;
     if let Some(warning) = missing_unit_warning(&name, &value) {
         print_stderr(format_args!("warning: {warning}"));

@@ -108,19 +108,24 @@ pub fn with_unit(name: &str, value: &str) -> Option<String> {
     Some(format!("{}{}", number / factor, names[0]))
 }
 
-/// Returns a warning if a value has no unit and is so small that the user probably meant another
-/// one, as in `retention.ms=7`.
+/// Returns a sentence that states the unit, if a value has none and is so small that the user
+/// probably meant another one, as in `retention.ms=7` or its default on brokers.
+#[must_use]
+pub fn implausible_amount(name: &str, value: &str) -> Option<String> {
+    let topic_name = name.strip_prefix("log.").unwrap_or(name);
+    let (_, smallest) = PLAUSIBLE.iter().find(|(known, _)| *known == topic_name)?;
+    let number = value.trim().parse().ok().filter(|number| (1..*smallest).contains(number))?;
+    let unit = if units_of(name) == Some(TIME_UNITS) { "milliseconds" } else { "bytes" };
+    Some(format!("{name}={number} means {number} {unit}."))
+}
+
+/// Like [`implausible_amount`], with advice for tools that accept units.
 #[must_use]
 pub fn missing_unit_warning(name: &str, value: &str) -> Option<String> {
-    let (_, smallest) = PLAUSIBLE.iter().find(|(known, _)| *known == name)?;
-    let number = value.trim().parse().ok().filter(|number| (1..*smallest).contains(number))?;
-    let (unit, likely, example) = match units_of(name) {
-        Some(units) if units == TIME_UNITS => ("milliseconds", "days", "d"),
-        _ => ("bytes", "megabytes", "MB"),
-    };
-    Some(format!(
-        "{name}={number} means {number} {unit}. For {number} {likely}, write `{number}{example}`."
-    ))
+    let (meaning, number) = (implausible_amount(name, value)?, value.trim());
+    let (likely, example) =
+        if units_of(name) == Some(TIME_UNITS) { ("days", "d") } else { ("megabytes", "MB") };
+    Some(format!("{meaning} For {number} {likely}, write `{number}{example}`."))
 }
 
 #[cfg(test)]

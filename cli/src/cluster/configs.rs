@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
@@ -14,8 +15,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::block_on;
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, ensure_complete, write_json};
-use crate::record_loss::deleting_changes;
-use crate::setting::{display_value, set_where, setting_with_unit};
+use crate::setting::{display_value, log_setting, set_where};
 use crate::table::Table;
 use milena_admin::brokers::BrokerResponses;
 use milena_admin::format::node_ids::join_ids;
@@ -55,7 +55,7 @@ Examples:
   milena cluster config set 'cordoned.log.dirs=*' --broker 2")]
     Set {
         /// The settings to apply.
-        #[arg(value_name = "KEY=VALUE", value_parser = setting_with_unit, required = true)]
+        #[arg(value_name = "KEY=VALUE", value_parser = log_setting, required = true)]
         settings: Vec<(String, String)>,
         /// Validates the settings without applying them.
         #[arg(long)]

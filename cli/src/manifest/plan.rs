@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use clap::ValueEnum;
+use milena_admin::record_loss::can_delete_records;
 use milena_client::ClientError;
 use milena_client::admin::{Acl, AclFilter, Admin, ConfigEntry, NewTopic, QuotaEntity, Quotas};
 use milena_protocol::error_code::ErrorCode;
@@ -12,7 +13,6 @@ use super::change::{Change, ValueChange};
 use super::file::{DeclaredTopic, Manifest, Problem};
 use super::state::{self, READ_ACLS, READ_QUOTAS, READ_SETTINGS, TopicState, needs};
 use crate::output::CliError;
-use crate::record_loss::can_delete_records;
 
 /// The most ACLs in one request, well below the controller's limit of records per operation.
 const MAX_ACLS: usize = 1_000;

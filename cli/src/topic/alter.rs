@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
+use milena_admin::record_loss::deleting_changes;
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use serde_json::json;
 
@@ -11,8 +12,7 @@ use crate::confirmation::Confirmation;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, print_failure, write_json};
-use crate::record_loss::deleting_changes;
-use crate::setting::{setting, topic_setting};
+use crate::setting::{log_setting, setting};
 use milena_admin::reassignment::{PlacementGoal, ReplicaMigration};
 
 /// The arguments of `milena topic alter`. The changes apply to each topic in turn.
@@ -23,7 +23,7 @@ pub struct Alter {
     #[arg(required = true)]
     names: Vec<String>,
     /// Overrides a setting for the topics.
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = topic_setting, group = "change")]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = log_setting, group = "change")]
     set: Vec<(String, String)>,
     /// Removes an override, so that the default applies.
     #[arg(short, long, value_name = "KEY", group = "change")]

@@ -11,7 +11,7 @@ use super::failure::print_topic_failure;
 use crate::connect::{Connect, block_on};
 use crate::outage::await_controller;
 use crate::output::{CliError, counted, write_json};
-use crate::setting::topic_setting;
+use crate::setting::log_setting;
 
 /// The arguments of `milena topic create`.
 #[derive(Args, Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct Create {
         value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, such as retention.ms=7d or segment.bytes=512MiB.
-    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = topic_setting)]
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = log_setting)]
     configs: Vec<(String, String)>,
     /// Does not fail if a topic already exists.
     #[arg(long)]

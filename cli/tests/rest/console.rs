@@ -124,7 +124,7 @@ fn forms_change_topics_and_only_own_pages_send_them() {
 
     submit(&rest, "/console/topics", "name=orders&partitions=2&replicas=");
     submit(&rest, "/console/topics/orders/partitions", "count=3");
-    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1s");
+    submit(&rest, "/console/topics/orders/settings", "name=retention.ms&value=1s&confirm.value=1s");
     submit(&rest, "/console/topics/orders/records", "partition=2&key=k&value=v");
     let (_, topic) = rest.get(&rest.at("/topics/orders"));
     assert_eq!(topic["partitions_count"], 3);

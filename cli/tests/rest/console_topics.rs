@@ -59,6 +59,31 @@ fn a_retention_of_seven_milliseconds_must_be_confirmed() {
 }
 
 #[test]
+fn a_setting_that_can_delete_records_must_be_confirmed() {
+    let rest = Rest::start();
+    rest.create("orders", 1);
+    let path = "/console/topics/orders/settings";
+    for (name, value) in
+        [("retention.ms", "1h"), ("retention.bytes", "1GB"), ("cleanup.policy", "compact")]
+    {
+        let (before, fields) =
+            (setting(&rest, "orders", name), format!("name={name}&value={value}"));
+        assert_response(&submit(&rest, path, &fields), 400, "can delete records");
+        assert_eq!(setting(&rest, "orders", name), before);
+        assert_response(&submit(&rest, path, &format!("{fields}&confirm.value={value}")), 303, "");
+        assert_ne!(setting(&rest, "orders", name), before);
+    }
+    for fields in ["name=retention.ms&value=-1", "name=segment.ms&value=1d"] {
+        assert_response(&submit(&rest, path, fields), 303, "");
+    }
+    let settings = page(&rest, path);
+    for (name, can_delete) in [("retention.ms", true), ("segment.ms", false)] {
+        let dialog = between(&settings, &format!(r#" id="reset-{name}""#), "</form>");
+        assert_eq!(dialog.contains("can delete records"), can_delete, "{dialog}");
+    }
+}
+
+#[test]
 fn a_rejected_form_keeps_its_input_and_marks_the_field() {
     let rest = Rest::start();
     rest.create("taken", 1);

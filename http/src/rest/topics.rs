@@ -9,6 +9,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
+use milena_admin::format::setting::implausible_amount;
 use milena_client::admin::{self, CreatedTopic};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::metadata::MetadataTopic;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
+use super::configs::warnings;
 use crate::context::body::JsonBody;
 use crate::context::error::Failure;
 use crate::context::path::{ClusterPath, ClusterRequest, TopicPath};
@@ -269,9 +271,12 @@ pub async fn create(
     JsonBody(new): JsonBody<NewTopic>,
 ) -> Result<Response, Failure> {
     let (name, validate_only) = (new.topic_name.clone(), new.validate_only);
+    let warnings = warnings::headers(
+        new.configs.iter().filter_map(|it| implausible_amount(&it.name, it.value.as_deref()?)),
+    );
     let result = at.create_topic(new).await?;
     if validate_only {
-        return Ok(Json(Topic::from_validation(&at, &name, result)).into_response());
+        return Ok((warnings, Json(Topic::from_validation(&at, &name, result))).into_response());
     }
     let topic = match at.topic(&name).await {
         Ok(topic) => Topic::of(&at, &topic, &TopicQuery::default()),
@@ -279,7 +284,7 @@ pub async fn create(
         Err(_) => Topic::from_validation(&at, &name, result),
     };
     let location = at.url(&format!("/topics/{name}"));
-    Ok((StatusCode::CREATED, [(LOCATION, location)], Json(topic)).into_response())
+    Ok((StatusCode::CREATED, [(LOCATION, location)], warnings, Json(topic)).into_response())
 }
 
 /// Describes a topic.

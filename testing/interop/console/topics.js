@@ -29,15 +29,15 @@ module.exports = async (user, cluster) => {
     assert.equal(await (await user.field("Partitions")).getAttribute("aria-invalid"), "true");
   });
 
-  await check("a retention of 7 needs a confirmation, and 7d does not", async () => {
+  await check("a retention of 7 needs a confirmation, and a longer one does not", async () => {
     await user.visit("/topics/invoices/settings");
     await user.press("Edit", user.page.getByRole("row", { name: /^retention\.ms/ }));
     await user.fill({ Value: "7" });
     await user.press("Save");
     await user.sees("Use this value anyway");
-    await user.fill({ Value: "7d" });
+    await user.fill({ Value: "60d" });
     await user.submit("Save");
-    await untilDescribed("invoices", /retention.ms\W+604800000/);
+    await untilDescribed("invoices", /retention.ms\W+5184000000/);
   });
 
   await check("the list is filtered while typing, and sorted by a column", async () => {

@@ -1,6 +1,7 @@
 //! A topic's settings, each with a dialog to change it.
 
 use maud::{Markup, html};
+use milena_admin::record_loss::can_delete_records;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
 use milena_cluster::configs::{self, ConfigEffect};
@@ -40,8 +41,7 @@ pub async fn show(
     query: TableQuery,
 ) -> PageResult {
     let topic = find_topic(&context, &name)?;
-    let described = context.describe(&ConfigTarget::Topic(name.clone()), None).await?;
-    let mut settings: Vec<ConfigEntry> = described.into_iter().map(|it| it.entry).collect();
+    let mut settings = context.settings(&ConfigTarget::Topic(name.clone())).await?;
     settings.sort_by(|a, b| (!is_override(a), &a.name).cmp(&(!is_override(b), &b.name)));
     let table = Table::new("Settings", &query, settings)
         .search("Filter settings", |setting| vec![&setting.name])
@@ -62,6 +62,7 @@ fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<
     let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
     let displayed = display_value(name, value);
     let input = FormInput::default();
+    let can_delete = can_delete_records(std::slice::from_ref(setting), name, None);
     vec![
         html! { code { (name) } span.sub { (description(name)) } },
         html! {
@@ -77,7 +78,8 @@ fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<
         },
         html! {
             @if is_override(setting) {
-                (reset_form(context, topic, name, &input).dialog("Reset", ButtonStyle::Small))
+                (reset_form(context, topic, name, can_delete, &input)
+                    .dialog("Reset", ButtonStyle::Small))
             }
             (edit_form(context, topic, name, value, &input).dialog("Edit", ButtonStyle::Small))
         },
@@ -116,11 +118,15 @@ fn reset_form<'a>(
     context: &HttpRequestContext,
     topic: &str,
     setting: &str,
+    can_delete: bool,
     input: &'a FormInput,
 ) -> Form<'a> {
-    Form::new(&format!("reset-{setting}"), setting, &settings_path(topic), input)
-        .text("The topic will use the cluster's default for this setting.")
-        .hidden("name", setting)
+    let mut form = Form::new(&format!("reset-{setting}"), setting, &settings_path(topic), input)
+        .text("The topic will use the cluster's default for this setting.");
+    if can_delete {
+        form = form.text("That can delete records, which cannot be undone.").danger();
+    }
+    form.hidden("name", setting)
         .hidden("reset", "yes")
         .submit("Reset to default")
         .command(&[&command::line("milena topic alter", topic, &[("--unset", setting)])])
@@ -139,7 +145,8 @@ pub async fn submit(
     };
     let input = input.rejected(error);
     let form = if input.has("reset") {
-        reset_form(&context, &topic, input.text("name"), &input)
+        let name = input.text("name");
+        reset_form(&context, &topic, name, can_delete_records(&[], name, None), &input)
     } else {
         edit_form(&context, &topic, input.text("name"), "", &input)
     };
@@ -153,13 +160,17 @@ async fn change(
 ) -> Result<(), FormError> {
     let permission = (AclOperation::AlterConfigs, AclResource::Topic(topic));
     context.check(ApiKey::IncrementalAlterConfigs, permission)?;
-    let name = input.text("name");
+    let (name, target) = (input.text("name"), ConfigTarget::Topic(topic.to_owned()));
     let change = if input.has("reset") {
         Alteration::delete(name)
     } else {
         let value = read_setting(input, "value", name, input.text("value"))?;
+        if can_delete_records(&context.settings(&target).await?, name, Some(&value)) {
+            let warning = "this value can delete records of the topic, which cannot be undone";
+            input.warn("value", warning)?;
+        }
         Alteration::set(name, NewValue { value: Some(value) })
     };
-    let changed = context.alter_one(&ConfigTarget::Topic(topic.to_owned()), change).await;
+    let changed = context.alter_one(&target, change).await;
     changed.map(drop).map_err(|failure| FormError::at("value", failure))
 }

@@ -1,9 +1,8 @@
 //! Cluster-wide broker configurations, which apply to each broker without an override of its own.
 
 use axum::Json;
-use axum::http::StatusCode;
 
-use super::alter::{Alteration, Alterations, NewValue};
+use super::alter::{Alteration, Alterations, Altered, NewValue};
 use super::describe::Config;
 use super::owner::ConfigTarget;
 use crate::context::body::JsonBody;
@@ -23,11 +22,13 @@ pub async fn list(at: ClusterRequest<ClusterPath>) -> Result<Json<List<Config>>,
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/broker-configs:alter",
     operation_id = "alterClusterConfigs", tag = "Configs", params(ClusterPath),
     request_body = Alterations,
-    responses((status = 204, description = "Changed."), Failure))]
+    responses((status = 204, description = "Changed.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn alter(
     at: ClusterRequest<ClusterPath>,
     JsonBody(changes): JsonBody<Alterations>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     at.alter(&ConfigTarget::AllBrokers, changes).await
 }
 
@@ -43,18 +44,22 @@ pub async fn one(at: ClusterRequest<ClusterConfigPath>) -> Result<Json<Config>, 
 #[utoipa::path(put, path = "/v3/clusters/{cluster_id}/broker-configs/{name}",
     operation_id = "updateClusterConfig", tag = "Configs",
     params(ClusterConfigPath), request_body = NewValue,
-    responses((status = 204, description = "Set."), Failure))]
+    responses((status = 204, description = "Set.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn set(
     at: ClusterRequest<ClusterConfigPath>,
     JsonBody(new): JsonBody<NewValue>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     at.alter_one(&ConfigTarget::AllBrokers, Alteration::set(&at.path.name, new)).await
 }
 
 /// Resets a cluster-wide broker configuration to its default.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/broker-configs/{name}",
     operation_id = "resetClusterConfig", tag = "Configs", params(ClusterConfigPath),
-    responses((status = 204, description = "Reset."), Failure))]
-pub async fn reset(at: ClusterRequest<ClusterConfigPath>) -> Result<StatusCode, Failure> {
+    responses((status = 204, description = "Reset.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
+pub async fn reset(at: ClusterRequest<ClusterConfigPath>) -> Result<Altered, Failure> {
     at.alter_one(&ConfigTarget::AllBrokers, Alteration::delete(&at.path.name)).await
 }

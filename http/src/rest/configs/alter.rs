@@ -1,23 +1,28 @@
 //! Changes of configurations.
 
-use axum::http::StatusCode;
-use milena_client::admin::ConfigChange;
+use axum::http::{HeaderMap, StatusCode};
+use milena_admin::record_loss::deleting_changes;
+use milena_client::admin::{ConfigChange, ConfigEntry};
 use milena_protocol::error_code::ErrorCode;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::describe::config_not_found;
 use super::owner::ConfigTarget;
+use super::warnings;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use milena_broker::access::AclOperation;
+
+/// The response to a change or its dry run: no content, and a header for each warning.
+pub type Altered = (StatusCode, HeaderMap);
 
 /// Configuration changes, which are applied atomically.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alterations {
     data: Vec<Alteration>,
-    /// Validate the changes without applying them.
+    /// Validate the changes without applying them. The response has the same `Warning` headers.
     #[serde(default)]
     validate_only: bool,
 }
@@ -95,7 +100,7 @@ impl HttpRequestContext {
         &self,
         owner: &ConfigTarget,
         change: Alteration,
-    ) -> Result<StatusCode, Failure> {
+    ) -> Result<Altered, Failure> {
         self.alter(owner, Alterations { data: vec![change], validate_only: false }).await
     }
 
@@ -107,10 +112,11 @@ impl HttpRequestContext {
         &self,
         owner: &ConfigTarget,
         changes: Alterations,
-    ) -> Result<StatusCode, Failure> {
+    ) -> Result<Altered, Failure> {
+        let mut current = Vec::new();
         if *owner != ConfigTarget::AllBrokers {
-            let known = self.describe(owner, None).await?;
-            let is_known = |name: &str| known.iter().any(|config| config.entry.name == name);
+            current = self.settings(owner).await?;
+            let is_known = |name: &str| current.iter().any(|entry| entry.name == name);
             let unknown = changes.data.iter().find(|change| !is_known(&change.name));
             if let Some(change) = unknown {
                 return Err(config_not_found(owner, &change.name));
@@ -119,8 +125,24 @@ impl HttpRequestContext {
         let Alterations { data, validate_only } = changes;
         let changes = data.into_iter().map(Alteration::parse).collect::<Result<Vec<_>, _>>()?;
         let right = (AclOperation::AlterConfigs, owner.acl_resource());
+        if *owner == ConfigTarget::AllBrokers && !deleting_changes(&[], &changes).is_empty() {
+            // A denial would be audited. Without the current values, each limit counts as lower.
+            let (authorizer, operation) =
+                (&self.broker.security.authorizer, AclOperation::DescribeConfigs);
+            if authorizer.sees(self.requester(), operation, owner.acl_resource()) {
+                current = self.settings(owner).await.unwrap_or_default();
+            }
+        }
         let result = self.admin().change_configs(&owner.resource(), &changes, validate_only).await;
         result.map_err(|error| self.failure(error, right))?;
-        Ok(StatusCode::NO_CONTENT)
+        Ok((StatusCode::NO_CONTENT, warnings::of_changes(&current, &changes)))
+    }
+
+    /// Returns the effective settings of a resource.
+    ///
+    /// # Errors
+    /// As [`HttpRequestContext::describe`].
+    pub async fn settings(&self, owner: &ConfigTarget) -> Result<Vec<ConfigEntry>, Failure> {
+        Ok(self.describe(owner, None).await?.into_iter().map(|config| config.entry).collect())
     }
 }

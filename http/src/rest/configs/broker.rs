@@ -1,10 +1,9 @@
 //! Configurations of individual brokers.
 
 use axum::Json;
-use axum::http::StatusCode;
 use futures_util::future::try_join_all;
 
-use super::alter::{Alteration, Alterations, NewValue};
+use super::alter::{Alteration, Alterations, Altered, NewValue};
 use super::describe::Config;
 use super::owner::ConfigTarget;
 use crate::context::body::JsonBody;
@@ -33,11 +32,13 @@ pub async fn list(at: ClusterRequest<BrokerPath>) -> Result<Json<List<Config>>, 
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs:alter",
     operation_id = "alterBrokerConfigs", tag = "Configs", params(BrokerPath),
     request_body = Alterations,
-    responses((status = 204, description = "Changed."), Failure))]
+    responses((status = 204, description = "Changed.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn alter(
     at: ClusterRequest<BrokerPath>,
     JsonBody(changes): JsonBody<Alterations>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     let owner = broker(&at, at.path.broker_id).await?;
     at.alter(&owner, changes).await
 }
@@ -55,11 +56,13 @@ pub async fn one(at: ClusterRequest<BrokerConfigPath>) -> Result<Json<Config>, F
 #[utoipa::path(put, path = "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs/{name}",
     operation_id = "updateBrokerConfig", tag = "Configs",
     params(BrokerConfigPath), request_body = NewValue,
-    responses((status = 204, description = "Set."), Failure))]
+    responses((status = 204, description = "Set.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn set(
     at: ClusterRequest<BrokerConfigPath>,
     JsonBody(new): JsonBody<NewValue>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     let owner = broker(&at, at.path.broker_id).await?;
     at.alter_one(&owner, Alteration::set(&at.path.name, new)).await
 }
@@ -67,8 +70,10 @@ pub async fn set(
 /// Resets a configuration of a broker to its default.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/brokers/{broker_id}/configs/{name}",
     operation_id = "resetBrokerConfig", tag = "Configs", params(BrokerConfigPath),
-    responses((status = 204, description = "Reset."), Failure))]
-pub async fn reset(at: ClusterRequest<BrokerConfigPath>) -> Result<StatusCode, Failure> {
+    responses((status = 204, description = "Reset.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
+pub async fn reset(at: ClusterRequest<BrokerConfigPath>) -> Result<Altered, Failure> {
     let owner = broker(&at, at.path.broker_id).await?;
     at.alter_one(&owner, Alteration::delete(&at.path.name)).await
 }

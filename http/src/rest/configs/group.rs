@@ -1,9 +1,8 @@
 //! Configurations of groups of any kind. A group need not exist to have them.
 
 use axum::Json;
-use axum::http::StatusCode;
 
-use super::alter::{Alteration, Alterations, NewValue};
+use super::alter::{Alteration, Alterations, Altered, NewValue};
 use super::describe::Config;
 use super::owner::ConfigTarget;
 use crate::context::body::JsonBody;
@@ -31,7 +30,7 @@ pub async fn list(at: ClusterRequest<AnyGroupPath>) -> Result<Json<List<Config>>
 pub async fn alter(
     at: ClusterRequest<AnyGroupPath>,
     JsonBody(changes): JsonBody<Alterations>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     at.alter(&group(&at.path.group_id), changes).await
 }
 
@@ -51,7 +50,7 @@ pub async fn one(at: ClusterRequest<GroupConfigPath>) -> Result<Json<Config>, Fa
 pub async fn set(
     at: ClusterRequest<GroupConfigPath>,
     JsonBody(new): JsonBody<NewValue>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     at.alter_one(&group(&at.path.group_id), Alteration::set(&at.path.name, new)).await
 }
 
@@ -59,6 +58,6 @@ pub async fn set(
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/groups/{group_id}/configs/{name}",
     operation_id = "resetGroupConfig", tag = "Configs", params(GroupConfigPath),
     responses((status = 204, description = "Reset."), Failure))]
-pub async fn reset(at: ClusterRequest<GroupConfigPath>) -> Result<StatusCode, Failure> {
+pub async fn reset(at: ClusterRequest<GroupConfigPath>) -> Result<Altered, Failure> {
     at.alter_one(&group(&at.path.group_id), Alteration::delete(&at.path.name)).await
 }

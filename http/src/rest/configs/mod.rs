@@ -8,3 +8,4 @@ pub mod topic;
 pub mod alter;
 pub mod describe;
 pub mod owner;
+pub mod warnings;

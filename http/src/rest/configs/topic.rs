@@ -1,12 +1,11 @@
 //! Configurations of topics.
 
 use axum::Json;
-use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt};
 use milena_client::admin::NewTopic;
 
-use super::alter::{Alteration, Alterations, NewValue};
+use super::alter::{Alteration, Alterations, Altered, NewValue};
 use super::describe::Config;
 use super::owner::ConfigTarget;
 use crate::context::body::JsonBody;
@@ -33,11 +32,13 @@ pub async fn list(at: ClusterRequest<TopicPath>) -> Result<Json<List<Config>>, F
 #[utoipa::path(post, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs:alter",
     operation_id = "alterTopicConfigs", tag = "Configs", params(TopicPath),
     request_body = Alterations,
-    responses((status = 204, description = "Changed."), Failure))]
+    responses((status = 204, description = "Changed.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn alter(
     at: ClusterRequest<TopicPath>,
     JsonBody(changes): JsonBody<Alterations>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     let owner = topic(&at.path.topic_name);
     at.alter(&owner, changes).await
 }
@@ -55,11 +56,13 @@ pub async fn one(at: ClusterRequest<TopicConfigPath>) -> Result<Json<Config>, Fa
 #[utoipa::path(put, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
     operation_id = "updateTopicConfig", tag = "Configs",
     params(TopicConfigPath), request_body = NewValue,
-    responses((status = 204, description = "Set."), Failure))]
+    responses((status = 204, description = "Set.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
 pub async fn set(
     at: ClusterRequest<TopicConfigPath>,
     JsonBody(new): JsonBody<NewValue>,
-) -> Result<StatusCode, Failure> {
+) -> Result<Altered, Failure> {
     let owner = topic(&at.path.topic_name);
     at.alter_one(&owner, Alteration::set(&at.path.name, new)).await
 }
@@ -67,8 +70,10 @@ pub async fn set(
 /// Resets a configuration of a topic to its default.
 #[utoipa::path(delete, path = "/v3/clusters/{cluster_id}/topics/{topic_name}/configs/{name}",
     operation_id = "resetTopicConfig", tag = "Configs", params(TopicConfigPath),
-    responses((status = 204, description = "Reset."), Failure))]
-pub async fn reset(at: ClusterRequest<TopicConfigPath>) -> Result<StatusCode, Failure> {
+    responses((status = 204, description = "Reset.", headers(("Warning" = String,
+        description = "Names a change that can delete records, or an implausible value."))),
+        Failure))]
+pub async fn reset(at: ClusterRequest<TopicConfigPath>) -> Result<Altered, Failure> {
     let owner = topic(&at.path.topic_name);
     at.alter_one(&owner, Alteration::delete(&at.path.name)).await
 }
