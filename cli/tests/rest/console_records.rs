@@ -129,6 +129,16 @@ fn a_typed_offset_or_time_wins_over_the_drop_down_list() {
 }
 
 #[test]
+fn a_start_offset_that_looks_like_a_time_is_pointed_out() {
+    let rest = start(3);
+    fill(&rest, 9, |number| number);
+    let time = "2026-01-01T00:00:07Z";
+    assert!(page(&rest, "?at=1767225607000").contains(&format!("<code>{time}</code>")));
+    assert_eq!(numbers(&page(&rest, &format!("?at={time}"))), [7, 8]);
+    assert!(!page(&rest, "?at=99").contains("looks like a time"));
+}
+
+#[test]
 fn the_next_parameter_of_earlier_releases_still_works() {
     let rest = start(3);
     fill(&rest, 9, |number| number);

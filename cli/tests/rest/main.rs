@@ -23,3 +23,5 @@ mod resources;
 mod restarts;
 mod schemas;
 mod telemetry;
+mod tombstones;
+mod warnings;

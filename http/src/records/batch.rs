@@ -161,6 +161,8 @@ pub async fn produce(
     if let Some(expected) = conditional::expected_offset(&headers)? {
         return Ok(produce_at(producer, expected, entries).await.into_response());
     }
+    let keys = entries.iter().filter_map(|(_, record)| record.unplaced_tombstone_key()).collect();
+    producer.place_tombstones(keys).await;
     // All are appended before the first acknowledgement is awaited, so that they can share a sync.
     let mut appended = Vec::with_capacity(entries.len());
     for (id, record) in entries {

@@ -26,7 +26,8 @@ pub enum Format {
 #[serde(deny_unknown_fields)]
 pub struct NewRecord {
     /// The partition. By default it is chosen by the hash of the key, and records without a key are
-    /// distributed round-robin.
+    /// distributed round-robin. In a compacted topic, a tombstone goes to each partition that holds
+    /// its key.
     pub partition_id: Option<i32>,
     /// The headers, in order.
     pub headers: Option<Vec<NewHeader>>,
@@ -85,6 +86,15 @@ pub struct RecordPayload {
     pub format: Format,
     /// The bytes, if there are any.
     pub bytes: Option<Vec<u8>>,
+}
+
+impl NewRecord {
+    /// Returns the key, if this is a valid tombstone without a partition.
+    pub fn unplaced_tombstone_key(&self) -> Option<Vec<u8>> {
+        let has_value = self.value.as_ref().is_some_and(|value| value.data.is_some());
+        let key = self.key.as_ref().filter(|_| !has_value && self.partition_id.is_none())?;
+        key.payload("the key").ok()?.bytes
+    }
 }
 
 impl NewHeader {

@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use milena_client::producer::{self, AppendAtError, NewRecord as ForwardedRecord};
 use milena_client::{ClientError, Refused};
+use milena_cluster::configs::topic_keys;
 use milena_cluster::metadata::image::ConfigResource;
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::api::ApiKey;
@@ -22,6 +23,7 @@ use utoipa::ToSchema;
 use super::conditional::ConditionalFailure;
 use super::new_record::{Format, NewRecord, RecordPayload};
 use super::partitioner::Partitioner;
+use super::tombstones::TombstoneKeys;
 use crate::context::error::Failure;
 use crate::context::node_identity::NodeAccess;
 use crate::context::request_context::HttpRequestContext;
@@ -51,6 +53,20 @@ pub struct Delivery {
     /// The size of the value, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Size>,
+    /// For a tombstone whose key is in several partitions, where else it was written.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    also_written_to: Vec<RecordPosition>,
+    /// Why a tombstone may have missed its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
+/// The partition and offset of a record.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RecordPosition {
+    partition_id: i32,
+    offset: i64,
 }
 
 /// The size of a stored key or value.
@@ -75,12 +91,15 @@ pub struct TopicProducer {
     topic: Text,
     topic_id: Uuid,
     partitioner: Partitioner,
+    tombstones: TombstoneKeys,
 }
 
 /// An appended record that is not acknowledged yet.
 pub struct PendingDelivery {
     way: AppendRoute,
     delivery: Delivery,
+    /// The same tombstone in other partitions.
+    others: Vec<Self>,
 }
 
 /// Where a record is appended.
@@ -92,6 +111,7 @@ enum AppendRoute {
 }
 
 /// The contents of a record, as bytes.
+#[derive(Clone)]
 pub struct RecordContent {
     pub timestamp: Timestamp,
     pub key: Option<Bytes>,
@@ -120,7 +140,23 @@ impl TopicProducer {
             topic: topic.into(),
             topic_id: found.topic_id,
             partitioner: Partitioner::new(found.partitions.len(), start),
+            tombstones: TombstoneKeys::new(),
         })
+    }
+
+    /// Finds the partitions for the tombstones among the records that are appended next, which are
+    /// identified by their keys. Earlier records must be acknowledged.
+    pub async fn place_tombstones(&mut self, mut keys: Vec<Vec<u8>>) {
+        let count = self.partitioner.count();
+        if count == 1 || keys.is_empty() || !self.is_compacted() {
+            keys.clear();
+        }
+        self.tombstones.search(&self.call, (self.topic.as_str(), count), keys).await;
+    }
+
+    fn is_compacted(&self) -> bool {
+        let image = self.call.broker.metadata.image();
+        self.call.broker.resolver(&image).topic(&self.topic, topic_keys::CLEANUP_POLICY).compact
     }
 
     /// Appends a record. Records of one partition are stored in the order of these calls.
@@ -130,8 +166,36 @@ impl TopicProducer {
     /// leader. Log errors are reported in the acknowledgement.
     pub async fn append(&mut self, record: &NewRecord) -> Result<PendingDelivery, Failure> {
         let (content, sizes) = self.decode(record)?;
-        let mut pending = self.append_bytes(record.partition_id, content).await?;
+        let key = content.key.clone();
+        let mut pending = match (record.partition_id, &content.value) {
+            (None, None) => self.append_tombstone(content).await?,
+            (partition, _) => self.append_bytes(partition, content).await?,
+        };
+        if let Some(key) = key {
+            self.tombstones.note(&key, pending.delivery.partition_id);
+        }
         [pending.delivery.key, pending.delivery.value] = sizes;
+        Ok(pending)
+    }
+
+    /// Appends a record without a value to each partition that is known to hold its key.
+    async fn append_tombstone(
+        &mut self,
+        content: RecordContent,
+    ) -> Result<PendingDelivery, Failure> {
+        let key = content.key.as_deref();
+        let found = key.and_then(|key| self.tombstones.partitions(key));
+        let (mut partitions, problem) = found.unwrap_or_default();
+        if problem.is_some() {
+            partitions.insert(self.partitioner.choose(key));
+        }
+        let mut pending = self.append_bytes(partitions.pop_first(), content.clone()).await?;
+        for partition in partitions {
+            pending.others.push(self.append_bytes(Some(partition), content.clone()).await?);
+        }
+        pending.delivery.warning = problem.map(|problem| {
+            format!("the key may remain in another partition, because {problem}; set partition_id")
+        });
         Ok(pending)
     }
 
@@ -254,7 +318,7 @@ impl TopicProducer {
                 sent.map_err(|error| delivery_failure(leader, &self.topic, index, &error))?;
             AppendRoute::Forwarded(leader, sent)
         };
-        Ok(PendingDelivery { way, delivery })
+        Ok(PendingDelivery { way, delivery, others: Vec::new() })
     }
 
     fn delivery(&self, index: i32, content: &RecordContent) -> Delivery {
@@ -266,6 +330,8 @@ impl TopicProducer {
             timestamp: timestamp::write(content.timestamp),
             key: None,
             value: None,
+            also_written_to: Vec::new(),
+            warning: None,
         }
     }
 
@@ -329,8 +395,18 @@ impl PendingDelivery {
     ///
     /// # Errors
     /// If the log rejected the record, or a broker did not respond.
-    pub async fn acknowledged(self) -> Result<Delivery, Failure> {
-        let Self { way, mut delivery } = self;
+    pub async fn acknowledged(mut self) -> Result<Delivery, Failure> {
+        let others = std::mem::take(&mut self.others);
+        let mut delivery = self.acknowledged_in_partition().await?;
+        for other in others {
+            let Delivery { partition_id, offset, .. } = other.acknowledged_in_partition().await?;
+            delivery.also_written_to.push(RecordPosition { partition_id, offset });
+        }
+        Ok(delivery)
+    }
+
+    async fn acknowledged_in_partition(self) -> Result<Delivery, Failure> {
+        let Self { way, mut delivery, .. } = self;
         let (offset, log_append_time) = match way {
             AppendRoute::Local(outcome) => {
                 let answer = response_of(*outcome).await;

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use milena_admin::format::timestamp;
 use milena_client::consumer::Isolation;
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::metadata::image::MetadataImage;
@@ -333,6 +334,9 @@ impl HttpRequestContext {
                 "{topic}-{index} cannot be read at offset {offset}: its log start offset is \
                  {earliest} and its end offset is {latest}"
             );
+            if let Some(time) = timestamp::resembled_by(*offset).filter(|_| *offset > latest) {
+                message += &format!("; the offset looks like the time {time}");
+            }
         }
         Failure::from_error_code(code, Some(&Text::from(message)))
     }

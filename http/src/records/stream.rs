@@ -32,6 +32,8 @@ use milena_broker::api::Broker;
 
 /// The maximum number of records appended before the first acknowledgement is awaited.
 const MAX_IN_FLIGHT: usize = 256;
+/// Once the records that wait to be appended have so many bytes of JSON, no more are parsed.
+const MAX_PARSED_BYTES: usize = 1 << 20;
 
 /// The report on an acknowledged record.
 #[derive(Debug, Serialize, ToSchema)]
@@ -198,31 +200,48 @@ impl ProduceStream {
 
     /// Appends the records that have arrived completely.
     async fn append_ready(&mut self) -> Vec<Result<PendingDelivery, Failure>> {
-        let mut appended = Vec::new();
-        while self.state != StreamState::Ended && appended.len() < MAX_IN_FLIGHT {
-            match self.objects.next() {
-                Ok(Some(object)) => {
-                    self.state = StreamState::Flowing;
-                    appended.push(self.append(&object).await);
-                }
-                Ok(None) => break,
-                Err(failure) => {
-                    self.state = StreamState::Ended;
-                    appended.push(Err(failure));
-                }
-            }
+        let records = self.parse_ready();
+        let keys = records.iter().flatten().filter_map(NewRecord::unplaced_tombstone_key).collect();
+        self.producer.place_tombstones(keys).await;
+        let mut appended = Vec::with_capacity(records.len());
+        for record in records {
+            appended.push(match record {
+                Ok(record) => self.producer.append(&record).await,
+                Err(failure) => Err(failure),
+            });
         }
         appended
     }
 
-    async fn append(&mut self, object: &[u8]) -> Result<PendingDelivery, Failure> {
-        let record = serde_json::from_slice::<NewRecord>(object).map_err(|error| {
+    fn parse_ready(&mut self) -> Vec<Result<NewRecord, Failure>> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while self.state != StreamState::Ended
+            && records.len() < MAX_IN_FLIGHT
+            && bytes < MAX_PARSED_BYTES
+        {
+            match self.objects.next() {
+                Ok(Some(object)) => {
+                    self.state = StreamState::Flowing;
+                    bytes += object.len();
+                    records.push(self.parse(&object));
+                }
+                Ok(None) => break,
+                Err(failure) => {
+                    self.state = StreamState::Ended;
+                    records.push(Err(failure));
+                }
+            }
+        }
+        records
+    }
+
+    fn parse(&mut self, object: &[u8]) -> Result<NewRecord, Failure> {
+        serde_json::from_slice::<NewRecord>(object).map_err(|error| {
             if error.classify() != Category::Data {
                 self.state = StreamState::Ended;
             }
             body::invalid_json(&error)
-        })?;
-        self.producer.append(&record).await
+        })
     }
 
     /// Waits for the next bytes of the body.

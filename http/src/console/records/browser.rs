@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use maud::{Markup, html};
+use milena_admin::format::timestamp;
 
 use super::cursor::{self, Cursor};
 use super::search_form::hidden_fields;
@@ -97,8 +98,19 @@ pub async fn show(
     let link = format!("{path}?{filters}{}", query_of(&input, &START_PARAMETERS));
     let pager = pager(&link, (&path, &input), &neighbours, is_newest);
     let is_at_end = is_newest && neighbours.newer.is_none();
+    let mistaken_time = match selection.start {
+        Start::Offset(offset) if ranges.logs.iter().all(|log| log.until < offset) => {
+            timestamp::resembled_by(offset)
+        }
+        _ => None,
+    };
     let content = html! {
         (search_form::render(&topic, &input))
+        @if let Some(time) = mistaken_time {
+            (alert(Tone::Warning, "This offset looks like a time", &html! {
+                p { "No partition has it. To start at that time, enter " code { (time) } "." }
+            }))
+        }
         div #problems { (list::problems(&ranges.unavailable, &found.failures)) }
         div #undecoded { (list::undecoded(&topic, found.undecoded.as_ref())) }
         @if let Some(partitions) = &selection.key_partitions {

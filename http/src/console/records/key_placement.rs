@@ -8,11 +8,11 @@ use bytes::Bytes;
 use milena_admin::key_hash::{KeyHash, likely_partitions};
 use milena_broker::access::{AclOperation, AclResource};
 
-use super::selection::LogRanges;
 use crate::console::ui::FormError;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::records::filter::RecordFilter;
+use crate::records::log_ranges::LogRanges;
 use crate::records::search::{Direction, SearchRange};
 
 /// How long the partitions are searched for the key of a tombstone.

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
-use milena_broker::monitoring::OffsetRanges;
 use milena_client::admin::OffsetSpec;
 use milena_cluster::metadata::image::TopicImage;
 use milena_protocol::api::ApiKey;
@@ -20,8 +18,8 @@ use crate::console::ui::{FormError, FormInput};
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::encode_path_segment;
-use crate::context::response_cache::RECORDS_TIMEOUT;
 use crate::records::filter::RecordFilter;
+use crate::records::log_ranges::LogRanges;
 use crate::records::search::SearchRange;
 
 /// The longest offset or time.
@@ -74,43 +72,6 @@ pub struct Selection {
     partition_count: i32,
     pub start: Start,
     pub filter: RecordFilter,
-}
-
-/// The offsets of the selected partitions.
-#[derive(Debug, Default)]
-pub struct LogRanges {
-    /// All available offsets, ordered by partition.
-    pub logs: Vec<SearchRange>,
-    /// The partitions whose offsets are unknown.
-    pub unavailable: Vec<i32>,
-}
-
-impl LogRanges {
-    /// Looks up the offsets at the leaders, because a follower learns late that a record was
-    /// acknowledged. A local replica stands in for a leader that does not respond.
-    pub async fn look_up(context: &HttpRequestContext, topic: &str, indexes: &[i32]) -> Self {
-        let indexes = indexes.iter().copied();
-        let name = |index: i32| (topic.to_owned(), PartitionIndex(index));
-        let all: Vec<_> = indexes.clone().map(name).collect();
-        let mut known = OffsetRanges::at_leaders(&context.broker, all, RECORDS_TIMEOUT).await;
-        let missing: Vec<_> =
-            indexes.clone().map(name).filter(|key| !known.contains_key(key)).collect();
-        known.extend(OffsetRanges::of(&context.broker, missing, Duration::ZERO).await);
-        let mut ranges = Self::default();
-        for partition in indexes {
-            match known.get(&name(partition)) {
-                Some(log) => {
-                    ranges.logs.push(SearchRange {
-                        partition,
-                        from: log.first.0,
-                        until: log.end.0,
-                    });
-                }
-                None => ranges.unavailable.push(partition),
-            }
-        }
-        ranges
-    }
 }
 
 /// Returns the topic of a request for records. The optional parameter `topic_id` ties the offsets
