@@ -1,9 +1,11 @@
 //! The first record at or after an offset, for its timestamp.
 
-use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_protocol::api::fetch::{
+    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
+};
 use milena_protocol::codec::Records as RecordBytes;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_protocol::record::batch::TimestampType;
 use milena_protocol::record::compression::decompress;
 use milena_protocol::record::record::Records;
@@ -70,20 +72,10 @@ impl Admin {
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, ClientError> {
         let what = || format!("reading {topic} {partition}");
-        let topic_id = self.client.metadata().topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
-        let mut version = leader.connection.version_of::<FetchRequest>()?;
-        if topic_id == Uuid::ZERO {
-            version = version.min(LAST_VERSION_WITH_NAMES);
-        }
         let mut next = from;
         for _ in 0..MAX_FETCHES {
-            let mut request = one_batch((topic, topic_id), (partition, leader.epoch), next);
-            request.isolation_level = isolation.number();
-            let response = leader.connection.submit(&request, version)?.wait().await?;
-            Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
-            let reply = response.responses.iter().flat_map(|topic| &topic.partitions).next();
-            let reply = reply.ok_or_else(|| missing().of(what()))?;
-            Refused::check(reply.error_code, None).map_err(|rejected| rejected.of(what()))?;
+            let limits = FetchLimits { isolation, max_bytes: 1, max_wait_ms: 0 };
+            let reply = &self.fetch_partition(leader, (topic, partition), next, limits).await?;
             let before = next;
             let end = match isolation {
                 Isolation::ReadUncommitted => reply.high_watermark,
@@ -105,28 +97,53 @@ impl Admin {
         let message = Some(format!("{MAX_FETCHES} batches from offset {from} have no record"));
         Err(Refused { code: ErrorCode::RESOURCE_NOT_FOUND, message }.of(what()))
     }
+
+    /// Sends one fetch to a partition's leader, which returns the first batch whole, however small
+    /// the limit (KIP-74).
+    pub(super) async fn fetch_partition(
+        &self,
+        leader: &Leader,
+        (topic, partition): (&str, PartitionIndex),
+        fetch_offset: Offset,
+        FetchLimits { isolation, max_bytes, max_wait_ms }: FetchLimits,
+    ) -> Result<FetchPartitionResponse, ClientError> {
+        let what = || format!("reading {topic} {partition}");
+        let topic_id = self.client.metadata().topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
+        let mut version = leader.connection.version_of::<FetchRequest>()?;
+        if topic_id == Uuid::ZERO {
+            version = version.min(LAST_VERSION_WITH_NAMES);
+        }
+        let partitions = vec![FetchPartition {
+            partition,
+            current_leader_epoch: leader.epoch,
+            fetch_offset,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        }];
+        let request = FetchRequest {
+            max_wait_ms,
+            min_bytes: i32::from(max_wait_ms > 0),
+            max_bytes,
+            isolation_level: isolation.number(),
+            session_epoch: NO_SESSION,
+            topics: vec![FetchTopic { topic: topic.into(), topic_id, partitions }],
+            ..Default::default()
+        };
+        let response = leader.connection.submit(&request, version)?.wait().await?;
+        Refused::check(response.error_code, None).map_err(|rejected| rejected.of(what()))?;
+        let reply = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let reply = reply.ok_or_else(|| missing().of(what()))?;
+        Refused::check(reply.error_code, None).map_err(|rejected| rejected.of(what()))?;
+        Ok(reply)
+    }
 }
 
-/// Builds a fetch for one batch. A leader returns the first batch whole, however small the limit
-/// (KIP-74).
-fn one_batch(
-    (topic, topic_id): (&str, Uuid),
-    (partition, current_leader_epoch): (PartitionIndex, LeaderEpoch),
-    fetch_offset: Offset,
-) -> FetchRequest {
-    let partition = FetchPartition {
-        partition,
-        current_leader_epoch,
-        fetch_offset,
-        partition_max_bytes: 1,
-        ..Default::default()
-    };
-    FetchRequest {
-        max_bytes: 1,
-        session_epoch: NO_SESSION,
-        topics: vec![FetchTopic { topic: topic.into(), topic_id, partitions: vec![partition] }],
-        ..Default::default()
-    }
+/// What a single fetch may return, and how long it may wait for that.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchLimits {
+    pub isolation: Isolation,
+    pub max_bytes: i32,
+    pub max_wait_ms: i32,
 }
 
 /// Returns the first record at or after `next` that is neither a marker nor aborted. Advances

@@ -1,6 +1,7 @@
 //! The consumer: positions, fetches in flight, and records to return.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +80,8 @@ struct AssignedPartition {
     topic_id: Uuid,
     /// The number of fetched records that are not returned yet.
     waiting: usize,
+    /// The transactional batches of those records and of the last poll's, in order.
+    transactional: Vec<Range<Offset>>,
     /// The number of this assignment. Responses to requests of an earlier one are dropped.
     generation: u64,
     is_paused: bool,
@@ -109,6 +112,7 @@ impl AssignedPartition {
     fn reset_to(&mut self, start: Start) {
         (self.start, self.position, self.fetched) = (start, None, None);
         self.unplaced_at = Instant::now();
+        self.transactional.clear();
     }
 
     /// Advances the position past skipped records, if no fetched record is waiting to be returned.
@@ -154,6 +158,7 @@ impl Consumer {
             fetched: position,
             topic_id: Uuid::ZERO,
             waiting: 0,
+            transactional: Vec::new(),
             generation,
             is_paused: false,
             ends: None,
@@ -205,6 +210,16 @@ impl Consumer {
     pub fn read_epoch(&self, topic: &str, partition: PartitionIndex) -> LeaderEpoch {
         let assigned = self.partitions.get(&(Arc::from(topic), partition));
         assigned.map_or(LeaderEpoch::NONE, |assigned| assigned.read_epoch)
+    }
+
+    /// Returns whether a record of the last poll was written in a transaction. With
+    /// [`Isolation::ReadUncommitted`], that may be open or aborted.
+    #[must_use]
+    pub fn is_transactional(&self, record: &ConsumedRecord) -> bool {
+        let assigned = self.partitions.get(&(Arc::clone(&record.topic), record.partition));
+        let batches = assigned.map_or(&[][..], |assigned| &assigned.transactional);
+        let index = batches.partition_point(|batch| batch.end <= record.offset);
+        batches.get(index).is_some_and(|batch| batch.start <= record.offset)
     }
 
     /// Returns the offsets that bound the partition's log, as of the leader's last response.
@@ -485,6 +500,9 @@ impl Consumer {
                     assigned.topic_id = wanted.topic_id;
                     assigned.ends = Some(partition.ends);
                     assigned.fetched = Some(partition.next);
+                    let position = assigned.position;
+                    assigned.transactional.retain(|batch| Some(batch.end) > position);
+                    assigned.transactional.extend(partition.transactional);
                     assigned.waiting += partition.records.len();
                     assigned.catch_up();
                     self.ready.extend(partition.records);

@@ -1,6 +1,7 @@
 //! Consumed records, and how they are decoded from a partition's bytes.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -62,6 +63,8 @@ pub(super) struct FetchedPartition {
     /// The offset to fetch next.
     pub next: Offset,
     pub ends: Ends,
+    /// The offsets of the batches among `records` that were written in transactions.
+    pub transactional: Vec<Range<Offset>>,
 }
 
 /// Like [`read`], for a caller that tracks its position itself.
@@ -91,7 +94,7 @@ pub(super) fn read(
     let bytes = response.records.as_ref().map(|records| records.0.clone()).unwrap_or_default();
     let mut aborted = AbortedProducers::new(response, options.isolation);
     let mut reading = RecordCollector { key, from, options, records: Vec::new() };
-    let mut next = from;
+    let (mut next, mut transactional) = (from, Vec::new());
     let mut batches = Batches::new(&bytes);
     for batch in batches.by_ref() {
         let records = reading.records.len();
@@ -101,6 +104,9 @@ pub(super) fn read(
                 return Err(format!("the batch at offset {}: {why}", batch.base_offset()));
             }
             break;
+        }
+        if batch.attributes().is_transactional() && reading.records.len() > records {
+            transactional.push(batch.base_offset()..batch.next_offset());
         }
         next = next.max(batch.next_offset());
     }
@@ -114,7 +120,7 @@ pub(super) fn read(
         high_watermark: response.high_watermark,
         last_stable_offset: response.last_stable_offset,
     };
-    Ok(FetchedPartition { records: reading.records, next, ends })
+    Ok(FetchedPartition { records: reading.records, next, ends, transactional })
 }
 
 /// Describes what is wrong with the bytes after the last complete batch; `None` if there are none.

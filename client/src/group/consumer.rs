@@ -273,6 +273,12 @@ impl GroupConsumer {
         self.consumer.ends(topic, partition)
     }
 
+    /// As [`Consumer::is_transactional`].
+    #[must_use]
+    pub fn is_transactional(&self, record: &ConsumedRecord) -> bool {
+        self.consumer.is_transactional(record)
+    }
+
     /// As [`Consumer::take_stall`].
     pub fn take_stall(&mut self) -> Option<ClientError> {
         self.consumer.take_stall()

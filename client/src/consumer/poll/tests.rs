@@ -47,7 +47,12 @@ fn respond(node_id: i32, wanted: &FetchTarget) -> FetchOutcome {
         high_watermark: Offset(1000),
         last_stable_offset: Offset(1000),
     };
-    let partition = FetchedPartition { records: vec![record], next: wanted.offset.plus(1), ends };
+    let partition = FetchedPartition {
+        records: vec![record],
+        next: wanted.offset.plus(1),
+        ends,
+        transactional: Vec::new(),
+    };
     FetchOutcome { node_id: NodeId(node_id), outcome: Ok(vec![(wanted.clone(), Ok(partition))]) }
 }
 
