@@ -5,8 +5,10 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use milena_admin::format::timestamp;
 use milena_client::ClientError;
 use milena_client::consumer::{Consumer, ConsumerOptions, Isolation, Key, Reset, Start};
+use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
 
 use super::filter::RecordFilter;
@@ -17,6 +19,7 @@ use super::position::ConsumePosition;
 use super::record_style::RecordStyle;
 use super::schemas::RecordDecoder;
 use super::share_reader::{self, ShareReadOptions};
+use super::transaction_marks::TransactionMarks;
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, print_failure, print_stderr};
 
@@ -74,7 +77,8 @@ pub struct Consume {
     /// Skips records of open and aborted transactions (read_committed).
     #[arg(long)]
     committed: bool,
-    /// Prints one line of JSON for each record, which `topic produce --input json` reads.
+    /// Prints one line of JSON for each record, which `topic produce --input json` reads. The field
+    /// "transaction" marks the records of aborted and open transactions.
     #[arg(long)]
     json: bool,
     /// Decodes keys and values that reference an Avro or Protobuf schema and prints them as JSON.
@@ -103,6 +107,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
             true => Some(RecordDecoder::new(&client, arguments.connect.settings()?.properties)?),
             false => None,
         },
+        reported_marks: Vec::new(),
     };
     let isolation =
         if arguments.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
@@ -161,6 +166,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
     let ends = arguments.exit || until.is_some();
     let mut left = arguments.count.unwrap_or(u64::MAX);
     let mut may_advise_decoding = !arguments.decode;
+    let transactions = TransactionMarks::new(&client, isolation);
     while left > 0 {
         let records = match consumer.poll(POLL).await {
             // The other partitions continue, and this one resumes when it has a leader again.
@@ -168,9 +174,10 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
                 print_failure(format_args!("{error}; still waiting"));
                 continue;
             }
-            polled => polled?,
+            polled => polled.map_err(|error| explain_start(error, start))?,
         };
-        for record in &records {
+        let marks = transactions.of(&records, |record| consumer.is_transactional(record)).await;
+        for (record, mark) in records.iter().zip(marks) {
             let key = (record.topic.clone(), record.partition);
             if stops.get(&key).is_some_and(|stop| record.offset >= *stop) {
                 consumer.unassign(&key.0, key.1);
@@ -189,7 +196,7 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
                 }
                 continue;
             }
-            manner.write_decoded(record, decoded, out)?;
+            manner.write_decoded(record, decoded, mark, out)?;
             left -= 1;
             if left == 0 {
                 break;
@@ -212,6 +219,18 @@ async fn consume(arguments: &Consume, out: &mut impl Write) -> Result<(), CliErr
         }
     }
     Ok(())
+}
+
+/// Adds a hint to the error for a start offset that is probably a time.
+fn explain_start(error: ClientError, start: Start) -> CliError {
+    if let (Some(ErrorCode::OFFSET_OUT_OF_RANGE), Start::Offset(offset)) = (error.code(), start)
+        && let Some(time) = timestamp::resembled_by(offset.0)
+    {
+        return CliError::Cannot(format!(
+            "{error}; offset {offset} looks like a time, so use --offset s@{time} to start there"
+        ));
+    }
+    error.into()
 }
 
 /// Returns the start position and the end time from the `-o` arguments.

@@ -11,6 +11,7 @@ use milena_client::group::{
 };
 
 use super::record_style::RecordStyle;
+use super::transaction_marks::TransactionMarks;
 use crate::output::{CliError, print_failure};
 use milena_broker::os::stop_signal;
 
@@ -34,8 +35,8 @@ pub struct GroupReadOptions {
     pub count: u64,
 }
 
-/// Consumes and prints records, and commits the offsets of exactly those that were printed. Leaves
-/// the group on SIGINT and SIGTERM, so that other members need not wait for its session to expire.
+/// Consumes and prints records, and commits up to the first one that was not printed. Leaves the
+/// group on SIGINT and SIGTERM, so that other members need not wait for its session to expire.
 pub async fn read(
     client: &Client,
     membership: GroupReadOptions,
@@ -55,7 +56,8 @@ pub async fn read(
     };
     let topics = Subscription::topics(membership.topics.iter().map(String::as_str));
     let mut consumer = GroupConsumer::join(client, topics, options, reading);
-    let ended = read_on(&mut consumer, &membership, manner, out).await;
+    let transactions = TransactionMarks::new(client, membership.isolation);
+    let ended = read_on(&mut consumer, &membership, &transactions, manner, out).await;
     // Leave even after an error, or the other members would wait for this one.
     let left = consumer.close().await;
     ended?;
@@ -65,12 +67,15 @@ pub async fn read(
 async fn read_on(
     consumer: &mut GroupConsumer,
     membership: &GroupReadOptions,
+    transactions: &TransactionMarks,
     manner: &mut RecordStyle,
     out: &mut impl Write,
 ) -> Result<(), CliError> {
     let stopped = stop_signal();
     tokio::pin!(stopped);
     let mut done = Offsets::new();
+    // The same offsets, also once they are committed.
+    let mut printed = Offsets::new();
     let mut left = membership.count;
     let mut committed_at = Instant::now();
     while left > 0 {
@@ -87,16 +92,30 @@ async fn read_on(
         };
         match event {
             GroupEvent::Records(records) => {
-                for record in records.iter().take(usize::try_from(left).unwrap_or(usize::MAX)) {
-                    manner.write(record, out).await?;
+                let count = usize::try_from(left).unwrap_or(usize::MAX).min(records.len());
+                let wanted = &records[..count];
+                let marks = transactions.of(wanted, |it| consumer.is_transactional(it)).await;
+                for (record, mark) in wanted.iter().zip(marks) {
+                    manner.write(record, mark, out).await?;
                     note(&mut done, record);
                     left -= 1;
                 }
                 out.flush()?;
+                printed.extend(done.clone());
+                if count == records.len() {
+                    pass_skipped_offsets(consumer, &mut printed, &mut done);
+                }
             }
-            GroupEvent::Revoking(_) => commit(consumer, &mut done).await?,
-            GroupEvent::Lost(keys) => done.retain(|key, _| !keys.contains(key)),
-            GroupEvent::Assigned(_) | GroupEvent::Nothing => {}
+            GroupEvent::Nothing => pass_skipped_offsets(consumer, &mut printed, &mut done),
+            GroupEvent::Revoking(keys) => {
+                printed.retain(|key, _| !keys.contains(key));
+                commit(consumer, &mut done).await?;
+            }
+            GroupEvent::Lost(keys) => {
+                printed.retain(|key, _| !keys.contains(key));
+                done.retain(|key, _| !keys.contains(key));
+            }
+            GroupEvent::Assigned(_) => {}
         }
         if committed_at.elapsed() >= COMMIT {
             committed_at = Instant::now();
@@ -123,6 +142,17 @@ fn note(done: &mut Offsets, record: &ConsumedRecord) {
         ..CommittedOffset::at(record.offset.plus(1))
     };
     done.insert((record.topic.clone(), record.partition), committed);
+}
+
+/// Advances past the markers and aborted records that follow the printed records, which would
+/// otherwise remain as the group's lag. All records that were polled must be printed.
+fn pass_skipped_offsets(consumer: &GroupConsumer, printed: &mut Offsets, done: &mut Offsets) {
+    for (key, next) in printed {
+        if let Some(position) = consumer.position(&key.0, key.1).filter(|it| *it > next.offset) {
+            next.offset = position;
+            done.insert(key.clone(), next.clone());
+        }
+    }
 }
 
 /// Commits the offsets of the printed records. If the group has rebalanced without this member, the

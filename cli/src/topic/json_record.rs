@@ -31,7 +31,7 @@ pub fn is_printed(line: &[u8]) -> bool {
 pub fn parse(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>, String> {
     let record = match is_exported(line) {
         true => exported_record::parse(line, &template.topic)?,
-        false => Some(parse_printed(line, template)?),
+        false => parse_printed(line, template)?,
     };
     Ok(record.map(|mut record| {
         record.key = template.key.clone().or(record.key);
@@ -47,7 +47,7 @@ fn is_exported(line: &[u8]) -> bool {
         && fields.get("value").is_some_and(|it| it.get() == "null" || it.get().starts_with('{'))
 }
 
-fn parse_printed(line: &[u8], template: &NewRecord) -> Result<NewRecord, String> {
+fn parse_printed(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>, String> {
     let fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
         let column = error.column();
         format!(
@@ -75,6 +75,12 @@ fn parse_printed(line: &[u8], template: &NewRecord) -> Result<NewRecord, String>
                 let index = index.ok_or("\"partition\" must be a partition number")?;
                 record.partition = Some(PartitionIndex(index));
             }
+            "transaction" => match value.as_str() {
+                Some("aborted") => return Ok(None),
+                // A copy that follows a topic reads most transactions while they are open.
+                Some("pending") => {}
+                _ => return Err("\"transaction\" must be \"aborted\" or \"pending\"".to_owned()),
+            },
             // Where the record was read. kcat adds the broker.
             "topic" | "offset" | "tstype" | "broker" => {}
             _ => {
@@ -84,7 +90,7 @@ fn parse_printed(line: &[u8], template: &NewRecord) -> Result<NewRecord, String>
             }
         }
     }
-    Ok(record)
+    Ok(Some(record))
 }
 
 fn bytes(field: &str, value: Value) -> Result<Option<Bytes>, String> {

@@ -27,6 +27,8 @@ mod schemas;
 mod share_reader;
 mod skip_damaged;
 mod text_input;
+mod tombstones;
+mod transaction_marks;
 mod trim;
 
 use std::io::Write;

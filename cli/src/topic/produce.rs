@@ -4,6 +4,7 @@
 //! command fails at the end. If no broker can be reached, it stops reading. With
 //! `--expect-offset`, the whole input is one batch instead.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -26,6 +27,7 @@ use super::format::separator;
 use super::json_record;
 use super::lines::{self, InputLine, TextOptions};
 use super::record_kinds::{AcceptedKinds, RecordKind};
+use super::tombstones::{self, KeyIndex};
 use crate::connect::{Connect, block_on};
 use crate::denial;
 use crate::output::{CliError, counted, print_failure, print_stderr};
@@ -44,7 +46,8 @@ const MAX_RECORD_BYTES: usize = 64 << 20;
 pub struct Produce {
     /// The topic to produce to.
     name: String,
-    /// The partition to produce to. By default it is chosen by the hash of the key.
+    /// The partition to produce to. By default it is chosen by the hash of the key. In a
+    /// compacted topic, a tombstone goes to each partition that holds its key.
     #[arg(short, long)]
     partition: Option<i32>,
     /// The hash that chooses the partition of a key. Use that of the topic's other producers.
@@ -208,7 +211,7 @@ struct ProduceCounts {
     refused: usize,
     /// Sent, but not acknowledged when the command gave up: they may have been written.
     unknown: usize,
-    /// Skipped, because an export marks them as aborted.
+    /// Skipped, because the input marks them as aborted.
     aborted: usize,
 }
 
@@ -258,6 +261,8 @@ async fn produce(arguments: &Produce, out: &mut impl Write) -> Result<ProduceCou
         client,
         options,
         kinds: AcceptedKinds::default(),
+        keys: None,
+        has_seen_tombstone: false,
         deliveries: Vec::new(),
         number: 0,
         counts: ProduceCounts::default(),
@@ -352,6 +357,9 @@ struct RecordWriter<'a, W> {
     producer: Producer,
     options: ProducerOptions,
     kinds: AcceptedKinds,
+    /// Where the topic's keys are, from the first tombstone on that needs to know.
+    keys: Option<KeyIndex>,
+    has_seen_tombstone: bool,
     /// Records in flight, each with its line number.
     deliveries: Vec<(u64, Delivery)>,
     number: u64,
@@ -376,7 +384,6 @@ impl<W: Write> RecordWriter<'_, W> {
                     continue;
                 }
             };
-            let is_json = self.arguments.input_format() == InputFormat::Json;
             if self.number == 1 && self.arguments.input.is_none() && json_record::is_printed(&line)
             {
                 print_stderr(
@@ -395,18 +402,53 @@ impl<W: Write> RecordWriter<'_, W> {
             if self.arguments.repartition {
                 record.partition = None;
             }
-            match self.send_record(record).await? {
-                Ok(delivery) => self.deliveries.push((self.number, delivery)),
-                Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
-                Err(error @ ClientError::NoSuchPartition { .. }) if is_json => {
-                    let step = "add partitions, or choose them by key with --repartition";
-                    return Err(CliError::Cannot(format!("{error}; {step}")));
-                }
-                Err(error) => return Err(error.into()),
+            let mut partitions = self.tombstone_partitions(&record).await?;
+            record.partition = partitions.pop_last().or(record.partition);
+            for partition in partitions {
+                self.submit(NewRecord { partition: Some(partition), ..record.clone() }).await?;
             }
+            self.submit(record).await?;
             if self.deliveries.len() >= MAX_PENDING {
                 self.settle().await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Returns the partitions that hold the key, if the record is a tombstone whose partition the
+    /// user has not chosen.
+    async fn tombstone_partitions(
+        &mut self,
+        record: &NewRecord,
+    ) -> Result<BTreeSet<PartitionIndex>, CliError> {
+        let Produce { partitioner, repartition, connect, .. } = self.arguments;
+        let is_placed = record.partition.is_some() || partitioner.is_some() || *repartition;
+        let Some(key) = record.key.as_ref().filter(|_| record.value.is_none() && !is_placed) else {
+            return Ok(BTreeSet::new());
+        };
+        if !std::mem::replace(&mut self.has_seen_tombstone, true) {
+            // The search must find the records before this one.
+            self.settle().await?;
+            self.keys = KeyIndex::new(&self.client, &record.topic).await;
+        }
+        let Some(keys) = &mut self.keys else { return Ok(BTreeSet::new()) };
+        Ok(keys.partitions(key, connect.limit().unwrap_or(tombstones::TIME_LIMIT)).await)
+    }
+
+    /// Sends a record of the current line, and adds it to those in flight.
+    async fn submit(&mut self, record: NewRecord) -> Result<(), CliError> {
+        if let (Some(keys), Some(key)) = (&mut self.keys, &record.key) {
+            keys.note(key, record.partition);
+        }
+        let is_json = self.arguments.input_format() == InputFormat::Json;
+        match self.send_record(record).await? {
+            Ok(delivery) => self.deliveries.push((self.number, delivery)),
+            Err(error @ ClientError::Unwritable { .. }) => self.rejected(self.number, error),
+            Err(error @ ClientError::NoSuchPartition { .. }) if is_json => {
+                let step = "add partitions, or choose them by key with --repartition";
+                return Err(CliError::Cannot(format!("{error}; {step}")));
+            }
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::format::RecordFormat;
 use super::schemas::{DecodedRecord, RecordDecoder};
-use crate::output::CliError;
+use super::transaction_marks::Uncommitted;
+use crate::output::{CliError, print_stderr};
 
 /// How to print records.
 pub struct RecordStyle {
@@ -22,6 +23,8 @@ pub struct RecordStyle {
     pub json: bool,
     /// Decodes keys and values that have a schema.
     pub decoder: Option<RecordDecoder>,
+    /// The marks that have been reported, for formats that cannot show them.
+    pub reported_marks: Vec<Uncommitted>,
 }
 
 impl RecordStyle {
@@ -29,10 +32,11 @@ impl RecordStyle {
     pub async fn write(
         &mut self,
         record: &ConsumedRecord,
+        mark: Option<Uncommitted>,
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         let decoded = self.decode(record).await?;
-        self.write_decoded(record, decoded, out)
+        self.write_decoded(record, decoded, mark, out)
     }
 
     /// Decodes the parts of a record that have a schema, if there is a decoder.
@@ -45,13 +49,18 @@ impl RecordStyle {
 
     /// Prints a record with the result of [`RecordStyle::decode`].
     pub fn write_decoded(
-        &self,
+        &mut self,
         record: &ConsumedRecord,
         decoded: DecodedRecord,
+        mark: Option<Uncommitted>,
         out: &mut impl Write,
     ) -> Result<(), CliError> {
         if self.json {
-            return Ok(write_json(record, decoded, out)?);
+            return Ok(write_json(record, decoded, mark, out)?);
+        }
+        if let Some(mark) = mark.filter(|mark| !self.reported_marks.contains(mark)) {
+            self.reported_marks.push(mark);
+            warn_of_mark(record, mark);
         }
         let null: &[u8] = if self.null { b"NULL" } else { b"" };
         if decoded.key.is_none() && decoded.value.is_none() {
@@ -66,11 +75,24 @@ impl RecordStyle {
     }
 }
 
+fn warn_of_mark(record: &ConsumedRecord, mark: Uncommitted) {
+    let ConsumedRecord { topic, partition, offset, .. } = record;
+    let transactions = match mark {
+        Uncommitted::Aborted => "aborted transactions",
+        Uncommitted::Pending => "transactions that may yet be aborted",
+    };
+    print_stderr(format_args!(
+        "warning: the output has records of {transactions}, first at offset {offset} of \
+         {topic}-{partition}; --committed skips them, and --json marks them"
+    ));
+}
+
 /// Prints a record in kcat's JSON format. Bytes that are not text become `{"base64": …}`. Decoded
 /// keys and values are embedded unchanged, because parsing them would round their numbers.
 fn write_json(
     record: &ConsumedRecord,
     decoded: DecodedRecord,
+    mark: Option<Uncommitted>,
     out: &mut impl Write,
 ) -> io::Result<()> {
     let key = decoded.key.unwrap_or_else(|| text(record.key.as_ref()).to_string());
@@ -87,7 +109,11 @@ fn write_json(
         TimestampKind::Appended => "logappend",
     };
     write!(out, r#"{{"headers":{headers},"key":{key},"offset":{offset},"partition":{partition},"#)?;
-    writeln!(out, r#""payload":{payload},"topic":{topic},"ts":{ts},"tstype":"{tstype}"}}"#)
+    write!(out, r#""payload":{payload},"topic":{topic},"#)?;
+    if let Some(mark) = mark {
+        write!(out, r#""transaction":"{}","#, mark.name())?;
+    }
+    writeln!(out, r#""ts":{ts},"tstype":"{tstype}"}}"#)
 }
 
 fn text(bytes: Option<&Bytes>) -> Value {

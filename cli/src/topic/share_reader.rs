@@ -76,7 +76,7 @@ async fn read_on(
         let taken = usize::try_from(left).unwrap_or(usize::MAX).min(records.len());
         let (printed, others) = records.split_at(taken);
         for record in printed {
-            manner.write(record, out).await?;
+            manner.write(record, None, out).await?;
         }
         out.flush()?;
         left -= taken as u64;

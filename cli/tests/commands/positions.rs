@@ -46,3 +46,19 @@ fn a_mistaken_reset_skips_no_records() {
     }
     assert_eq!(offsets(), before);
 }
+
+#[test]
+fn a_start_offset_that_looks_like_a_time_gets_a_hint() {
+    let shell = uneven_partitions();
+    let hint = "--offset s@2025-12-06T05:46:40Z";
+    for number in ["1765000000", "1765000000000"] {
+        assert_failed(&shell.run(&format!("topic consume t -o {number}")), 1, &[hint]);
+    }
+    assert_eq!(shell.out(&format!("topic consume t -e -p 1 {hint}")), "d\n");
+}
+
+#[test]
+fn a_default_retention_without_its_unit_gets_a_warning() {
+    let output = Shell::start().run("cluster config set log.retention.ms=7 --dry-run");
+    assert_failed(&output, 0, &["means 7 milliseconds"]);
+}

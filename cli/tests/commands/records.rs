@@ -1,5 +1,7 @@
 //! The input formats of `topic produce`, the filters of `topic consume`, times, and lag in lists.
 
+use milena_client::client::{Client, ClientOptions};
+use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::group_client::{init_producer, write_in_open_transaction};
 use milena_harness::process::broker::{now_ms, until};
 use serde_json::{Value, json};
@@ -228,4 +230,105 @@ fn carriage_returns_and_unmarked_utf16_give_the_same_records() {
     let [_, unclear, _] = windows_files("日本語の文\n");
     assert_failed(&shell.run_with_input("topic produce t", &unclear[2..]), 1, &["UTF-16"]);
     succeeded(shell.run_with_input("topic produce t -K \\x00", "k1\0\n"));
+}
+
+/// Writes each value to topic `t` in a transaction of its own, which ends as the value says.
+fn write_transactions(shell: &Shell, values: &[&'static str]) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = Client::connect(ClientOptions::new(&shell.node.address)).await.unwrap();
+        let options = ProducerOptions { transactional_id: Some("id".into()), ..Default::default() };
+        let producer = Producer::new(client, options);
+        producer.init_transactions().await.unwrap();
+        for value in values {
+            producer.begin_transaction().unwrap();
+            producer.send(NewRecord::new("t").value(*value)).await.unwrap().wait().await.unwrap();
+            match *value {
+                "committed" => producer.commit_transaction().await.unwrap(),
+                _ => producer.abort_transaction().await.unwrap(),
+            }
+        }
+    });
+    until("the last marker is written", || {
+        let offsets = format!("{} between first and end", 2 * values.len());
+        shell.out("topic describe t").contains(&offsets)
+    });
+}
+
+#[test]
+fn consume_marks_uncommitted_records_and_a_copy_omits_the_aborted_ones() {
+    let shell = Shell::start();
+    shell.out("topic create t copy");
+    write_transactions(&shell, &["committed", "aborted", "committed"]);
+    write_in_open_transaction(&mut shell.node.connect(), "open", "t", now_ms());
+    succeeded(shell.run_with_input("topic produce t", "plain\n"));
+    for options in ["", " --group readers"] {
+        let lines = shell.out(&format!("topic consume t -e --json{options}"));
+        let mark = |line| serde_json::from_str::<Value>(line).unwrap()["transaction"].clone();
+        let marks: Value = lines.lines().map(mark).collect();
+        assert_eq!(marks, json!([null, "aborted", null, "pending", null]), "{options}");
+    }
+    let text = shell.run("topic consume t -e -f %o");
+    assert_failed(&text, 0, &["aborted transactions, first at offset 2 of t-0", "offset 6 of t-0"]);
+    assert_eq!(text.stdout, b"02467");
+    let committed = shell.run("topic consume t -e -f %o --committed");
+    assert_eq!((committed.stdout, committed.stderr), (b"04".to_vec(), Vec::new()));
+    let consumed = shell.out("topic consume t -e --json");
+    let copied = shell.run_with_input("topic produce copy --input json", consumed);
+    assert_failed(&copied, 0, &["1 record of aborted transactions skipped", "4 records written"]);
+}
+
+#[test]
+fn a_member_that_has_read_everything_commits_the_end_of_the_log() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    write_transactions(&shell, &["committed", "committed", "aborted"]);
+    let next = |options: &str| {
+        shell.out(&format!("topic consume t --group g --committed {options}"));
+        let offsets = shell.out("group seek g --topic t --by 0 --dry-run --json");
+        serde_json::from_str::<Value>(&offsets).unwrap()[0]["offset"].clone()
+    };
+    assert_eq!(next("-c 1"), 1, "the second record is not printed");
+    assert_eq!(next("-e"), 6);
+}
+
+/// Returns the partition of each tombstone in topic `t`, as `KEY@PARTITION`.
+fn tombstones(shell: &Shell) -> Vec<String> {
+    let records = shell.out("topic consume t -e -Z -f %k@%p=%s;");
+    let found = records.split(';').filter_map(|record| record.strip_suffix("=NULL"));
+    let mut found: Vec<String> = found.map(str::to_owned).collect();
+    found.sort();
+    found
+}
+
+#[test]
+fn a_tombstone_goes_to_the_partitions_that_hold_its_key() {
+    let shell = Shell::start();
+    shell.out("topic create t -p 12 -c cleanup.policy=compact");
+    // Java clients put `ann` in 2, and librdkafka in 3.
+    succeeded(shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n"));
+    succeeded(shell.run_with_input("topic produce t -K : -p 7", "bob:b\n"));
+    let produce = |options: &str, lines: &str| {
+        let line = format!("topic produce t -K : -Z --timeout 60{options}");
+        succeeded(shell.run_with_input(&line, lines));
+    };
+    produce("", "bob:\nann:\n");
+    assert_eq!(tombstones(&shell), ["ann@3", "bob@7"]);
+    produce("", "bob:\nann:again\nann:\n");
+    assert_eq!(tombstones(&shell), ["ann@2", "ann@3", "ann@3", "bob@7", "bob@7"]);
+    produce(" --partitioner fnv1a", "ann:\n");
+    assert_eq!(tombstones(&shell), ["ann@2", "ann@3", "ann@3", "ann@8", "bob@7", "bob@7"]);
+}
+
+#[test]
+fn a_tombstone_of_a_user_who_may_not_read_is_written_with_a_warning() {
+    let shell = Shell::start();
+    shell.out("topic create t -p 12 -c cleanup.policy=compact");
+    succeeded(shell.run_with_input("topic produce t -K : --partitioner crc32", "ann:a\n"));
+    shell.out("acl add bob --producer --topic t");
+    until("bob may write", || shell.run_as_bob("topic produce t -k other").status.success());
+    // Bob's input is `from bob`, which is then an empty value.
+    let output = shell.run_as_bob("topic produce t -k ann -Z -D from\\x20bob\\n");
+    assert_failed(&output, 0, &["tombstones may miss their keys", "--partitioner"]);
+    assert_eq!(tombstones(&shell), ["ann@2"]);
 }
