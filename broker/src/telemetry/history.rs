@@ -239,6 +239,15 @@ mod tests {
     }
 
     #[test]
+    fn nodes_are_sampled_every_10_seconds_and_groups_every_30() {
+        let history = History::default();
+        history.push_node(&[(Metric::Requests, 1.0)]);
+        history.push_groups(sample("g", 1, 0));
+        let interval_ms = |samples| serde_json::to_value(samples).unwrap()["interval_ms"].clone();
+        assert_eq!([history.of_node(), history.of_group("g")].map(interval_ms), [10_000, 30_000]);
+    }
+
+    #[test]
     fn lag_is_kept_for_an_hour_with_gaps_for_failed_samples() {
         let history = History::default();
         (0..500).for_each(|lag| history.push_groups(sample("g", 1, lag)));

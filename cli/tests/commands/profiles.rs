@@ -179,3 +179,20 @@ fn settings_are_explained_with_the_login_of_other_commands() {
     let both = format!("--profile prod {explain} --set log.cleaner.threads=2");
     assert!(person.error(&both, 2).contains("not to a cluster"));
 }
+
+#[test]
+fn the_password_of_a_profile_is_not_sent_to_brokers_that_are_named_otherwise() {
+    let person = Person::new();
+    person.add_prod();
+    person.out("profile use prod");
+    // With the profile's authentication, these would fail on the plaintext listener.
+    let other = person.broker.address.as_str();
+    for variables in [&[][..], &[("MILENA_PROFILE", "prod")]] {
+        let by_option = person.out_with(&format!("topic list -b {other}"), variables);
+        let variables = [variables, &[("MILENA_BOOTSTRAP", other)]].concat();
+        for listed in [by_option, person.out_with("topic list", &variables)] {
+            assert!(listed.contains("there are no topics"), "{listed}");
+        }
+    }
+    person.error(&format!("topic list --profile prod -b {other} --timeout 5"), 1);
+}

@@ -139,3 +139,18 @@ fn the_groups_of_others_are_listed_without_one_coordinator() {
         assert!(missing.as_ref().is_some_and(|it| named.contains(it)), "{missing:?}");
     }
 }
+
+#[test]
+fn a_trim_reports_the_partitions_that_fail_beside_the_others() {
+    let mut cluster = Cluster::start(3, &SETTINGS);
+    cluster.until_live(&[1, 2, 3]);
+    let topics = format!("{}/topics", cluster_path(&cluster.nodes[0]));
+    let new = json!({ "topic_name": "t", "replicas_assignments": { "0": [1], "1": [3] } });
+    until("a topic", || call(&cluster.nodes[0], "POST", &topics, &new.to_string()).status == 201);
+    cluster.node(3).kill();
+    cluster.until_live(&[1, 2]);
+    let body = json!({ "before": { "type": "LATEST" } }).to_string();
+    let response = call(&cluster.nodes[0], "POST", &format!("{topics}/t/records:trim"), &body);
+    let has_error = [0, 1].map(|index| !response.json()["data"][index]["error"].is_null());
+    assert_eq!((response.status, has_error), (207, [false, true]), "{}", response.body);
+}

@@ -207,3 +207,16 @@ fn nonsense_is_survived() {
     let (_, page) = rest.get(&rest.at("/topics/t/partitions/0/records"));
     assert_ne!(page["data"], Value::Null);
 }
+
+#[test]
+fn a_cors_preflight_request_is_rejected() {
+    let rest = Rest::start();
+    let request = format!(
+        "OPTIONS {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+         Origin: http://other.example\r\nAccess-Control-Request-Method: POST\r\n\
+         Access-Control-Request-Headers: content-type\r\n\r\n",
+        rest.at("/topics")
+    );
+    let response = rest.raw(request.as_bytes());
+    assert_eq!((response.status, response.header("access-control-allow-origin")), (405, None));
+}

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 
+use milena_harness::process::broker::{batch, now_ms, produce};
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::{Value, json};
 
@@ -294,4 +295,15 @@ fn pages_are_bounded() {
         path = next.strip_prefix(&format!("http://{}", rest.address)).unwrap().to_owned();
     }
     assert_eq!(seen, [0, 1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn a_page_has_100_records_by_default_and_at_most_1000() {
+    let rest = Rest::start();
+    rest.create("t", 1);
+    produce(&mut rest.process.connect(), "t", batch(&[now_ms(); 1001]), -1);
+    for (query, count) in [("", 100), ("?limit=7", 7), ("?limit=5000", 1000)] {
+        let (_, page) = rest.get(&rest.at(&format!("/topics/t/partitions/0/records{query}")));
+        assert_eq!(page["data"].as_array().map(Vec::len), Some(count), "{query}");
+    }
 }

@@ -228,3 +228,22 @@ fn defaults_are_those_of_a_new_topic() {
     assert_eq!(default("not-yet-there"), before);
     assert_eq!(rest.get(&rest.at("/topics/not-yet-there")).0, 404);
 }
+
+#[test]
+fn synonyms_list_each_source_of_a_value() {
+    let rest = Rest::start_with(&["log.retention.bytes=1000000"]);
+    rest.create("t", 1);
+    let config = "/topics/t/configs/retention.bytes";
+    for (path, value) in [
+        ("/broker-configs/log.retention.bytes", "2000000"),
+        ("/brokers/1/configs/log.retention.bytes", "3000000"),
+        (config, "4000000"),
+    ] {
+        let body = json!({ "value": value }).to_string();
+        assert_eq!(rest.call("PUT", &rest.at(path), &body).status, 204);
+    }
+    let (_, config) = rest.get(&rest.at(config));
+    let synonyms = config["synonyms"].as_array().expect("a list");
+    let values: Vec<_> = synonyms.iter().filter_map(|it| it["value"].as_str()).collect();
+    assert_eq!(values, ["4000000", "3000000", "2000000", "1000000", "-1"]);
+}

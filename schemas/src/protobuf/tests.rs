@@ -247,6 +247,13 @@ fn a_group_is_encoded_between_its_tags() {
 }
 
 #[test]
+fn a_schema_that_sets_message_encoding_is_not_encoded() {
+    let schema = r#"edition = "2023";
+        message M { M inner = 1 [features.message_encoding = DELIMITED]; }"#;
+    assert_eq!(encode(schema, "{}").unwrap_err(), "the schema sets the feature message_encoding");
+}
+
+#[test]
 fn json_that_does_not_match_is_not_encoded() {
     for (json, reason) in [
         (r#"{"card":"x","cash":""}"#, r#"only one of "card" and "cash" may be set"#),

@@ -224,3 +224,23 @@ fn of_one_cluster(stages: &[Stage]) -> Option<(&Stage, &Stage)> {
     let mut pairs = stages.iter().enumerate().flat_map(pairs_with);
     pairs.find(|(earlier, one)| earlier.is_same_cluster(one))
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    fn pipelines(line: &str) -> Vec<&'static str> {
+        let command = Compare::augment_args(Command::new("compare"));
+        let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+        let loads = Compare::from_arg_matches(&matches).unwrap().loads().unwrap();
+        loads.iter().map(|load| load.name).filter(|name| name.starts_with("pipeline")).collect()
+    }
+
+    #[test]
+    fn pipelines_run_only_if_they_are_selected() {
+        assert_eq!(pipelines("compare localhost"), [""; 0]);
+        assert_eq!(pipelines("compare localhost --only pipeline-100"), ["pipeline-100"]);
+    }
+}
