@@ -75,6 +75,7 @@ pub mod api {
 pub mod access {
     pub use crate::security::authentication_guard::{THROTTLED, UNKNOWN_MECHANISM};
     pub use crate::security::decoys::user_decoy;
+    pub use crate::security::password_throttle::PasswordAttempt;
     pub use crate::security::sasl::{SaslSettings, scram_credential};
     pub use crate::security::token_verifier::TokenVerifier;
     pub use crate::security::{

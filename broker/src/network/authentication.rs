@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::request::{IncomingRequest, RequestRejection, ResponseAction};
 use crate::security::authentication_guard::{AuthenticationGuard, THROTTLED, UNKNOWN_MECHANISM};
+use crate::security::password_throttle::PasswordAttempt;
 use crate::security::sasl::{
     AuthenticatedUser, SaslExchange, SaslMechanism, SaslReply, SaslSettings,
 };
@@ -62,13 +63,15 @@ pub struct SaslLogin {
     is_bare: bool,
     /// The user in the client's first message of PLAIN or SCRAM.
     claimed_user: Option<String>,
+    /// What tells this client from others at its address, once it has sent a request.
+    client: Option<Text>,
 }
 
 impl SaslLogin {
     /// Creates an attempt that has not started.
     #[must_use]
     pub fn new(settings: Arc<SaslSettings>) -> Self {
-        Self { settings, exchange: None, is_bare: false, claimed_user: None }
+        Self { settings, exchange: None, is_bare: false, claimed_user: None, client: None }
     }
 
     /// Whether the next frame is a message without a header.
@@ -106,6 +109,7 @@ impl SaslLogin {
         request: IncomingRequest,
     ) -> Result<LoginStep, RequestRejection> {
         let IncomingRequest { context, key, body, .. } = request;
+        self.client.get_or_insert_with(|| context.client_id.clone());
         match key {
             ApiKey::SaslHandshake => {
                 let request = context.decode::<SaslHandshakeRequest>(body)?;
@@ -174,9 +178,14 @@ impl SaslLogin {
         if self.claimed_user.is_none() {
             self.claimed_user = claimed_user(mechanism, message);
         }
+        let secret = (mechanism == SaslMechanism::Plain).then_some(message);
         let (mechanism, user) = (mechanism.name(), self.claimed_user.as_deref());
+        let client = self.client.as_deref().unwrap_or_default().as_bytes();
         let permit = match user.filter(|_| has_password) {
-            Some(user) => Some(guard.permit(mechanism, user).await.ok_or(LoginError::Throttled)?),
+            Some(user) => {
+                let attempt = PasswordAttempt { user, client, secret };
+                Some(guard.permit(mechanism, attempt).await.ok_or(LoginError::Throttled)?)
+            }
             None => None,
         };
         // A rejected token is recorded at once, because the client need not acknowledge it.
@@ -241,7 +250,11 @@ impl SaslSession {
         request: IncomingRequest,
     ) -> Result<LoginStep, RequestRejection> {
         let context = request.context.clone();
-        let renewal = self.renewal.get_or_insert_with(|| SaslLogin::new(self.settings.clone()));
+        let renewal = self.renewal.get_or_insert_with(|| SaslLogin {
+            // Its client id may be that of clients whose password is wrong.
+            client: Some(context.peer.remote.to_string().into()),
+            ..SaslLogin::new(self.settings.clone())
+        });
         let step = renewal.take(guard, image, request).await?;
         let LoginStep::Done(reply, user) = step else { return Ok(step) };
         self.renewal = None;

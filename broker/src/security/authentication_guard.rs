@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::IpAddr;
 
 use super::audit::{AuditLog, AuthenticationFailure};
-use super::password_throttle::{PasswordPermit, PasswordThrottle};
+use super::password_throttle::{PasswordAttempt, PasswordPermit, PasswordThrottle};
 
 /// Why a password was not checked.
 pub const THROTTLED: &str = "too many wrong passwords from this address; retry later";
@@ -25,12 +25,16 @@ pub struct AuthenticationGuard<'a> {
 }
 
 impl<'a> AuthenticationGuard<'a> {
-    /// Waits until a password of this user may be checked. None, and a failure in the audit log,
-    /// if it must not be.
-    pub async fn permit(&self, mechanism: &'static str, user: &str) -> Option<PasswordPermit<'a>> {
-        let permit = self.throttle.acquire(self.address, user).await;
+    /// Waits until a password may be checked. None, and a failure in the audit log, if it must not
+    /// be.
+    pub async fn permit(
+        &self,
+        mechanism: &'static str,
+        attempt: PasswordAttempt<'_>,
+    ) -> Option<PasswordPermit<'a>> {
+        let permit = self.throttle.acquire(self.address, attempt).await;
         if permit.is_none() {
-            self.failed(mechanism, Some(user), &THROTTLED);
+            self.failed(mechanism, Some(attempt.user), &THROTTLED);
         }
         permit
     }

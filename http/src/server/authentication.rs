@@ -165,8 +165,8 @@ pub async fn check(
     }
     let guard = logins.broker.guard(LISTENER, client.ends.remote.ip());
     let claim = Claim::of(request.headers());
-    let permit = match &claim.user {
-        Some(user) => match guard.permit(claim.mechanism, user).await {
+    let permit = match claim.attempt(request.headers()) {
+        Some(attempt) => match guard.permit(claim.mechanism, attempt).await {
             Some(permit) => Some(permit),
             None => return ([(RETRY_AFTER, "5")], Failure::throttled(THROTTLED)).into_response(),
         },

@@ -1,9 +1,9 @@
 //! Who a request claims to be, for the password throttle and the audit log.
 
-use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, USER_AGENT};
+use axum::http::{HeaderMap, HeaderValue};
 use milena_auth::basic::BasicLogin;
-use milena_broker::access::UNKNOWN_MECHANISM;
+use milena_broker::access::{PasswordAttempt, UNKNOWN_MECHANISM};
 
 /// The parts of the header `Authorization` that are no secret.
 #[derive(Debug)]
@@ -26,5 +26,14 @@ impl Claim {
         }
         let is_bearer = scheme.eq_ignore_ascii_case("bearer");
         Self { mechanism: if is_bearer { "Bearer" } else { UNKNOWN_MECHANISM }, user: None }
+    }
+
+    /// Describes the request to the throttle, if it has a password.
+    pub fn attempt<'a>(&'a self, headers: &'a HeaderMap) -> Option<PasswordAttempt<'a>> {
+        Some(PasswordAttempt {
+            user: self.user.as_deref()?,
+            client: headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default(),
+            secret: headers.get(AUTHORIZATION).map(HeaderValue::as_bytes),
+        })
     }
 }

@@ -2,18 +2,20 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::authority::Authority;
 use milena_auth::sasl::plain;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
+use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::rest_client::Reply;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use serde_json::json;
 
-use super::caller_fixture::AuditedNode;
+use super::caller_fixture::{AuditedNode, PASSWORD};
 
 const FAILED: &str = "kafka_server_socket_server_metrics_failed_authentication_total";
 /// A wrong password is forgiven after ten times this.
@@ -106,11 +108,12 @@ fn parallel_wrong_passwords_over_http_are_throttled_and_lock_out_no_other_user()
     let node = AuditedNode::start(&[LONG_DELAY]);
     let guess = |index: usize| node.send(("alice", &index.to_string()), "GET", "/v3/clusters", "");
     let guesses: Vec<_> = (0..30).map(guess).collect();
-    until("ten failures", || node.metric(FAILED) >= 10);
+    until("eight failures", || node.metric(FAILED) >= 8);
     assert_eq!(node.call("bob", "GET", "/v3/clusters", "").status, 200);
     let statuses: Vec<_> = guesses.into_iter().map(|guess| Reply::read(guess).status).collect();
     let count = |wanted| statuses.iter().filter(|status| **status == wanted).count();
-    assert_eq!((count(401), count(429)), (10, 20));
+    // The last two permits are only for attempts that begin before the first has failed.
+    assert!((8..=10).contains(&count(401)) && count(401) + count(429) == 30, "{statuses:?}");
 }
 
 #[test]
@@ -119,5 +122,50 @@ fn parallel_wrong_passwords_over_sasl_are_throttled_and_lock_out_no_other_user()
     let guess = |index: usize| node.begin_sasl("PLAIN", plain::login("alice", &index.to_string()));
     let guesses: Vec<_> = (0..30).map(guess).collect();
     node.connect_as("bob");
-    assert_eq!(guesses.into_iter().filter_map(|mut guess| guess.frame()).count(), 10);
+    let checked = guesses.into_iter().filter_map(|mut guess| guess.frame()).count();
+    assert!((8..=10).contains(&checked), "{checked}");
+}
+
+/// Sends a wrong password ten times, each after the one before has failed or begun to wait.
+fn repeat_failure<T>(node: &AuditedNode, send: impl Fn() -> T) -> Vec<T> {
+    let send_in_turn = |index: u64| {
+        let connection = send();
+        until("a failure", || node.metric(FAILED) > index.min(5));
+        connection
+    };
+    (0..10).map(send_in_turn).collect()
+}
+
+#[test]
+fn an_outdated_password_does_not_block_the_current_one_over_http() {
+    let node = AuditedNode::start(&[LONG_DELAY]);
+    let _outdated = repeat_failure(&node, || node.send(("alice", "old"), "GET", "/metrics", ""));
+    assert_eq!(node.call("alice", "GET", "/v3/clusters", "").status, 200);
+}
+
+#[test]
+fn an_outdated_password_does_not_block_the_current_one_over_plain() {
+    let node = AuditedNode::start(&[LONG_DELAY]);
+    let _outdated = repeat_failure(&node, || node.begin_sasl("PLAIN", plain::login("alice", "x")));
+    let mut current = node.begin_sasl("PLAIN", plain::login("alice", PASSWORD));
+    assert!(current.receive::<SaslAuthenticateRequest>(2).error_code.is_none());
+}
+
+#[test]
+fn an_outdated_scram_client_does_not_block_one_with_another_id() {
+    let node = AuditedNode::start(&[LONG_DELAY]);
+    let file = node.directory.path().join("carol.properties");
+    node.run(&format!("user add carol --client-config={}", file.display()));
+    let _outdated = repeat_failure(&node, || {
+        let (mut client, first) = ScramClient::begin(ScramMechanism::Sha256, "carol", "old", "n");
+        let mut connection = node.begin_sasl("SCRAM-SHA-256", first);
+        let challenge = connection.receive::<SaslAuthenticateRequest>(2).auth_bytes;
+        let auth_bytes = client.prove(&challenge).unwrap().into();
+        connection.send(&SaslAuthenticateRequest { auth_bytes }, 2);
+        connection
+    });
+    let mut current = Command::new(milena());
+    current.args(["topic", "list", "--bootstrap", &node.process.listeners["SASL_PLAINTEXT"]]);
+    let output = current.arg("--command-config").arg(file).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
