@@ -49,7 +49,7 @@ pub const LONGEST_PLAIN_NAME_BYTES: usize = 255;
 /// because a topic name is hashed, compared or copied for each of its partitions.
 pub const MAX_REPEATED_NAME_BYTES: usize = 16 << 20;
 /// Record bytes of at least this size are added to a frame without a copy.
-const SPLICE_MIN_BYTES: usize = 512;
+pub const SPLICE_MIN_BYTES: usize = 512;
 
 /// Reads values from a frame. Every read is bounds-checked.
 #[derive(Debug)]

@@ -63,8 +63,8 @@ async fn respond(
     };
     match response {
         ResponseAction::Send(chunks)
-        | ResponseAction::SendTraced(chunks, _)
-        | ResponseAction::SendFiles(chunks, _) => Ok(without_length(chunks)),
+        | ResponseAction::SendTraced(chunks, ..)
+        | ResponseAction::SendFiles(chunks, ..) => Ok(without_length(chunks)),
         ResponseAction::Nothing | ResponseAction::Close(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }

@@ -33,7 +33,7 @@ use crate::replicas::fetch_session::{
 use crate::replicas::partition::Partition;
 use crate::replicas::sweep::max_follower_sweep_interval;
 use crate::request::tracer::FetchTimes;
-use crate::request::{ListenerScope, RequestContext};
+use crate::request::{ListenerScope, RequestContext, ResponseAccounting};
 use crate::security::{AclOperation, AclResource};
 use crate::telemetry::otlp::span::OpenSpan;
 
@@ -71,11 +71,13 @@ pub struct FetchOutcome {
     pub span: Option<OpenSpan>,
     /// The records of the response that are worth sending from their files, in order.
     pub files: Vec<FileView>,
+    /// How the response counts towards the memory budgets.
+    pub accounting: ResponseAccounting,
 }
 
 impl From<FetchResponse> for FetchOutcome {
     fn from(response: FetchResponse) -> Self {
-        Self { response, span: None, files: Vec::new() }
+        Self { response, span: None, files: Vec::new(), accounting: ResponseAccounting::default() }
     }
 }
 
@@ -87,7 +89,10 @@ pub async fn handle(
     request: FetchRequest,
 ) -> FetchOutcome {
     if quorum::is_of_the_quorum(&request) {
-        return quorum::relay(broker, context, request, QuorumRequest::Fetch).await.into();
+        let response = quorum::relay(broker, context, request, QuorumRequest::Fetch).await;
+        // Any other sender gets only an error.
+        let accounting = ResponseAccounting { mapped_bytes: 0, is_for_node: true };
+        return FetchOutcome { accounting, ..FetchOutcome::from(response) };
     }
     let by_id = context.version >= 13;
     let max_wait = full_wait(request.max_wait_ms);
@@ -163,11 +168,12 @@ pub async fn handle(
         quota.charge_ahead(bytes as f64);
     }
     let files = operation.file_views(&targets, &results);
+    let accounting = operation.accounting(&targets, &results);
     let mut response = operation.respond(session, only_changes, &targets, results);
     if !former_ends.is_empty() {
         follower_logs::add_former_ends(&operation.broker, &former_ends, &mut response, by_id);
     }
-    FetchOutcome { response, span, files }
+    FetchOutcome { response, span, files, accounting }
 }
 
 /// Builds an empty response for a throttled client (KIP-219). Any session that the request would

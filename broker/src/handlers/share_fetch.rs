@@ -31,7 +31,7 @@ use crate::broker::leader_hint::LeaderHints;
 use crate::broker::share_member::{self, AcknowledgeResults, PendingAcknowledgements};
 use crate::broker::{Broker, groups, throttle};
 use crate::limits::quota_meters::ClientQuota;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, ResponseAccounting};
 use crate::security::AclOperation;
 use crate::share::partition::{AcquiredRecords, LiveSharePartition, ShareFetchLimits};
 use crate::share::sessions::{
@@ -50,16 +50,18 @@ pub async fn handle(
     broker: Arc<Broker>,
     context: RequestContext,
     request: ShareFetchRequest,
-) -> ShareFetchResponse {
+) -> (ShareFetchResponse, ResponseAccounting) {
     let fetched = fetch(&broker, &context, request).await;
-    fetched.unwrap_or_else(|error_code| ShareFetchResponse { error_code, ..Default::default() })
+    fetched.unwrap_or_else(|error_code| {
+        (ShareFetchResponse { error_code, ..Default::default() }, ResponseAccounting::default())
+    })
 }
 
 async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     request: ShareFetchRequest,
-) -> Result<ShareFetchResponse, ErrorCode> {
+) -> Result<(ShareFetchResponse, ResponseAccounting), ErrorCode> {
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let deadline = Instant::now() + max_wait;
     let named = (request.group_id.as_ref(), request.member_id.as_ref());
@@ -123,11 +125,14 @@ async fn fetch(
         quota.charge_ahead(sizes.sum::<usize>() as f64);
     }
     let settings = broker.share.partitions.context().settings(&member.group);
-    Ok(ShareFetchResponse {
+    let local = found.values().flatten().filter(|acquired| !acquired.is_remote);
+    let accounting = ResponseAccounting::of_views(local.map(|it| it.records.len()), false);
+    let response = ShareFetchResponse {
         throttle_time_ms: throttle::millis(wait),
         acquisition_lock_timeout_ms: throttle::millis(settings.lock_duration),
         ..operation.respond(&session, acknowledged, found)
-    })
+    };
+    Ok((response, accounting))
 }
 
 /// Extracts the member's acknowledgements for each partition.

@@ -147,8 +147,8 @@ fn is_for_controller(api: ApiKey) -> bool {
 fn response_of(action: ResponseAction) -> Result<Bytes, ClientError> {
     match action {
         ResponseAction::Send(chunks)
-        | ResponseAction::SendTraced(chunks, _)
-        | ResponseAction::SendFiles(chunks, _) => {
+        | ResponseAction::SendTraced(chunks, ..)
+        | ResponseAction::SendFiles(chunks, ..) => {
             Ok(Bytes::from(chunks.concat()).slice(size_of::<i32>()..))
         }
         ResponseAction::Nothing => Ok(Bytes::new()),

@@ -12,7 +12,7 @@ use milena_cluster::configs::{ConfigResolver, HostLimit, broker_keys};
 use super::connection_quotas::{ConnectionCap, ConnectionLimits, ConnectionQuotas};
 use super::memory_budget::MemoryBudget;
 use super::quota_meters::QuotaMeters;
-use super::response_budget::ResponseBudget;
+use super::response_budget::{NODE_BUDGET_BYTES, ResponseBudget};
 use crate::request::ConnectionPeer;
 use crate::security::password_throttle::PasswordThrottle;
 use crate::system::descriptors::DescriptorAllocation;
@@ -28,6 +28,7 @@ pub struct ClientLimits {
     passwords: PasswordThrottle,
     requests: MemoryBudget,
     responses: Arc<ResponseBudget>,
+    node_responses: Arc<ResponseBudget>,
     /// Counts changes, so that host names that were resolved for an older change are dropped.
     changes: Arc<AtomicU64>,
 }
@@ -55,6 +56,7 @@ impl ClientLimits {
             passwords: PasswordThrottle::new(delay),
             requests: MemoryBudget::new(request_budget_bytes),
             responses: Arc::new(ResponseBudget::new(response_bytes)),
+            node_responses: Arc::new(ResponseBudget::new(NODE_BUDGET_BYTES)),
             changes: Arc::default(),
         }
     }
@@ -119,6 +121,12 @@ impl ClientLimits {
     #[must_use]
     pub fn responses(&self) -> &Arc<ResponseBudget> {
         &self.responses
+    }
+
+    /// The memory for responses that other nodes have not read.
+    #[must_use]
+    pub fn node_responses(&self) -> &Arc<ResponseBudget> {
+        &self.node_responses
     }
 
     /// The quotas of clients.

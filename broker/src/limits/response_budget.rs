@@ -3,6 +3,9 @@
 //! A response exists before its size is known, so it cannot wait for memory. Instead the oldest
 //! responses are evicted, with their connections: clients that stop reading cannot keep others
 //! from being served.
+//!
+//! Views of mapped segments are not counted, because the kernel can reclaim their pages. Responses
+//! for other nodes have a separate budget, so that clients cannot evict them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +15,8 @@ use tokio::sync::Notify;
 
 /// Smaller responses are not counted. The limit on connections bounds them.
 pub const MIN_COUNTED_BYTES: usize = 64 << 10;
+/// The budget for the responses to followers and to the metadata quorum.
+pub const NODE_BUDGET_BYTES: usize = 512 << 20;
 /// Why a connection is closed, for the log.
 pub const EVICTED: &str =
     "it had the oldest unread response when milena.queued.max.response.bytes was exceeded";

@@ -414,8 +414,8 @@ impl<'a> UnauthenticatedConnection<'a> {
     pub async fn write(&mut self, response: ResponseAction) -> Result<(), AdmissionError> {
         let chunks = match response {
             ResponseAction::Send(chunks)
-            | ResponseAction::SendTraced(chunks, _)
-            | ResponseAction::SendFiles(chunks, _) => chunks,
+            | ResponseAction::SendTraced(chunks, ..)
+            | ResponseAction::SendFiles(chunks, ..) => chunks,
             ResponseAction::Nothing => return Ok(()),
             ResponseAction::Close(rejection) => return Err(AdmissionError::BadRequest(rejection)),
         };

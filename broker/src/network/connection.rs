@@ -33,8 +33,8 @@ use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use crate::limits::memory_budget::MemoryReservation;
 use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
 use crate::request::{
-    ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAction,
-    StartedRequest,
+    ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
+    ResponseAction, StartedRequest,
 };
 use crate::security::{SessionEnd, SessionWatch};
 use crate::system::{deferred_wakes, task_timer, tasks};
@@ -208,8 +208,8 @@ struct ClientConnection<'a> {
     pending: VecDeque<PendingProduce>,
     /// Responses that are finished but not yet sent.
     ready: Outbox,
-    /// Whether the latest request is for records, which are views of the logs and take no memory.
-    is_fetching: bool,
+    /// How the responses in `ready` count towards the budgets. They include at most one fetch.
+    accounting: ResponseAccounting,
     /// The spans of the requests whose responses are in `ready`.
     traced: Vec<OpenSpan>,
     /// When the current frame began to arrive.
@@ -239,7 +239,7 @@ impl<'a> ClientConnection<'a> {
             memory: MemoryReservation::new(broker.limits.requests()),
             pending: VecDeque::new(),
             ready: Outbox::default(),
-            is_fetching: false,
+            accounting: ResponseAccounting::default(),
             traced: Vec::new(),
             frame_began_at: None,
             activity: broker.diagnostics.requests.connected(),
@@ -329,8 +329,7 @@ impl<'a> ClientConnection<'a> {
             return Err(DisconnectReason::SessionEnded(end));
         }
         let ends_with_session = !request.may_revoke_sender();
-        self.is_fetching =
-            matches!(request.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::FetchSnapshot);
+        let is_snapshot = request.key == ApiKey::FetchSnapshot;
         let mark = self.broker.diagnostics.requests.begin(&self.activity, &request.context);
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
@@ -353,6 +352,8 @@ impl<'a> ClientConnection<'a> {
                 }
                 self.send().await?;
                 let response = self.unless_closed(later, ends_with_session).await?;
+                // Only a node gets a snapshot.
+                self.accounting.is_for_node = is_snapshot;
                 self.take(response)
             }
         }
@@ -406,12 +407,15 @@ impl<'a> ClientConnection<'a> {
                 self.ready.push(chunks, Vec::new());
                 Ok(())
             }
-            ResponseAction::SendFiles(chunks, files) => {
+            ResponseAction::SendFiles(chunks, files, accounting) => {
+                self.accounting = accounting;
                 self.ready.push(chunks, files);
                 Ok(())
             }
-            ResponseAction::SendTraced(chunks, span) => {
+            ResponseAction::SendTraced(chunks, span, accounting) => {
                 self.traced.push(span);
+                self.accounting.mapped_bytes += accounting.mapped_bytes;
+                self.accounting.is_for_node |= accounting.is_for_node;
                 self.take(ResponseAction::Send(chunks))
             }
             ResponseAction::Nothing => Ok(()),
@@ -591,8 +595,9 @@ impl<'a> ClientConnection<'a> {
         }
         // After an error, nothing more may be sent.
         let mut outbox = std::mem::take(&mut self.ready);
-        let bytes = outbox.bytes();
-        let is_counted = bytes >= MIN_COUNTED_BYTES && !self.is_fetching;
+        let ResponseAccounting { mapped_bytes, is_for_node } = std::mem::take(&mut self.accounting);
+        let bytes = outbox.bytes().saturating_sub(mapped_bytes);
+        let is_counted = bytes >= MIN_COUNTED_BYTES;
         let mut held: Option<(HeldResponse, Arc<Notify>)> = None;
         let (began_at, mut sent_bytes) = (Instant::now(), 0);
         while outbox.bytes() > 0 {
@@ -601,8 +606,10 @@ impl<'a> ClientConnection<'a> {
                 Ok(sent) => sent_bytes += sent,
                 Err(error) if is_counted && is_temporary(&error) => {
                     let (_, evicted) = held.get_or_insert_with(|| {
-                        let evicted = Arc::new(Notify::new());
-                        (self.broker.limits.responses().hold(bytes, &evicted), evicted)
+                        let (limits, evicted) = (&self.broker.limits, Arc::new(Notify::new()));
+                        let budget =
+                            if is_for_node { limits.node_responses() } else { limits.responses() };
+                        (budget.hold(bytes, &evicted), evicted)
                     });
                     let time_left = left_of(RESPONSE_TIMEOUT, began_at, sent_bytes);
                     tokio::select! {

@@ -246,8 +246,8 @@ fn count(
 ) {
     let sent_bytes = match response {
         ResponseAction::Send(chunks)
-        | ResponseAction::SendTraced(chunks, _)
-        | ResponseAction::SendFiles(chunks, _) => chunks.iter().map(Bytes::len).sum(),
+        | ResponseAction::SendTraced(chunks, ..)
+        | ResponseAction::SendFiles(chunks, ..) => chunks.iter().map(Bytes::len).sum(),
         ResponseAction::Nothing | ResponseAction::Close(_) => 0,
     };
     let took = context.received_at.elapsed();
@@ -337,7 +337,7 @@ fn start_fetch(
         let action = finish_parts::<FetchRequest>(&broker, &context, &mut response, &time, error);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let action = action.if_intact(partitions.filter_map(|it| it.records.as_ref()));
-        action.traced(fetched.span).with_files(fetched.files)
+        action.with_records(fetched.files, fetched.accounting).traced(fetched.span)
     })))
 }
 
@@ -353,12 +353,13 @@ fn start_share_fetch(
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched =
             crate::handlers::share_fetch::handle(broker.clone(), context.clone(), request);
-        let mut response = time.drive(fetched).await;
+        let (mut response, accounting) = time.drive(fetched).await;
         let none = ErrorCode::NONE;
         let action =
             finish_parts::<ShareFetchRequest>(&broker, &context, &mut response, &time, none);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        action.if_intact(partitions.filter_map(|it| it.records.as_ref()))
+        let action = action.if_intact(partitions.filter_map(|it| it.records.as_ref()));
+        action.with_records(Vec::new(), accounting)
     })))
 }
 

@@ -17,6 +17,7 @@ use milena_storage::FileView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::accounting::ResponseAccounting;
 use super::rejected_batches::RejectedBatches;
 use crate::security::{RequestOrigin, Requester, Session};
 use crate::telemetry::otlp::span::OpenSpan;
@@ -251,9 +252,9 @@ pub enum ResponseAction {
     /// It sends a frame, which consists of these pieces.
     Send(Vec<Bytes>),
     /// As `Send`, for a request whose span ends once the frame is in the socket.
-    SendTraced(Vec<Bytes>, OpenSpan),
-    /// As `Send`, for a frame of which these pieces may be sent from their files.
-    SendFiles(Vec<Bytes>, Vec<FileView>),
+    SendTraced(Vec<Bytes>, OpenSpan, ResponseAccounting),
+    /// As `Send`, for a frame with records, of which these may be sent from their files.
+    SendFiles(Vec<Bytes>, Vec<FileView>, ResponseAccounting),
     /// Nothing, after a produce with acks=0.
     Nothing,
     /// It closes.
@@ -271,26 +272,28 @@ impl ResponseAction {
         }
     }
 
-    /// Lets the connection send these records of the response from their files, unless it is
-    /// traced.
+    /// Marks a response as one with records, of which the connection may send these from their
+    /// files.
     #[must_use]
-    pub fn with_files(self, files: Vec<FileView>) -> Self {
+    pub fn with_records(self, files: Vec<FileView>, accounting: ResponseAccounting) -> Self {
         match self {
-            Self::Send(chunks) if !files.is_empty() => Self::SendFiles(chunks, files),
+            Self::Send(chunks) => Self::SendFiles(chunks, files, accounting),
             response => response,
         }
     }
 
-    /// Keeps a span open until the response is sent, if there is one.
+    /// Keeps a span open until the response is sent, if there is one. Such a response is not sent
+    /// from files.
     #[must_use]
     pub fn traced(self, span: Option<OpenSpan>) -> Self {
-        match (self, span) {
-            (Self::Send(chunks) | Self::SendFiles(chunks, _), Some(span)) => {
-                span.on_response();
-                Self::SendTraced(chunks, span)
-            }
-            (response, _) => response,
-        }
+        let Some(span) = span else { return self };
+        let (chunks, accounting) = match self {
+            Self::Send(chunks) => (chunks, ResponseAccounting::default()),
+            Self::SendFiles(chunks, _, accounting) => (chunks, accounting),
+            response => return response,
+        };
+        span.on_response();
+        Self::SendTraced(chunks, span, accounting)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::tiering::TieredSlice;
 pub(super) struct LogBatches {
     records: Bytes,
     batches: Vec<LogBatch>,
+    is_remote: bool,
 }
 
 impl LogBatches {
@@ -29,6 +30,7 @@ impl LogBatches {
         upper: Offset,
         is_committed_only: bool,
     ) -> Result<Self, ReadError> {
+        let is_remote = aborted.is_some();
         let aborted = match aborted {
             _ if !is_committed_only || slice.records.is_empty() => Vec::new(),
             Some(aborted) => aborted,
@@ -36,7 +38,7 @@ impl LogBatches {
                 let aborted = aborted_in(partition, &slice, upper).await?;
                 if partition.is_only_remote(slice.first_offset) {
                     // The segment has left the disk meanwhile, and its index with it.
-                    return Ok(Self { records: Bytes::new(), batches: Vec::new() });
+                    return Ok(Self { records: Bytes::new(), batches: Vec::new(), is_remote });
                 }
                 aborted
             }
@@ -57,7 +59,7 @@ impl LogBatches {
             });
             rest = next;
         }
-        Ok(Self { records, batches })
+        Ok(Self { records, batches, is_remote })
     }
 
     /// Whether there is no whole batch.
@@ -68,6 +70,11 @@ impl LogBatches {
     /// Whether the batches were parsed from the log's content. If not, the next read has the error.
     pub(super) fn is_intact(&self) -> bool {
         milena_storage::is_intact(&self.records)
+    }
+
+    /// Whether the batches are from the remote tier.
+    pub(super) fn is_remote(&self) -> bool {
+        self.is_remote
     }
 
     /// The mean size per offset, in bytes.

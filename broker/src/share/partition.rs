@@ -84,6 +84,8 @@ pub struct AcquiredRecords {
     pub records: bytes::Bytes,
     /// The records that are for the member.
     pub ranges: Vec<AcquiredRange>,
+    /// Whether the batches are from the remote tier, and so not in a mapped segment.
+    pub is_remote: bool,
 }
 
 impl LiveSharePartition {
@@ -195,7 +197,8 @@ impl LiveSharePartition {
                 mode: limits.mode,
             }));
             if !ranges.is_empty() {
-                return Ok(AcquiredRecords { records: batches.cut(&ranges), ranges });
+                let (records, is_remote) = (batches.cut(&ranges), batches.is_remote());
+                return Ok(AcquiredRecords { records, ranges, is_remote });
             }
             // Other members were faster, or there was nothing for consumers.
             tokio::task::consume_budget().await;

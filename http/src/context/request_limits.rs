@@ -95,7 +95,8 @@ async fn counted_body(caller: HttpRequestContext, body: Body) -> Body {
     }))
 }
 
-fn counted(caller: &HttpRequestContext, bytes: Bytes) -> Bytes {
+/// Counts bytes towards the response budget until they are dropped.
+pub fn counted(caller: &HttpRequestContext, bytes: Bytes) -> Bytes {
     match caller.hold_response(bytes.len()) {
         Some(held) => Bytes::from_owner(CountedBytes { bytes, _held: held }),
         None => bytes,

@@ -31,6 +31,7 @@ use crate::context::error::Failure;
 use crate::context::forwarding::no_response;
 use crate::context::node_identity::FetchConnections;
 use crate::context::request_context::HttpRequestContext;
+use crate::context::request_limits;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_broker::admission::MEMORY_WAIT_TIMEOUT;
 use milena_broker::api::fetch;
@@ -187,7 +188,7 @@ impl HttpRequestContext {
                     if let (Some(quota), Some(records)) = (quota, &found.records) {
                         quota.charge_ahead(records.0.len() as f64);
                     }
-                    return Ok(found);
+                    return Ok(self.count_records(found));
                 }
                 None if self.has_replica(wanted) => return self.fetch_here(wanted).await,
                 None if is_late => return Err(no_response(leader)),
@@ -269,9 +270,19 @@ impl HttpRequestContext {
             let answer = fetched.response;
             match throttled(&answer) {
                 Some(wait) => tokio::time::sleep(wait).await,
-                None => return wanted.found(answer),
+                None if fetched.accounting.mapped_bytes > 0 => return wanted.found(answer),
+                None => return wanted.found(answer).map(|found| self.count_records(found)),
             }
         }
+    }
+
+    /// Counts records from another broker or from the remote tier towards the response budget,
+    /// because any number of requests may wait with theirs for a turn to fill a page.
+    fn count_records(&self, mut found: FetchPartitionResponse) -> FetchPartitionResponse {
+        if let Some(records) = &mut found.records {
+            records.0 = request_limits::counted(self, std::mem::take(&mut records.0));
+        }
+        found
     }
 
     /// Reads a page.

@@ -34,6 +34,19 @@ impl FetchOperation {
         views.collect()
     }
 
+    /// Describes the response to the memory budgets.
+    pub(super) fn accounting(
+        &self,
+        targets: &[FetchTarget],
+        results: &[PartitionReadResult],
+    ) -> ResponseAccounting {
+        // A client that only claims to be a follower is denied every partition.
+        let is_for_node = matches!(self.fetcher, FetcherKind::Follower(..))
+            && targets.iter().any(|target| target.partition.is_ok());
+        let local = results.iter().filter(|found| found.remote.is_none());
+        ResponseAccounting::of_views(local.map(|found| found.records.len()), is_for_node)
+    }
+
     /// Builds the response from the results of all partitions.
     pub(super) fn respond(
         &self,

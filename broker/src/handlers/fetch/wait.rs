@@ -33,6 +33,8 @@ impl FetchOperation {
         if (targets.is_empty() && idle.is_none()) || self.is_enough(&results, deadline) {
             return results;
         }
+        // They are read again, and would hold memory outside every budget until then.
+        drop(results);
         times.iter_mut().for_each(FetchTimes::waits);
         loop {
             if let Some(idle) = &idle {

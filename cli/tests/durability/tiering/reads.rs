@@ -119,6 +119,22 @@ fn a_fetch_with_a_large_minimum_does_not_wait_for_remote_records() {
 }
 
 #[test]
+fn unread_remote_records_count_towards_the_response_budget() {
+    let tiered = Tiered::start(1, &["milena.queued.max.response.bytes=20000000"]);
+    tiered.create(&[OFFLOADED.as_slice(), &[("max.message.bytes", "16000000")]].concat());
+    tiered.write(large(12_000_000));
+    tiered.until_offloaded();
+    let [mut older, mut newer] = [(); 2].map(|()| {
+        let mut connection = tiered.connect();
+        connection.send(&fetch_request("t", 0, 60_000), 12);
+        until("the response begins", || !connection.is_silent());
+        connection
+    });
+    assert!(newer.frame().is_some_and(|frame| frame.len() > 12_000_000));
+    assert!(older.frame().is_none());
+}
+
+#[test]
 fn http_reads_records_and_their_age_from_the_bucket() {
     let hour_ago = now_ms() - 3_600_000;
     let tiered = offloaded(&[hour_ago, hour_ago + 1_800_000]);

@@ -4,9 +4,11 @@ use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use milena_harness::process::Connection;
-use milena_harness::process::broker::{POLL_PAUSE, create, large, produce, until};
+use milena_harness::process::broker::{POLL_PAUSE, create, fetch_request, large, produce, until};
+use milena_protocol::api::Request;
+use milena_protocol::api::fetch::FetchRequest;
 use milena_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use milena_protocol::ids::Timestamp;
+use milena_protocol::ids::{NodeId, Timestamp};
 use milena_protocol::record::{BatchBuilder, BatchOptions, Compression};
 use serde_json::json;
 
@@ -24,8 +26,13 @@ fn with_unread_response(node: &AuditedNode) -> Connection {
     let topics = Some((0..60_000).map(topic).collect());
     let request =
         MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    with_unread(node, &request)
+}
+
+/// A connection that has begun to receive the response to a request.
+fn with_unread(node: &AuditedNode, request: &impl Request) -> Connection {
     let mut connection = node.process.connect();
-    connection.send(&request, 12);
+    connection.send(request, 12);
     // A debug build on a busy machine needs longer than `until` waits.
     let deadline = Instant::now() + Duration::from_secs(180);
     while connection.is_silent() {
@@ -41,6 +48,36 @@ fn the_oldest_unread_kafka_response_is_evicted() {
     let [mut older, mut newer] = [(); 2].map(|()| with_unread_response(&node));
     assert!(newer.frame().is_some());
     assert!(older.frame().is_none());
+}
+
+/// Creates `t` with a batch of 12 MB. Returns a fetch of its end and of unknown topics, whose
+/// response has 12 MB and no records.
+fn fetch_of_errors(node: &AuditedNode, replica_id: NodeId) -> FetchRequest {
+    let mut admin = node.process.connect();
+    create(&mut admin, "t", 1, &[("max.message.bytes", "16000000")]);
+    until("a write", || produce(&mut admin, "t", large(12_000_000), -1).error_code.is_none());
+    let mut request = FetchRequest { replica_id, ..fetch_request("t", 1, 0) };
+    let unknown = |index| fetch_request(&format!("{index:0240}"), 0, 0).topics;
+    request.topics.extend((0..43_000).flat_map(unknown));
+    request
+}
+
+#[test]
+fn an_unread_fetch_response_outside_the_map_is_evicted() {
+    let node = AuditedNode::start(&[SMALL_BUDGET]);
+    let mut older = with_unread(&node, &fetch_of_errors(&node, NodeId(-1)));
+    assert!(with_unread_response(&node).frame().is_some());
+    assert!(older.frame().is_none());
+}
+
+#[test]
+fn clients_evict_neither_followers_nor_views_of_segments() {
+    let node = AuditedNode::start(&[SMALL_BUDGET]);
+    let mut follower = with_unread(&node, &fetch_of_errors(&node, NodeId(2)));
+    let mut consumer = with_unread(&node, &fetch_request("t", 0, 0));
+    assert!(with_unread_response(&node).frame().is_some());
+    assert!(follower.frame().is_some());
+    assert!(consumer.frame().is_some_and(|frame| frame.len() > 12_000_000));
 }
 
 #[test]
