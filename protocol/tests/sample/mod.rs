@@ -7,9 +7,13 @@ use milena_protocol::message::Kind;
 use milena_protocol::message::{Field, Schema, Shape};
 use milena_seeds::Rng;
 
+/// Tags from this one on are unknown to Apache Kafka.
+const FIRST_OWN_TAG: u32 = 10_000;
+
 /// Encodes a random message.
 pub fn message(shape: &Shape, version: i16, random: &mut Rng) -> Vec<u8> {
-    let mut sample = Sample { version, flexible: shape.is_flexible(version), random };
+    let flexible = shape.is_flexible(version);
+    let mut sample = Sample { version, flexible, is_opaque: false, random };
     let mut bytes = Vec::new();
     sample.fields(shape.schema, &mut bytes);
     bytes
@@ -18,6 +22,9 @@ pub fn message(shape: &Shape, version: i16, random: &mut Rng) -> Vec<u8> {
 struct Sample<'a> {
     version: i16,
     flexible: bool,
+    /// Whether this is inside one of Milena's own fields. Other implementations copy its bytes, so
+    /// it must omit tagged fields that have their default of −1, as every encoder does.
+    is_opaque: bool,
     random: &'a mut Rng,
 }
 
@@ -31,7 +38,13 @@ impl Sample<'_> {
                 Some(_) if self.random.one_in(2) => {}
                 Some(tag) => {
                     let mut body = Vec::new();
+                    let was_opaque = self.is_opaque;
+                    self.is_opaque |= tag >= FIRST_OWN_TAG;
                     self.field(field, &mut body);
+                    self.is_opaque = was_opaque;
+                    if self.is_opaque && body.iter().all(|byte| *byte == 0xff) {
+                        continue;
+                    }
                     tagged.push((tag, body));
                 }
             }
