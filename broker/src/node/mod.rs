@@ -6,6 +6,7 @@ mod client_metrics_export;
 pub mod debug;
 mod directory_check;
 mod error;
+mod initial_levels;
 mod join;
 mod metadata_location;
 mod orphaned_tokens;

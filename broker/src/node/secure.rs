@@ -9,15 +9,12 @@ use milena_auth::jaas::JaasConfig;
 use milena_auth::join_token::JoinToken;
 use milena_auth::sasl::scram::{ScramCredential, ScramMechanism};
 use milena_auth::{properties, sasl};
-use milena_cluster::controller::features::MILENA_VERSION;
-use milena_cluster::trust::NODE_IDENTITY_LEVEL;
 use milena_protocol::api::Request;
 use milena_protocol::api::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsUpsertion,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::message::Message;
-use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
 
 use super::startup_banner::LoginOptions;
 use crate::broker::Broker;
@@ -123,13 +120,6 @@ pub fn make_secure_by_token(sources: &ConfigSources, token: &JoinToken) -> Resul
 pub fn restore_secure_files(sources: &ConfigSources) -> Result<bool, SecureError> {
     let files = Config::locate_secure_files(sources);
     Ok(files.exist() && identity::restore_stores(&files)?)
-}
-
-/// The record with which a new secure cluster gives each node its own identity.
-pub(super) fn node_identity_level() -> MetadataRecord {
-    let level =
-        FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: NODE_IDENTITY_LEVEL };
-    MetadataRecord::FeatureLevel(level)
 }
 
 /// Returns the options with which local `milena` commands authenticate to a secure node. They find

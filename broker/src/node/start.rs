@@ -12,23 +12,21 @@ use milena_cluster::configs::{TopicTiering, broker_keys};
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::coordinator::placement::with_placement_flag;
-use milena_cluster::metadata::image::{
-    MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL, STORAGE_VERSION,
-};
+use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, Offset, Uuid};
-use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
+use milena_protocol::metadata_record::MetadataRecord;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::broker_state::{new_broker, publish_targets};
 use super::error::StartError;
+use super::initial_levels::initial_levels;
 use super::join::{check_not_removed, check_roles, join_cluster};
 use super::metadata_location::locate_metadata;
 use super::ports::{BoundHttpListener, NodePorts, controller_listener};
 use super::quorum_member::{QuorumMember, own_voter, restore};
 use super::resources::{NodeResources, restore_identities};
-use super::secure;
 use crate::broker::Broker;
 use crate::ca::certificates::begin_with_valid_certificates;
 use crate::ca::identity::IdentityFiles;
@@ -129,8 +127,7 @@ impl Node {
         warn_of_open_metadata(&resources, driver.controller().image());
         let is_new = driver.controller().image().offset() == Offset::NONE;
         if is_new && driver.quorum().members.iter().any(|it| it.key.id == resources.node_id) {
-            let levels =
-                initial_level(&config).into_iter().chain(storage_level(&config, &resources));
+            let levels = initial_levels(&config, resources.is_id_given);
             driver.begin_cluster_with(initial_users(&config)?.into_iter().chain(levels).collect());
         }
         if let Some(files) = &config.secure {
@@ -203,15 +200,6 @@ impl Node {
     }
 }
 
-/// The record with which a new cluster allows the write buffer and the sync journal. A cluster
-/// whose id is given may have nodes of Apache Kafka, which reject the record.
-fn storage_level(config: &Config, resources: &NodeResources) -> Option<MetadataRecord> {
-    let level = FeatureLevelRecord { name: STORAGE_VERSION.into(), feature_level: 1 };
-    let is_wanted =
-        config.get(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE) && !resources.is_id_given;
-    is_wanted.then_some(MetadataRecord::FeatureLevel(level))
-}
-
 /// Warns if the metadata holds credentials and its directory is accessible to other users, as those
 /// of earlier versions are.
 fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
@@ -223,16 +211,6 @@ fn warn_of_open_metadata(resources: &NodeResources, image: &MetadataImage) {
              permissions with chmod o="
         );
     }
-}
-
-/// The record that starts a new cluster at the level of `milena.version` that its settings need.
-fn initial_level(config: &Config) -> Option<MetadataRecord> {
-    if config.zookeeper_listeners.is_empty() {
-        return config.secure.as_ref().map(|_| secure::node_identity_level());
-    }
-    let level =
-        FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: OWN_FORMATS_LEVEL };
-    Some(MetadataRecord::FeatureLevel(level))
 }
 
 /// The records of the users that the configuration names for a new cluster.

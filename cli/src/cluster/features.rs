@@ -158,16 +158,25 @@ async fn update(
     if !levels.is_empty() {
         await_controller(admin, admin.update_features(levels, change, dry_run)).await?;
     }
+    let has_passed =
+        |name: &str, level: i16| matches!(change, LevelChange::Upgrade) && level < level_of(name);
     if json {
-        let told = levels.iter().map(|(name, level)| {
-            json!({ "name": name, "before": level_of(name), "level": level, "changed": !dry_run })
+        let results = levels.iter().map(|(name, level)| {
+            let before = level_of(name);
+            let (level, changed) =
+                if has_passed(name, *level) { (before, false) } else { (*level, !dry_run) };
+            json!({ "name": name, "before": before, "level": level, "changed": changed })
         });
-        return Ok(write_json(&told.collect::<Vec<_>>(), out)?);
+        return Ok(write_json(&results.collect::<Vec<_>>(), out)?);
     }
     if levels.is_empty() {
         writeln!(out, "every feature is at the highest level that all live brokers support")?;
     }
     for (name, level) in levels {
+        if *level == level_of(name) || has_passed(name, *level) {
+            writeln!(out, "{name} is already at level {}", level_of(name))?;
+            continue;
+        }
         let verb = if dry_run { "could be changed" } else { "changed" };
         writeln!(out, "{name} {verb} from level {} to {level}", level_of(name))?;
     }

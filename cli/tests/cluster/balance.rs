@@ -21,8 +21,11 @@ use serde_json::Value;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 20;
-const SETTINGS: [&str; 2] =
-    ["milena.balance.disk.limit.percent=100", "milena.balance.restart.wait.ms=5000"];
+const SETTINGS: [&str; 3] = [
+    "milena.balance.disk.limit.percent=100",
+    "milena.balance.restart.wait.ms=5000",
+    "milena.initial.version=0",
+];
 
 fn addresses(cluster: &Cluster) -> String {
     cluster.up().map(|node| node.address()).collect::<Vec<_>>().join(",")

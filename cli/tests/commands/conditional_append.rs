@@ -1,13 +1,10 @@
 //! `milena topic produce --expect-offset`. The manual's examples cover the successful cases.
 
-use milena_harness::features::enable_own_formats;
-
 use crate::shell::{Shell, assert_failed, succeeded};
 
 #[test]
 fn input_that_cannot_be_appended_as_a_whole_is_not_written() {
     let shell = Shell::start();
-    enable_own_formats(&shell.node.address);
     shell.out("topic create t --partitions 2 --config milena.conditional.append=required");
     shell.out("topic create plain");
     let produce = |options: &str, input: &str| {

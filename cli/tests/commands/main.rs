@@ -7,6 +7,7 @@ mod dead_letters;
 mod decode;
 mod denials;
 mod export_round_trip;
+mod initial_levels;
 mod internal_topics;
 mod lock;
 mod loggers;

@@ -6,7 +6,6 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::producer::{
     AppendAtError, NewRecord, OffsetConflict, Producer, ProducerOptions,
 };
-use milena_harness::features::enable_own_formats;
 use milena_harness::process::broker::{
     Broker, TOPIC, batch, idempotent as unconditional, now_ms, produce_request, until,
 };
@@ -27,7 +26,6 @@ const P0: PartitionIndex = PartitionIndex(0);
 
 fn broker_with_topic(mode: &str, settings: &[&str]) -> Broker {
     let mut broker = Broker::start(settings);
-    enable_own_formats(&broker.process.address);
     assert_eq!(
         broker.create("t", &[(SETTING, mode), ("max.message.bytes", "2000")]),
         ErrorCode::NONE
@@ -135,7 +133,7 @@ fn a_topic_ignores_the_header_until_it_opts_in() {
 
 #[test]
 fn the_setting_waits_for_its_feature_level() {
-    let mut broker = Broker::start(&[]);
+    let mut broker = Broker::start(&["milena.initial.version=0"]);
     assert_eq!(broker.create("t", &[(SETTING, "required")]), ErrorCode::INVALID_CONFIG);
     broker.create("t", &[]);
     assert_eq!(broker.alter(TOPIC, "t", &[(SETTING, "optional")]), ErrorCode::INVALID_CONFIG);

@@ -172,7 +172,7 @@ fn four_letter_words_and_the_status_report_the_tree() {
 
 #[test]
 fn an_existing_cluster_serves_once_its_feature_level_is_raised() {
-    let broker = Broker::start(&[]).restart(&[LISTENER]);
+    let broker = Broker::start(&["milena.initial.version=0"]).restart(&[LISTENER]);
     let raise = "cluster features upgrade milena.version=3";
     until("the health check names the command", || run(&broker, "cluster health").contains(raise));
     assert_eq!(four_letter_word(&broker.process, "isro"), "null");

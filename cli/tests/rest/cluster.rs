@@ -271,7 +271,7 @@ fn replicas_are_moved_over_http() {
 
 #[test]
 fn the_balancer_is_inspected_and_commanded_over_http() {
-    let settings = [HTTP, "milena.balance.disk.limit.percent=100"];
+    let settings = [HTTP, "milena.balance.disk.limit.percent=100", "milena.initial.version=0"];
     let mut cluster = Cluster::alone(&settings);
     make(&cluster, "orders", (4, 1), &[]);
     cluster.grow(1, &settings);

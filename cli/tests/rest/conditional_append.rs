@@ -1,6 +1,5 @@
 //! `If-Match` on the routes that produce records.
 
-use milena_harness::features::enable_own_formats;
 use milena_harness::process::broker::{create_replicated, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{Reply, call, call_as, cluster_path};
@@ -10,7 +9,6 @@ const RECORD: &str = r#"{"value":{"type":"STRING","data":"v"}}"#;
 /// Starts a cluster with the conditional topics `t` and `wide`, and the topic `plain`.
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes, &["http.listeners=http://127.0.0.1:0"]);
-    enable_own_formats(&cluster.up().next().unwrap().process().address);
     let conditional = [("milena.conditional.append", "optional")];
     for (name, partitions, configs) in
         [("t", 1, &conditional[..]), ("wide", 2, &conditional), ("plain", 1, &[])]

@@ -2,7 +2,8 @@
 //! KIP-1022).
 //!
 //! A level increases only on request, so that a cluster can return to the previous release. A new
-//! cluster starts with the `initial_level` of each feature in [`SUPPORTED`].
+//! cluster starts with the `initial_level` of each feature in [`SUPPORTED`], and with the levels
+//! of Milena's own features that its first node chooses.
 
 use std::fmt;
 
@@ -25,8 +26,8 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that determines which metadata records may be written.
 pub use crate::metadata::image::METADATA_VERSION;
 
-/// The feature for Milena's own formats. A new cluster without `--secure` starts at 0, because a
-/// broker of Apache Kafka cannot register once a feature that it does not know is finalized.
+/// The feature for Milena's own formats. A broker of Apache Kafka cannot register once a feature
+/// that it does not know is finalized.
 pub use crate::metadata::image::MILENA_VERSION;
 
 /// The feature that versions the protocol of the metadata quorum.
@@ -153,8 +154,9 @@ impl Controller {
         let records = if rejected || validate_only {
             Vec::new()
         } else {
-            let changed =
-                |update: &&FeatureUpdate| self.image.feature(&update.name) != update.level;
+            let changed = |update: &&FeatureUpdate| {
+                self.image.feature(&update.name) != update.level && !self.has_passed(update)
+            };
             let levels = updates.iter().map(|update| (update.name.as_str(), update.level));
             let epochs = coordinator_epochs::on_feature_update(&self.image, levels);
             let records = updates.iter().filter(changed).flat_map(|it| self.level_records(it));
@@ -193,8 +195,20 @@ impl Controller {
                 "This feature is managed by the quorum, not stored in the metadata.",
             );
         }
+        if self.has_passed(update) {
+            return Ok(());
+        }
         check_level(update, self.image.feature(&update.name), self.node)?;
         self.check_brokers(update)
+    }
+
+    /// Whether an upgrade of `milena.version` names an earlier level. It succeeds without a change,
+    /// so that a setup script keeps working when new clusters start higher.
+    fn has_passed(&self, update: &FeatureUpdate) -> bool {
+        let direction = FeatureUpgradeType::from_number(update.upgrade_type);
+        update.name == MILENA_VERSION
+            && direction == Some(FeatureUpgradeType::Upgrade)
+            && (0..self.image.milena_version()).contains(&update.level)
     }
 
     /// Checks that every registered broker supports the level.

@@ -240,9 +240,9 @@ impl MetadataImage {
         self.feature(METADATA_VERSION).max(MINIMUM_METADATA_VERSION)
     }
 
-    /// The level of `milena.version`. At 0, which is also the level of a new cluster, nodes of
-    /// earlier releases and of Apache Kafka may be in the cluster or take over its directories.
-    /// From 1 on they cannot register. The level never decreases.
+    /// The level of `milena.version`. At 0, nodes of earlier releases and of Apache Kafka may be in
+    /// the cluster or take over its directories. From 1 on they cannot register. The level never
+    /// decreases.
     #[must_use]
     pub fn milena_version(&self) -> i16 {
         self.feature(MILENA_VERSION)

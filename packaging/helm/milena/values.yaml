@@ -34,8 +34,8 @@ controllers:
 # Secrets belong in extraEnv.
 config: {}
 
-# The milena.version to which the cluster is raised. The balancer and tiered storage need 3. It
-# cannot be lowered; 0 leaves it as it is.
+# The milena.version at which the cluster starts, or to which it is raised. The balancer and tiered
+# storage need 3. It cannot be lowered.
 featureLevel: 3
 
 balancer:

@@ -3,7 +3,6 @@
 //! Every function panics on failure, with a message for the test's output.
 
 mod binary;
-pub mod features;
 pub mod group_client;
 mod poll;
 pub mod process;

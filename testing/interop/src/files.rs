@@ -100,13 +100,13 @@ fn from_kafka(
     )
 }
 
-/// Keeps a new cluster at level 0 of `milena.storage.version`, where Kafka can follow a kill.
-const SEGMENTS_ONLY: &str = "milena.log.fast.writes.enable=false";
+/// Keeps a new cluster at the feature levels at which Kafka can take over after a kill.
+const KAFKA_LEVELS: &str = "milena.initial.version=0";
 
 /// After a kill, Apache Kafka opens a partition of Milena, and then its whole data directory.
 fn to_kafka(place: &TestEnvironment, tools: &KafkaTools, checks: &mut CheckReporter) -> TaskResult {
     let scratch = place.scratch("files-to-kafka")?;
-    let broker = MilenaNode::start(place, &scratch.path().join("milena"), 0, &[SEGMENTS_ONLY])?;
+    let broker = MilenaNode::start(place, &scratch.path().join("milena"), 0, &[KAFKA_LEVELS])?;
     create(tools, &broker.address, "moved")?;
     fill(tools, &broker.address, "moved")?;
     let written = read(&broker.address, "moved")?;

@@ -32,6 +32,14 @@ async fn raising_the_level_ends_the_shared_identity_without_a_failed_record() {
     producer.finish(&controller, "orders");
 }
 
+#[test]
+fn an_open_cluster_at_the_newest_level_is_secured_without_a_shared_identity() {
+    let controller = SecureNode::founder_that_was_open("milena.initial.version=3");
+    let broker = controller.invite(&["--set", "process.roles=broker"]);
+    controller.await_ca(1);
+    assert!(!broker.file("authority.key").exists());
+}
+
 /// Gives the CA's certificate the path length constraint of release 48073fed.
 fn forbid_cross_signing(node: &SecureNode) {
     let original = X509::from_pem(node.read("authority.pem").as_bytes()).unwrap();

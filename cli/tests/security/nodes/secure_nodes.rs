@@ -40,8 +40,14 @@ impl SecureNode {
 
     /// The first node of a cluster below level 2 of `milena.version`: it was open before.
     pub fn founder_with_shared_identity() -> Self {
+        Self::founder_that_was_open("milena.initial.version=0")
+    }
+
+    /// The first node of a cluster that was created with a setting, and without `--secure`.
+    pub fn founder_that_was_open(setting: &str) -> Self {
         let mut node = Self::new();
-        node.start(&["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="]);
+        let listeners = "listeners=PLAINTEXT://127.0.0.1:0";
+        node.start(&["--set", listeners, "--set", "http.listeners=", "--set", setting]);
         node.kill();
         node.start(&["--secure"]);
         node

@@ -10,8 +10,8 @@ use super::super::reasons::{INTERNAL, THREADS, UNUSED};
 use super::super::values::{CleanupPolicy, CompressionType};
 
 keys! { LOGS_KEYS =>
-    /// Uses the write buffer and the sync journal while `milena.storage.version` is 1. A new
-    /// cluster starts at that level if this is true and `cluster.id` is not set.
+    /// Uses the write buffer and the sync journal while `milena.storage.version` is 1. If this is
+    /// false, a new cluster starts at level 0.
     MILENA_LOG_FAST_WRITES_ENABLE: bool = boolean("milena.log.fast.writes.enable")
         .default("true").unlisted();
     /// The maximum size of a node's write buffers, which never exceed a 32nd of its memory. Each

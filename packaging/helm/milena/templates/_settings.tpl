@@ -17,6 +17,9 @@
 {{- if ge (int .Values.replicas) 3 }}
 {{- $defaults = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
+{{- if and (lt (int .Values.featureLevel) 3) (not (get .Values.config "milena.zookeeper.listeners")) }}
+{{- $_ := set $defaults "milena.initial.version" (int .Values.featureLevel) }}
+{{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := set $own "http.listeners" "https://:9644" }}
 {{- $_ := set $own "ssl.keystore.location" "/tmp/keystore.pem" }}

@@ -1,0 +1,37 @@
+//! The levels of Milena's own features at which a new cluster starts.
+
+use milena_cluster::configs::{BalanceMode, broker_keys};
+use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL, STORAGE_VERSION};
+use milena_cluster::trust::NODE_IDENTITY_LEVEL;
+use milena_protocol::metadata_record::{FeatureLevelRecord, MetadataRecord};
+
+use crate::config::Config;
+
+/// Returns the records of the levels. A cluster whose id is given may have nodes of Apache Kafka,
+/// which reject these records, so it starts no higher than its settings need.
+pub(super) fn initial_levels(config: &Config, is_id_given: bool) -> Vec<MetadataRecord> {
+    let chosen = config.get(broker_keys::MILENA_INITIAL_VERSION).and_then(|it| it.try_into().ok());
+    let chosen = chosen.or((!is_id_given).then_some(OWN_FORMATS_LEVEL));
+    let has_fast_writes = chosen.is_some_and(|level| level >= OWN_FORMATS_LEVEL)
+        && config.get(broker_keys::MILENA_LOG_FAST_WRITES_ENABLE);
+    let level = chosen.unwrap_or_else(|| required_level(config));
+    [(MILENA_VERSION, level), (STORAGE_VERSION, i16::from(has_fast_writes))]
+        .into_iter()
+        .filter(|(_, level)| *level > 0)
+        .map(|(name, feature_level)| FeatureLevelRecord { name: name.into(), feature_level }.into())
+        .collect()
+}
+
+/// The lowest `milena.version` at which all settings take effect.
+fn required_level(config: &Config) -> i16 {
+    if !config.zookeeper_listeners.is_empty()
+        || config.get(broker_keys::MILENA_TIER_URL).is_some_and(|url| !url.is_empty())
+        || config.get(broker_keys::MILENA_BALANCE_MODE) == BalanceMode::On
+    {
+        OWN_FORMATS_LEVEL
+    } else if config.secure.is_some() {
+        NODE_IDENTITY_LEVEL
+    } else {
+        0
+    }
+}

@@ -1,0 +1,53 @@
+//! The feature levels at which a new cluster starts.
+
+use serde_json::Value;
+
+use crate::shell::Shell;
+
+const GIVEN_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
+
+/// Returns `milena.version` and `milena.storage.version`.
+fn levels(shell: &Shell) -> [i64; 2] {
+    let features: Vec<Value> = serde_json::from_str(&shell.out("cluster features --json")).unwrap();
+    ["milena.version", "milena.storage.version"].map(|name| {
+        let feature = features.iter().find(|feature| feature["name"] == name).unwrap();
+        feature["finalized"].as_i64().unwrap_or(0)
+    })
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_newest_levels() {
+    let output = Shell::start().out("cluster features upgrade --all");
+    assert!(output.starts_with("every feature is at the highest level"), "{output}");
+}
+
+#[test]
+fn one_setting_chooses_the_levels() {
+    let lowest = ["milena.initial.version=0", "milena.balance.mode=on"];
+    assert_eq!(levels(&Shell::start_with(&lowest)), [0, 0]);
+    assert_eq!(levels(&Shell::start_with(&["milena.initial.version=3", GIVEN_ID])), [3, 1]);
+}
+
+#[test]
+fn a_restart_without_the_setting_raises_no_level() {
+    let shell = Shell::start_with(&["milena.initial.version=0"]).restart(|_| {});
+    assert_eq!(levels(&shell), [0, 0]);
+}
+
+#[test]
+fn a_cluster_with_a_given_id_starts_as_high_as_its_settings_need() {
+    assert_eq!(levels(&Shell::start_with(&[GIVEN_ID])), [0, 0]);
+    let bucket = tempfile::tempdir().unwrap();
+    let tiering = format!("milena.tier.url=file://{}", bucket.path().display());
+    for setting in [&tiering, "milena.balance.mode=on", "milena.zookeeper.listeners=127.0.0.1:0"] {
+        assert_eq!(levels(&Shell::start_with(&[GIVEN_ID, setting])), [3, 0], "{setting}");
+    }
+}
+
+#[test]
+fn raising_to_a_passed_level_succeeds_and_changes_nothing() {
+    let shell = Shell::start();
+    let output = shell.out("cluster features upgrade milena.version=1");
+    assert_eq!(output, "milena.version is already at level 3\n");
+    assert_eq!(levels(&shell), [3, 1]);
+}
