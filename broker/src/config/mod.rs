@@ -36,6 +36,7 @@ pub use listeners::{ConfiguredVoter, HostPort, HttpListener, ZooKeeperListener};
 pub use load::nearest;
 pub use milena_auth::properties::parse as parse_properties;
 pub use milena_cluster::configs::Secret;
+pub use protection::check_stored_settings;
 pub use secure::{ADMINISTRATOR, CLIENT_LISTENER, NODE_LISTENER, SecureFiles};
 pub use settings::SettingSource;
 pub use sources::ConfigSources;

@@ -2,7 +2,8 @@
 //!
 //! Keys that name Java classes are checked by their declarations, in `milena_cluster::configs`.
 
-use milena_cluster::configs::{ConfigDeclaration, broker_keys};
+use milena_cluster::configs::{self, ConfigDeclaration, ConfigEffect, ConfigResolver, broker_keys};
+use milena_cluster::metadata::image::ConfigResource;
 
 use super::error::{ConfigProblem, ConfigWarning};
 use super::listeners::LISTENER_PREFIX;
@@ -107,6 +108,53 @@ pub(super) fn check_prefix(
         _ => return None,
     };
     Some(ConfigProblem::Unprotected { key: key.to_owned(), source: source.clone(), advice })
+}
+
+/// Checks the dynamic configuration of a node. Milena rejects changes of security settings, but
+/// Apache Kafka and earlier releases store them.
+///
+/// # Errors
+/// A message with the keys that would be ignored and the way to remove them, without their values.
+pub fn check_stored_settings(resolver: &ConfigResolver<'_>) -> Result<(), String> {
+    let accepted = resolver.broker(broker_keys::MILENA_IGNORED_DYNAMIC_KEYS);
+    let node = resolver.node.to_string();
+    let (mut keys, mut commands) = (Vec::new(), Vec::new());
+    for (name, option) in [("", String::new()), (node.as_str(), format!(" --broker {node}"))] {
+        let resource = ConfigResource { kind: ConfigResource::BROKER, name: name.into() };
+        for (key, value) in resolver.image.config(&resource).into_iter().flat_map(|it| it.iter()) {
+            let key = key.as_str();
+            if is_ignored(resolver, key, value) && !accepted.iter().any(|it| it == key) {
+                keys.push(key);
+                commands.push(format!("`milena cluster config unset {key}{option}`"));
+            }
+        }
+    }
+    if keys.is_empty() {
+        return Ok(());
+    }
+    keys.extend(accepted.iter().map(String::as_str));
+    Err(format!(
+        "the dynamic configuration has security settings that would be ignored, because Milena \
+         loads no Java classes and reads TLS and SASL settings only from a node's own \
+         configuration; configure the protection there, start with {}={}, and run {}",
+        broker_keys::MILENA_IGNORED_DYNAMIC_KEYS.name(),
+        keys.join(","),
+        commands.join(" and "),
+    ))
+}
+
+/// Whether a dynamic value promises a protection that differs from the one in force.
+fn is_ignored(resolver: &ConfigResolver<'_>, key: &str, value: &str) -> bool {
+    let Some(declaration) = configs::broker(key) else { return false };
+    match declaration.effect {
+        ConfigEffect::Refused(_) => declaration.parse(value).is_err(),
+        ConfigEffect::Acts if is_security_key(declaration.name) && !declaration.is_dynamic() => {
+            let own = |key: &str| resolver.static_values.get(key).map(String::as_str);
+            let in_force = own(key).or_else(|| own(declaration.name)).or(declaration.default);
+            in_force.and_then(|it| declaration.normalised(it)) != declaration.normalised(value)
+        }
+        ConfigEffect::Acts | ConfigEffect::None(_) => false,
+    }
 }
 
 /// Warnings about security settings that are weak. They do not stop the start, because a running

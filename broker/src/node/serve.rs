@@ -27,6 +27,7 @@ use crate::backup;
 use crate::balancer;
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
+use crate::config::check_stored_settings;
 use crate::controller::active_controller::ActiveController;
 use crate::controller::directory_assignments::publish_directory_assignments;
 use crate::controller::failure_detection::{PeerWatch, watch_peers};
@@ -134,6 +135,13 @@ impl Node {
             biased;
             restored = backup::finish_restore(&broker) => restored.map_err(ServeError::Restore)?,
             stopped = stop() => return stopped.map_err(ServeError::System),
+        }
+        // The node may have received such settings only since it started.
+        let checked = check_stored_settings(&broker.resolver(&broker.metadata.image()));
+        if let Err(reason) = checked {
+            hand_over_with_notice(&broker, registration).await;
+            stop_directories(&broker).await;
+            return Err(ServeError::Unprotected(reason));
         }
         broker.readiness.declare();
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use milena_cluster::configs::{TopicTiering, broker_keys};
+use milena_cluster::configs::{ConfigResolver, TopicTiering, broker_keys};
 use milena_cluster::controller::brokers::BrokerRegistration;
 use milena_cluster::controller::features;
 use milena_cluster::coordinator::placement::with_placement_flag;
@@ -30,7 +30,7 @@ use super::resources::{NodeResources, restore_identities};
 use crate::broker::Broker;
 use crate::ca::certificates::begin_with_valid_certificates;
 use crate::ca::identity::IdentityFiles;
-use crate::config::{Config, HttpListener};
+use crate::config::{Config, HttpListener, check_stored_settings};
 use crate::controller::active_controller::ActiveController;
 use crate::controller::metadata_publisher::{MetadataPublisher, PublishTargets};
 use crate::controller::quorum_network::QuorumNetwork;
@@ -141,6 +141,9 @@ impl Node {
         // A controller of an earlier release does not add the flag itself.
         let features = with_placement_flag(features::ranges(), driver.controller().image());
         check_not_tiered_by_kafka(driver.controller().image(), roles.broker)?;
+        let (static_values, image) = (config.static_values(), driver.controller().image());
+        check_stored_settings(&ConfigResolver { node: resources.node_id, static_values, image })
+            .map_err(StartError::Unsupported)?;
         let targets = publish_targets(&config, &resources);
         let tiering = Tiering::new(resources.node_id, &config, targets.replicas.clone())
             .map_err(|error| StartError::Unsupported(format!("milena.tier.url: {error}")))?;

@@ -3,3 +3,4 @@
 mod malformed_secrets;
 mod request_bodies;
 mod secure_combinations;
+mod stored_settings;

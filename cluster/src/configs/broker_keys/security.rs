@@ -33,6 +33,10 @@ keys! { SECURITY_KEYS =>
         .per_broker().protects(NO_AUTHENTICATION_PLUGIN);
     /// Security providers for the Java virtual machine.
     SECURITY_PROVIDERS: Option<String> = string("security.providers").protects(NO_TLS_PLUGIN);
+    /// Security keys whose dynamic values, stored by Apache Kafka or an earlier release, do not
+    /// stop the start although they have no effect.
+    MILENA_IGNORED_DYNAMIC_KEYS: Vec<String> = list("milena.ignored.dynamic.keys").default("")
+        .unlisted();
     /// A file with certificate revocation lists in PEM or DER, each signed by a CA of the
     /// truststore. A change takes effect within a second, also on open connections.
     MILENA_SSL_CRL_LOCATION: Option<String> = string("milena.ssl.crl.location").per_listener()
