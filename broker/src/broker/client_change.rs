@@ -8,11 +8,12 @@ use milena_cluster::metadata::image::ConfigResource;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
+use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::controller::DecisionContext;
 use crate::request::RequestContext;
-use crate::security::audit::changes_in;
+use crate::security::audit::{AuditLog, AuditedChange, changes_in};
 use crate::system::tasks;
 use crate::telemetry::stages;
 
@@ -49,15 +50,19 @@ pub async fn decide_with<A: Send + 'static>(
     let (controller, audit) = (broker.controllers.local.clone(), broker.security.audit.clone());
     let metadata = broker.metadata.clone();
     let context = context.clone();
+    let (propose, mut proposed) = oneshot::channel();
     let decide = |authority: DecisionContext<'_>| {
         let image = authority.controller.image();
         let ControllerDecision { records, response } = decide(authority);
-        let response = (response, changes_in(image, &records), records.iter().any(is_about_group));
+        let _ = propose.send(changes_in(image, &records));
+        let response = (response, records.iter().any(is_about_group));
         ControllerDecision { records, response }
     };
     to_its_end(async move {
-        let (response, changes, is_about_group) = controller.call_with(decide).await?;
-        changes.into_iter().for_each(|change| audit.changed(context.origin(), change));
+        let decided = controller.call_with(decide).await;
+        let changes = proposed.try_recv().unwrap_or_default();
+        audit_outcome(&audit, &context, changes, decided.as_ref().err().copied());
+        let (response, is_about_group) = decided?;
         if is_about_group {
             // A member that joins right after the response may connect to any broker.
             let known = metadata.image().offset().plus(1);
@@ -67,6 +72,29 @@ pub async fn decide_with<A: Send + 'static>(
     })
     .await
     .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+}
+
+/// Audits the changes that this node has proposed to the quorum, unless `error` rules them out.
+/// After a timeout or a change of leader, they may still be committed.
+pub fn audit_outcome(
+    audit: &AuditLog,
+    context: &RequestContext,
+    changes: Vec<AuditedChange>,
+    error: Option<ErrorCode>,
+) {
+    let prefix = match error {
+        None | Some(ErrorCode::NONE) => "",
+        Some(
+            ErrorCode::NOT_CONTROLLER
+            | ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::REQUEST_TIMED_OUT,
+        ) => "possibly ",
+        Some(_) => return,
+    };
+    for AuditedChange { resource, change } in changes {
+        let change = AuditedChange { resource, change: format!("{prefix}{change}") };
+        audit.changed(context.origin(), change);
+    }
 }
 
 /// Whether a record changes the settings of a group.

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::request::RequestContext;
+use crate::security::audit::AuditedChange;
 use crate::telemetry::stages;
 
 const LOGGER: &str = "milena_broker::handlers::forward";
@@ -100,7 +101,14 @@ async fn ask<R: Request>(
         request_principal: Some(context.peer.requester.principal.to_bytes()),
         client_host_address: address_bytes(context.peer.remote.ip()),
     };
-    let response = broker.controllers.active.ask(&envelope).await?;
+    let mut is_sent = false;
+    let response = broker.controllers.active.ask_tracked(&envelope, &mut is_sent).await;
+    if response.is_err() && is_sent && !is_read(R::KEY) {
+        // It may have failed between appending the change and auditing it.
+        let change = "possibly changed: the active controller did not respond";
+        broker.security.audit.changed(context.origin(), AuditedChange::of_cluster(change));
+    }
+    let response = response?;
     if !response.error_code.is_none() {
         return Err(response.error_code);
     }

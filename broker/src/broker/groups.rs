@@ -9,7 +9,8 @@ use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;
 use crate::request::RequestContext;
-use crate::security::{AclOperation, AclResource};
+use crate::security::audit::{self, AuditedChange};
+use crate::security::{AclOperation, AclResource, AclResourceType};
 use crate::system::entropy::new_uuid;
 
 /// Returns the client details that the coordinator needs.
@@ -138,4 +139,31 @@ pub async fn call_group_coordinator<T: TryFrom<Reply, Error = Reply>>(
     let coordinator = broker.coordinators.groups.of_key(group).await?;
     let response = coordinator.ask(request).await?;
     Ok(T::try_from(response).expect("a coordinator answers what it was asked"))
+}
+
+/// As [`call_group_coordinator`], for a change that the caller audits if it succeeds. If it is not
+/// confirmed and may still be committed, this audits it with the text `unconfirmed`.
+///
+/// # Errors
+/// Why the coordinator is unavailable.
+pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
+    broker: &Broker,
+    context: &RequestContext,
+    group: &str,
+    request: GroupRequest,
+    unconfirmed: &str,
+) -> Result<T, ErrorCode> {
+    let coordinator = broker.coordinators.groups.of_key(group).await?;
+    let response = coordinator.ask(request).await;
+    if response.as_ref().is_err_and(|code| is_unconfirmed(*code)) {
+        let resource = audit::resource(AclResourceType::Group, group);
+        broker.security.audit.changed(context.origin(), AuditedChange::new(resource, unconfirmed));
+    }
+    Ok(T::try_from(response?).expect("a coordinator's response matches the request"))
+}
+
+/// Whether a coordinator can return this error after it has appended a change.
+#[must_use]
+pub fn is_unconfirmed(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR)
 }

@@ -72,12 +72,24 @@ impl ActiveController {
     /// NOT_CONTROLLER if no active controller is known or it is on this node; BROKER_NOT_AVAILABLE
     /// if no response arrived.
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
+        self.ask_tracked(request, &mut false).await
+    }
+
+    /// As [`Self::ask`]. Sets `is_sent` once the request may have reached the controller.
+    ///
+    /// # Errors
+    /// As [`Self::ask`].
+    pub async fn ask_tracked<R: Request>(
+        &self,
+        request: &R,
+        is_sent: &mut bool,
+    ) -> Result<R::Response, ErrorCode> {
         let mut watch = self.local.watch();
         let view = watch.borrow_and_update().clone();
         let is_over = |now: &QuorumView| (now.leader, now.epoch) != (view.leader, view.epoch);
         tokio::select! {
             biased;
-            response = self.ask_leader(&view, request) => response,
+            response = self.ask_leader(&view, request, is_sent) => response,
             _ = watch.wait_for(is_over) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
         }
     }
@@ -86,6 +98,7 @@ impl ActiveController {
         &self,
         view: &QuorumView,
         request: &R,
+        is_sent: &mut bool,
     ) -> Result<R::Response, ErrorCode> {
         let mut watch = self.local.watch();
         let has_moved = |now: &QuorumView| now.leader_endpoints != view.leader_endpoints;
@@ -95,6 +108,7 @@ impl ActiveController {
             // Connecting to the leader's old address could block until the timeout.
             _ = watch.wait_for(has_moved) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
+        *is_sent = true;
         connection.ask(request).await.map_err(|error| {
             tracing::debug!(target: LOGGER, %error, "the active controller did not respond");
             ErrorCode::BROKER_NOT_AVAILABLE

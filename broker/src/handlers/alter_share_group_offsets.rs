@@ -90,7 +90,8 @@ async fn alter(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::AlterShareOffsets(AlterShareGroupOffsetsRequest { topics, ..request });
-    let requested = groups::call_group_coordinator(broker, &group, request).await;
+    let requested =
+        groups::change_group(broker, context, &group, request, "offsets possibly reset").await;
     let mut response: AlterShareGroupOffsetsResponse = requested.unwrap_or_else(rejected);
     if response.error_code.is_none() {
         response.responses.extend(denied.into_iter().map(denied_topic));

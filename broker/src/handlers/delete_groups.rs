@@ -49,8 +49,13 @@ async fn delete(
             continue;
         }
         let requested = GroupRequest::Delete(group_id.clone());
-        let deleted =
-            groups::ask(broker, context, AclOperation::Delete, &group_id, requested).await;
+        let deleted = match groups::check(broker, context, AclOperation::Delete, &group_id) {
+            Ok(()) => {
+                groups::change_group(broker, context, &group_id, requested, "possibly deleted")
+                    .await
+            }
+            Err(denied) => Err(denied),
+        };
         results.push(deleted.unwrap_or_else(|error_code| DeleteGroupsResult {
             group_id,
             error_code,

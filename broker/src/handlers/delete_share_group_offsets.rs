@@ -74,7 +74,8 @@ async fn delete(
     let (topics, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_read);
     let request =
         GroupRequest::DeleteShareOffsets(DeleteShareGroupOffsetsRequest { topics, ..request });
-    let requested = groups::call_group_coordinator(broker, &group, request).await;
+    let requested =
+        groups::change_group(broker, context, &group, request, "offsets possibly deleted").await;
     let mut response: DeleteShareGroupOffsetsResponse = requested.unwrap_or_else(rejected);
     if response.error_code.is_none() {
         response.responses.extend(denied.into_iter().map(denied_topic));

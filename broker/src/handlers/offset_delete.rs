@@ -77,7 +77,8 @@ async fn delete(
     let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
     let request = GroupRequest::DeleteOffsets(OffsetDeleteRequest { topics, ..request });
     // Even if no partition is left: the group may not exist.
-    let requested = groups::call_group_coordinator(broker, &group, request);
+    let requested =
+        groups::change_group(broker, context, &group, request, "offsets possibly deleted");
     let response: Result<OffsetDeleteResponse, _> = requested.await;
     let mut response = response
         .unwrap_or_else(|error_code| OffsetDeleteResponse { error_code, ..Default::default() });

@@ -129,10 +129,10 @@ async fn upgrade_quorum(
     let (controller, audit) = (broker.controllers.local.clone(), broker.security.audit.clone());
     let context = context.clone();
     let upgraded = client_change::to_its_end(async move {
-        controller.upgrade_kraft_version(level).await?;
+        let upgraded = controller.upgrade_kraft_version(level).await;
         let change = AuditedChange::of_cluster(format!("{KRAFT_VERSION}={level}"));
-        audit.changed(context.origin(), change);
-        Ok(())
+        client_change::audit_outcome(&audit, &context, vec![change], upgraded.err());
+        upgraded
     });
     upgraded.await.unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
 }

@@ -133,14 +133,19 @@ async fn change<M: WireMessage>(
         quorum::QuorumRequest::RemoveVoter(it) => Some(it.voter.id).filter(|id| !is_own_step(*id)),
         _ => None,
     };
+    let is_from_node =
+        matches!(&request, quorum::QuorumRequest::AddVoter(it) if is_own_step(it.voter.key.id));
     let responding = broker.clone();
     let changed = client_change::to_its_end(async move {
+        let was_active = broker.controllers.local.is_active();
         let response = call_quorum(&broker, request).await?;
-        if response.error.is_none() {
-            broker.security.audit.changed(context.origin(), AuditedChange::of_cluster(what));
-            if let Some(node) = removed {
-                ca::on_voter_removed(&broker, &context, node).await;
-            }
+        // Nodes that want to vote repeat their requests until they have caught up.
+        if response.error.is_none() || (was_active && !is_from_node) {
+            let (audit, changes) = (&broker.security.audit, vec![AuditedChange::of_cluster(what)]);
+            client_change::audit_outcome(audit, &context, changes, Some(response.error));
+        }
+        if let Some(node) = removed.filter(|_| response.error.is_none()) {
+            ca::on_voter_removed(&broker, &context, node).await;
         }
         Ok(response)
     });

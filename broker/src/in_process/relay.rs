@@ -32,6 +32,7 @@ use milena_protocol::ids::{NodeId, Uuid};
 
 use crate::broker::Broker;
 use crate::broker::described_groups::{DescribedGroup, checked_topics};
+use crate::broker::groups::is_unconfirmed;
 use crate::handlers::{
     alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
 };
@@ -171,6 +172,9 @@ impl Rule for AlterShareGroupOffsetsRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         alter_share_group_offsets::notify(caller.broker, caller.context, &self.group_id, response);
+        if is_unconfirmed(response.error_code) {
+            self.audit_unconfirmed(caller);
+        }
     }
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
@@ -198,6 +202,9 @@ impl Rule for DeleteGroupsRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         delete_groups::notify(caller.broker, caller.context, response);
+        for result in response.results.iter().filter(|it| is_unconfirmed(it.error_code)) {
+            caller.audit_group(&result.group_id, "possibly deleted".to_owned());
+        }
     }
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
@@ -390,6 +397,9 @@ impl Rule for OffsetDeleteRequest {
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
         offset_delete::notify(caller.broker, caller.context, &self.group_id, response);
+        if is_unconfirmed(response.error_code) {
+            self.audit_unconfirmed(caller);
+        }
     }
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {

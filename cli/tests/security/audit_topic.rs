@@ -4,13 +4,25 @@ use std::process::Command;
 
 use milena_harness::milena;
 use milena_harness::process::broker::{create, until};
-use milena_harness::process::cluster::{Cluster, FindBy, topic};
+use milena_harness::process::cluster::{Cluster, FindBy, made, quorum, topic};
+use milena_protocol::api::delete_groups::DeleteGroupsRequest;
+use milena_protocol::api::delete_topics::DeleteTopicsRequest;
+use milena_protocol::error_code::ErrorCode;
 use serde_json::Value;
 
 const SETTING: &str = "milena.audit.topic=audit";
 
 /// Waits for a topic's creation event in the audit topic, and returns it.
 fn creation(cluster: &Cluster, name: &str) -> Value {
+    event(cluster, &format!("TOPIC:LITERAL:{name}"), "")
+}
+
+/// Waits for an event of a resource whose change has this prefix.
+fn event(cluster: &Cluster, resource: &str, prefix: &str) -> Value {
+    let is_wanted = |event: &Value| {
+        event["resource"] == resource
+            && event["change"].as_str().is_some_and(|change| change.starts_with(prefix))
+    };
     let mut found = Value::Null;
     until("the event is in the topic", || {
         let broker = cluster.brokers().next().unwrap();
@@ -20,9 +32,8 @@ fn creation(cluster: &Cluster, name: &str) -> Value {
             .output()
             .unwrap();
         let read = String::from_utf8(read.stdout).unwrap();
-        let resource = format!("TOPIC:LITERAL:{name}");
         let mut events = read.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        found = events.find(|event| event["resource"] == *resource).unwrap_or_default();
+        found = events.find(is_wanted).unwrap_or_default();
         !found.is_null()
     });
     found
@@ -58,4 +69,60 @@ fn nodes_that_join_become_replicas_of_the_topic() {
     until("the topic has three copies", || {
         topic(&mut cluster.connect(), "audit").partitions[0].isr_nodes.len() == 3
     });
+}
+
+/// Requests the deletion of a topic while the active controller, or else its followers, are
+/// frozen. Returns the event that says `possibly`.
+fn unconfirmed_deletion(is_leader_frozen: bool, resource: &str) -> Value {
+    let settings = [SETTING, "controller.quorum.fetch.timeout.ms=4000"];
+    let cluster = Cluster::split(3, 1, FindBy::Voters, &settings);
+    let mut connection = cluster.connect();
+    assert!(create(&mut connection, "t", 1, &[]).is_none());
+    creation(&cluster, "t");
+    let quorum = quorum(&mut connection);
+    for voter in quorum.current_voters {
+        if (voter.replica_id == quorum.leader_id) == is_leader_frozen {
+            cluster.up().find(|node| node.id == voter.replica_id.0).unwrap().process().pause();
+        }
+    }
+    let topic_names = vec!["t".into()];
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
+    connection.send(&request, 5);
+    event(&cluster, resource, "possibly")
+}
+
+#[test]
+fn a_forwarded_change_without_a_response_is_audited() {
+    assert_eq!(unconfirmed_deletion(true, "CLUSTER:LITERAL:kafka-cluster")["api"], "DeleteTopics");
+}
+
+#[test]
+fn a_change_that_a_deposed_controller_has_appended_is_audited() {
+    assert_eq!(unconfirmed_deletion(false, "TOPIC:LITERAL:t")["change"], "possibly deleted");
+}
+
+#[test]
+fn a_group_deletion_that_is_committed_after_its_timeout_is_audited() {
+    let settings = [SETTING, "offsets.topic.num.partitions=1", "offsets.commit.timeout.ms=500"];
+    let cluster = Cluster::split(1, 3, FindBy::Voters, &settings);
+    assert!(create(&mut cluster.connect(), "t", 1, &[]).is_none());
+    until("the group exists", || {
+        let mut reset = Command::new(milena());
+        reset.args("group seek g --topic t --to beginning --bootstrap".split(' '));
+        reset
+            .arg(&cluster.brokers().next().unwrap().process().address)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    });
+    let leader = made(&mut cluster.connect(), "__consumer_offsets").partitions[0].leader_id.0;
+    let (coordinator, followers): (Vec<_>, Vec<_>) =
+        cluster.brokers().partition(|node| node.id == leader);
+    followers.iter().for_each(|node| node.process().pause());
+    let request = DeleteGroupsRequest { groups_names: vec!["g".into()] };
+    let response = coordinator[0].connect().ask(&request, 2);
+    assert_eq!(response.results[0].error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+    followers.iter().for_each(|node| node.process().resume());
+    event(&cluster, "GROUP:LITERAL:g", "possibly deleted");
 }
