@@ -270,7 +270,8 @@ impl<'a> ClientConnection<'a> {
                 }
                 None => break,
             }
-            if self.ready.bytes() >= SEND_AT_BYTES {
+            // Later responses must not join one that counts towards the budget of nodes.
+            if self.ready.bytes() >= SEND_AT_BYTES || self.accounting.is_for_node {
                 self.send().await?;
             }
         }
