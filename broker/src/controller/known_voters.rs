@@ -2,7 +2,7 @@
 //! of the voters. A node that loses its log learns from it that it is not the only voter and must
 //! not bootstrap the cluster again. A node that never knew another voter has no such file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_cluster::quorum::VoterSet;
@@ -14,6 +14,12 @@ use milena_storage::{Disk, LogDirectory};
 const LOGGER: &str = "milena_broker::drivers::controller::known_voters";
 
 const NAME: &str = "quorum-voters";
+
+/// Whether the file in a directory that is not open yet names more than one voter.
+#[must_use]
+pub fn has_several_voters(directory: &Path) -> bool {
+    std::fs::read(directory.join(NAME)).is_ok_and(|ids| ids.contains(&b','))
+}
 
 /// The voters as last persisted.
 #[derive(Debug)]

@@ -25,6 +25,7 @@ use crate::config::{
     ADMINISTRATOR, CLIENT_LISTENER, Config, ConfigError, ConfigSources, HostPort, NODE_LISTENER,
     SecureFiles,
 };
+use crate::controller::has_several_voters;
 use crate::handlers::alter_user_scram_credentials;
 use crate::membership::BootstrapRecord;
 use crate::network::advertised_address::advertised_address;
@@ -43,11 +44,11 @@ pub enum SecureError {
     /// The settings do not allow it.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node has joined a cluster that does not use the built-in CA.
+    /// The node belongs to a cluster of several nodes that does not use the built-in CA.
     #[error(
-        "--secure is for the first node of a cluster, and {} belongs to a node that has joined \
-         one; set log.dirs to an empty directory, or secure the running cluster node by node with \
-         Kafka's settings (docs/security.md)",
+        "--secure is for the first node of a cluster, and {} belongs to one that already has other \
+         nodes; set log.dirs to an empty directory, or secure the running cluster node by node \
+         with Kafka's settings (docs/security.md)",
         .0.directory().display()
     )]
     HasOpenCluster(SecureFiles),
@@ -75,9 +76,8 @@ pub fn make_secure(sources: &ConfigSources) -> Result<(), SecureError> {
         return Ok(());
     }
     // A file that cannot be read is reported when the node joins.
-    if !files.await_another_authority()
-        && let Ok(Some(_)) = BootstrapRecord::read(files.directory())
-    {
+    let has_joined = matches!(BootstrapRecord::read(files.directory()), Ok(Some(_)));
+    if !files.await_another_authority() && (has_joined || has_several_voters(files.directory())) {
         return Err(SecureError::HasOpenCluster(files));
     }
     Ok(identity::create(&files)?)

@@ -1,6 +1,7 @@
 //! Clusters whose nodes share one identity and all have the CA's key, as those of release 48073fed.
 
 use milena_harness::process::broker::until;
+use milena_harness::process::cluster::Cluster;
 use openssl::hash::MessageDigest;
 use openssl::pkey::PKey;
 use openssl::x509::X509;
@@ -38,6 +39,21 @@ fn an_open_cluster_at_the_newest_level_is_secured_without_a_shared_identity() {
     let broker = controller.invite(&["--set", "process.roles=broker"]);
     controller.await_ca(1);
     assert!(!broker.file("authority.key").exists());
+}
+
+#[test]
+fn the_first_of_several_open_voters_rejects_secure_and_stays_in_its_cluster() {
+    let mut cluster = Cluster::alone(&[]);
+    cluster.grow(1, &[]);
+    cluster.until_voters(&[1, 2]);
+    let directory = cluster.node(1).directory().to_owned();
+    until("the voters are stored", || directory.join("quorum-voters").exists());
+    cluster.node(1).kill();
+    let mut secure = SecureNode::new();
+    secure.spawn(&["--secure", "--set", &format!("log.dirs={}", directory.display())]);
+    let error = secure.await_exit();
+    assert!(error.contains("already has other nodes"), "{error}");
+    cluster.node(1).start();
 }
 
 /// Gives the CA's certificate the path length constraint of release 48073fed.
