@@ -18,7 +18,7 @@ use super::ui::{
     ButtonStyle, Form, FormInput, Page, PageResult, Section, Table, TableQuery, Tone, alert, badge,
     command, empty_state, long_text, redirect,
 };
-use crate::context::error::Failure;
+use crate::context::error::{Failure, is_unconfirmed};
 use crate::context::permissions::DESCRIBE_CLUSTER;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::response_cache::{CachedResponse, TIMEOUT};
@@ -166,7 +166,13 @@ fn abort_form<'a>(
 /// Aborts an open transaction by fencing its producer, as a new producer with the same
 /// transactional id would.
 pub async fn abort(context: HttpRequestContext, input: FormInput) -> PageResult {
-    let id = input.raw("id").unwrap_or_default();
+    let id = input.raw("id").unwrap_or_default().to_owned();
+    // In its own task, so that the audit log has it even if the client disconnects.
+    let aborted = tokio::spawn(async move { abort_and_audit(&context, &id).await }).await;
+    aborted.map_err(|_| Failure::not_ready("the node is stopping"))?
+}
+
+async fn abort_and_audit(context: &HttpRequestContext, id: &str) -> PageResult {
     let permission = (AclOperation::Write, AclResource::TransactionalId(id));
     context.check(ApiKey::InitProducerId, permission)?;
     let aborted = transactions::abort(&context.admin(), id).await;
@@ -175,6 +181,9 @@ pub async fn abort(context: HttpRequestContext, input: FormInput) -> PageResult 
         aborted.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS));
     if aborted.is_ok() || is_pending {
         let change = "transaction aborted, producer fenced".to_owned();
+        context.audit(ApiKey::InitProducerId, permission.1, change);
+    } else if aborted.as_ref().is_err_and(is_unconfirmed) {
+        let change = "transaction possibly aborted".to_owned();
         context.audit(ApiKey::InitProducerId, permission.1, change);
     }
     if is_pending {

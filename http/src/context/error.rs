@@ -212,6 +212,12 @@ impl From<ClientError> for Failure {
     }
 }
 
+/// Whether a change that failed with this error may still take effect.
+#[must_use]
+pub fn is_unconfirmed(error: &ClientError) -> bool {
+    error.is_retriable() || matches!(error, ClientError::GaveUp { .. })
+}
+
 /// Returns the message for an error code whose response carries none.
 fn default_message(error_code: ErrorCode) -> String {
     match error_code {

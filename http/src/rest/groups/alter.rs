@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use milena_admin::format::counts::counted;
-use milena_admin::groups::reset::{self, PartitionReset, ResetRequest};
+use milena_admin::groups::reset::{self, PartitionReset, ResetPlan, ResetRequest};
 use milena_admin::offsets::Positions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_protocol::api::ApiKey;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::context::body::JsonBody;
-use crate::context::error::Failure;
+use crate::context::error::{Failure, is_unconfirmed};
 use crate::context::path::{ClusterRequest, GroupPath, ShareGroupPath};
 use crate::context::request_context::HttpRequestContext;
 use crate::context::resource::{List, ResourceMetadata, check_repeated_ids, encode_path_segment};
@@ -123,14 +123,29 @@ impl HttpRequestContext {
             let api =
                 if plan.is_share { ApiKey::AlterShareGroupOffsets } else { ApiKey::OffsetCommit };
             self.check(api, (AclOperation::Read, AclResource::Topic(topic)))?;
-            plan.apply(&admin).await.map_err(|error| self.failure(error, right))?;
-            // A broker cannot distinguish this from a consumer's commit, so it does not audit it.
-            if !plan.is_share {
-                let partitions = counted(plan.resets.len(), "partition");
-                self.audit(api, right.1, format!("offsets of {topic} reset in {partitions}"));
-            }
+            // In its own task, so that the audit log has it even if the client disconnects.
+            let applying = self.clone().apply_reset(plan.clone(), id.to_owned(), topic.to_owned());
+            tokio::spawn(applying)
+                .await
+                .map_err(|_| Failure::not_ready("the node is stopping"))??;
         }
         Ok(plan.resets)
+    }
+
+    async fn apply_reset(self, plan: ResetPlan, id: String, topic: String) -> Result<(), Failure> {
+        let group = AclResource::Group(&id);
+        let applied = plan.apply(&self.admin()).await;
+        let outcome = match &applied {
+            Ok(()) => Some("reset"),
+            Err(error) => is_unconfirmed(error).then_some("possibly reset"),
+        };
+        // A broker cannot distinguish this from a consumer's commit, so it does not audit it.
+        if let Some(outcome) = outcome.filter(|_| !plan.is_share) {
+            let partitions = counted(plan.resets.len(), "partition");
+            let change = format!("offsets of {topic} {outcome} in {partitions}");
+            self.audit(ApiKey::OffsetCommit, group, change);
+        }
+        applied.map_err(|error| self.failure(error, (AclOperation::Read, group)))
     }
 }
 
