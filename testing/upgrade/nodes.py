@@ -7,6 +7,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Sequence
+from signal import SIGKILL, SIGTERM, Signals
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -43,10 +44,13 @@ def free_ports(count: int) -> list[int]:
 class Cluster:
     """Five brokers, of which three are voters. Node N keeps its data in `directory`/N."""
 
-    def __init__(self, directory: pathlib.Path, settings: Sequence[str] = ()) -> None:
+    def __init__(
+        self, directory: pathlib.Path, settings: Sequence[str] = (), first_port: int | None = None
+    ) -> None:
         self.directory = directory
         self.settings = settings
-        ports = free_ports(len(NODE_IDS) + len(VOTER_IDS))
+        count = len(NODE_IDS) + len(VOTER_IDS)
+        ports = range(first_port, first_port + count) if first_port else free_ports(count)
         self.ports = dict(zip(NODE_IDS, ports, strict=False))
         self.controller_ports = dict(zip(VOTER_IDS, ports[len(NODE_IDS) :], strict=True))
         self.bootstrap = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
@@ -67,12 +71,14 @@ class Cluster:
             f"controller.quorum.voters={voters}",
             "group.initial.rebalance.delay.ms=0",
             "min.insync.replicas=2",
-            *self.settings,
         ]
+        self.serve(node, program, settings)
+
+    def serve(self, node: int, program: str, settings: Sequence[str]) -> None:
         with (self.directory / f"{node}.log").open("ab") as log:
             # The node ends with this process, also if a client library crashes it.
             arguments = ["setpriv", "--pdeathsig", "KILL", program, "serve"]
-            arguments += [f"--set={setting}" for setting in settings]
+            arguments += [f"--set={setting}" for setting in [*settings, *self.settings]]
             self.processes[node] = subprocess.Popen(arguments, stdout=log, stderr=log)
 
     def start_all(self, program: str) -> None:
@@ -80,24 +86,39 @@ class Cluster:
             self.start(node, program)
         self.wait_until_in_sync()
 
+    def restore(self, program: str, bucket: str) -> None:
+        """Replaces all nodes with a single one that is restored from a bucket."""
+        self.kill_all()
+        directory = self.directory / "restored"
+        words = [program, "restore", bucket, f"--log-dir={directory}", "--fence-old-cluster"]
+        subprocess.run(words, check=True, timeout=TIMEOUT_SECONDS)
+        self.bootstrap = f"127.0.0.1:{self.ports[1]}"
+        listeners = [f"listeners=PLAINTEXT://{self.bootstrap}", "http.listeners="]
+        self.serve(1, program, [f"log.dirs={directory}", *listeners])
+
+    def restart(self, node: int, program: str, stop: Signals) -> None:
+        self.processes[node].send_signal(stop)
+        self.processes[node].wait(TIMEOUT_SECONDS)
+        self.start(node, program)
+
     def roll(self, program: str) -> None:
         """Restarts one node after the other with another binary."""
         for node in NODE_IDS:
-            self.processes[node].terminate()
-            self.processes[node].wait(TIMEOUT_SECONDS)
-            self.start(node, program)
+            self.restart(node, program, SIGTERM)
             self.wait_until_in_sync()
 
     def crash(self, node: int, program: str) -> None:
         """Kills a node and restarts it."""
-        self.processes[node].kill()
-        self.processes[node].wait()
-        self.start(node, program)
+        self.restart(node, program, SIGKILL)
         self.wait_until_in_sync()
 
     def nodes_with(self, file: str) -> list[int]:
         """The nodes whose data directory has a file."""
         return [node for node in NODE_IDS if (self.directory / str(node) / file).exists()]
+
+    def partitions_on(self, node: int, topic: str) -> list[int]:
+        logs = (self.directory / str(node)).glob(f"{topic}-*/")
+        return sorted(int(log.name.removeprefix(f"{topic}-")) for log in logs)
 
     def kill_all(self) -> None:
         for process in self.processes.values():
@@ -129,6 +150,16 @@ class Cluster:
         """Runs a command of `milena` against the cluster and returns its output."""
         words = [program, *line.split(), "-b", self.bootstrap]
         return subprocess.check_output(words, input=given, text=True, timeout=TIMEOUT_SECONDS)
+
+    def wait_until_healthy(self, program: str) -> None:
+        words = [program, "cluster", "health", "-b", self.bootstrap]
+        check = functools.partial(subprocess.run, words, timeout=TIMEOUT_SECONDS)
+        try:
+            until("the cluster is healthy", lambda: check(capture_output=True).returncode == 0)
+        except TimeoutError:
+            # Prints the findings.
+            check()
+            raise
 
     def consumer(self, group: str) -> contextlib.closing[Consumer]:
         """A consumer that does not join. The admin client crashes when a coordinator moves."""

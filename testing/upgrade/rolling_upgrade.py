@@ -8,14 +8,16 @@ import argparse
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from signal import SIGKILL, SIGTERM, Signals
 
 from confluent_kafka import KafkaException
 
-from nodes import GROUPS, TIMEOUT_SECONDS, Cluster, until
+from nodes import GROUPS, NODE_IDS, TIMEOUT_SECONDS, Cluster, until
 from workloads import (
     INPUT,
     OUTPUT,
@@ -23,8 +25,8 @@ from workloads import (
     Copier,
     GroupMember,
     IdempotentProducer,
+    PaddedProducer,
     ShareMember,
-    SinglePartitionProducer,
     Workload,
     read_committed,
 )
@@ -33,8 +35,14 @@ PRODUCERS = 2
 # The hashes of the first three are negative.
 COPIERS = ["billing", "orders", "my-group", "payments"]
 SHARE_GROUPS = ["jobs", "shipping"]
-IDLE_GROUPS = [f"{group}-idle" for group in GROUPS]
 FAST_WRITE_FILES = ["write-buffer", "sync-journal"]
+TIER_SETTINGS = [
+    "milena.tier.upload.interval.ms=5000",
+    "remote.log.manager.task.interval.ms=1000",
+    "log.retention.check.interval.ms=1000",
+    "log.initial.task.delay.ms=0",
+]
+TIERED_TOPIC = "--set remote.storage.enable=true --set local.retention.ms=2s --set segment.ms=5s"
 
 Step = tuple[str, Callable[[], object]]
 
@@ -42,8 +50,9 @@ Step = tuple[str, Callable[[], object]]
 class Trial:
     """The clients of one cluster, and the checks on what they have seen."""
 
-    def __init__(self, cluster: Cluster, release: str, rate: float) -> None:
+    def __init__(self, cluster: Cluster, release: str, rate: float, groups: list[str]) -> None:
         self.cluster = cluster
+        self.idle_groups = [f"{group}-idle" for group in groups]
         self.faults: list[str] = []
         self.idle_offset = 0
         for topic in [INPUT, OUTPUT]:
@@ -55,7 +64,7 @@ class Trial:
         ]
         self.members = [
             GroupMember(at, group, "classic" if number % 2 else "consumer")
-            for number, group in enumerate(GROUPS)
+            for number, group in enumerate(groups)
         ]
         self.readers: list[Workload] = [*self.members]
         if "share.version" in cluster.run(release, "cluster info"):
@@ -64,22 +73,21 @@ class Trial:
                 cluster.run(release, f"group config {group} {earliest}")
                 self.readers.append(ShareMember(at, group))
         self.copiers = [Copier(at, name, partition) for partition, name in enumerate(COPIERS)]
-        self.fast_producers: list[SinglePartitionProducer] = []
+        self.fast_producers: list[PaddedProducer] = []
         self.workloads = [*self.producers, *self.readers, *self.copiers]
         for workload in self.workloads:
             workload.start()
 
     def commit_idle_groups(self) -> None:
         self.idle_offset += 1
-        for group in IDLE_GROUPS:
+        for group in self.idle_groups:
             self.cluster.commit(group, INPUT, self.idle_offset)
 
     def written(self) -> set[int]:
         return set().union(*(producer.done.copy() for producer in self.producers))
 
-    def check(self) -> None:
-        """Checks the committed offsets, and that every client gets through what is written."""
-        for group in IDLE_GROUPS:
+    def check_offsets(self) -> None:
+        for group in self.idle_groups:
             if (found := self.cluster.committed(group, INPUT, 1)) != {0: self.idle_offset}:
                 self.faults.append(f"{group} has {found}, but committed {self.idle_offset}")
         for member in self.members:
@@ -87,6 +95,10 @@ class Trial:
             found = self.cluster.committed(member.name, INPUT, PARTITIONS)
             if any(found.get(index, -1) < offset for index, offset in acknowledged.items()):
                 self.faults.append(f"{member.name} has {found}, but committed {acknowledged}")
+
+    def check(self) -> None:
+        """Checks the committed offsets, and that every client gets through what is written."""
+        self.check_offsets()
         self.commit_idle_groups()
         written = self.written()
         for reader in self.readers:
@@ -98,21 +110,28 @@ class Trial:
     def wait_for(reader: Workload, numbers: set[int]) -> None:
         until(f"{reader.name} has read everything", lambda: numbers <= reader.done.copy())
 
-    def use_fast_writes(self, current: str) -> None:
-        """Turns them on, and kills a node that uses the buffer and one that uses the journal."""
+    def start_fast_producers(self, program: str, partitions: int, durable_replicas: int) -> None:
+        """Starts a producer for the write buffer and one for the sync journal, without targets."""
         cluster = self.cluster
-        cluster.run(current, "cluster features upgrade milena.storage.version=1")
-        cluster.run(current, "topic create bulk -p 1 -r 3")
-        cluster.run(current, "topic create durable -p 1 -r 3 --config flush.messages=1")
+        cluster.run(program, f"topic create bulk -p {partitions} -r 3")
+        durable = f"durable -p {partitions} -r {durable_replicas} --config flush.messages=1"
+        cluster.run(program, f"topic create {durable}")
         self.fast_producers = [
-            SinglePartitionProducer(cluster.bootstrap, "bulk", 100_000, 25),
-            SinglePartitionProducer(cluster.bootstrap, "durable", 10, 500),
+            PaddedProducer(cluster.bootstrap, "bulk", partitions, 100_000, 25),
+            PaddedProducer(cluster.bootstrap, "durable", partitions, 10, 500),
         ]
         self.workloads += self.fast_producers
         for producer in self.fast_producers:
             producer.start()
+
+    def use_fast_writes(self, current: str) -> None:
+        """Turns them on, and kills a node that uses the buffer and one that uses the journal."""
+        self.cluster.run(current, "cluster features upgrade milena.storage.version=1")
+        self.start_fast_producers(current, partitions=1, durable_replicas=3)
+        for producer in self.fast_producers:
+            producer.targets = [0]
         for file in FAST_WRITE_FILES:
-            cluster.crash(self.wait_for_file(file), current)
+            self.cluster.crash(self.wait_for_file(file), current)
 
     def wait_for_file(self, file: str) -> int:
         """Returns a node that has it."""
@@ -136,10 +155,61 @@ class Trial:
         if duplicates := counts.total() - len(counts):
             self.faults.append(f"{topic} has {duplicates} duplicates")
 
+    def check_fast_topics(self) -> None:
+        for producer in self.fast_producers:
+            self.check_topic(producer.topic, producer.partitions, producer.done.copy())
+
     def roll_back(self, release: str) -> None:
         self.cluster.roll(release)
-        for producer in self.fast_producers:
-            self.check_topic(producer.topic, 1, producer.done)
+        self.check_fast_topics()
+
+    def use_all_features(self, release: str) -> None:
+        """Tiers the input and its copy, and gives every node a replica with fast writes."""
+        self.cluster.run(release, "cluster features upgrade --all")
+        for topic in [INPUT, OUTPUT]:
+            self.cluster.run(release, f"topic alter {topic} {TIERED_TOPIC}")
+        # No other replica can hide what a release misses in the other's journal.
+        self.start_fast_producers(release, partitions=8 * len(NODE_IDS), durable_replicas=1)
+        self.wait_for_local_retention()
+
+    def wait_for_local_retention(self) -> None:
+        """Waits until every replica has removed its present segments, which takes an upload."""
+        patterns = [f"*/{topic}-*/*.log" for topic in [INPUT, OUTPUT]]
+        segments = [file for pattern in patterns for file in self.cluster.directory.glob(pattern)]
+        until("segments leave the disks", lambda: not any(file.exists() for file in segments))
+
+    def load_with_fast_writes(self, node: int) -> None:
+        """Writes to a node's replicas until it has both files, and new records in them."""
+        bulk, durable = self.fast_producers
+        bulk.targets = self.cluster.partitions_on(node, bulk.topic)[:1]
+        durable.targets = self.cluster.partitions_on(node, durable.topic)
+        until(
+            f"node {node} uses fast writes (needs ext4 or XFS)",
+            lambda: all(node in self.cluster.nodes_with(file) for file in FAST_WRITE_FILES),
+        )
+        goals = [(producer, producer.next + 50) for producer in self.fast_producers]
+        until("fast writes continue", lambda: all(number in it.done for it, number in goals))
+
+    def roll_with_all_features(self, program: str, *stops: Signals) -> None:
+        """Stops each node with one of the signals in turn, while it uses fast writes."""
+        for node in NODE_IDS:
+            self.load_with_fast_writes(node)
+            self.cluster.restart(node, program, stops[node % len(stops)])
+            for producer in self.fast_producers:
+                producer.targets = []
+            self.cluster.wait_until_in_sync()
+        self.check_fast_topics()
+        self.wait_for_local_retention()
+        self.cluster.wait_until_healthy(program)
+
+    def restore(self, current: str, bucket: str) -> None:
+        """Checks that the bucket alone has all records and offsets."""
+        self.cluster.run(current, "tier flush")
+        subprocess.run([current, "tier", "verify", bucket], check=True, timeout=TIMEOUT_SECONDS)
+        self.cluster.restore(current, bucket)
+        self.check_offsets()
+        for topic in [INPUT, OUTPUT]:
+            self.check_topic(topic, PARTITIONS, self.written())
 
     def finish(self) -> None:
         stop(*self.producers)
@@ -164,15 +234,15 @@ def stop(*workloads: Workload) -> None:
             workload.faults.append("does not stop")
 
 
-def run(cluster: Cluster, release: str, current: str, rate: float, fast_writes: bool) -> list[str]:
-    """Returns what went wrong."""
-    cluster.start_all(release)
-    trial = Trial(cluster, release, rate)
+def steps_with_old_levels(
+    trial: Trial, release: str, current: str, fast_writes: bool
+) -> list[Step]:
+    cluster = trial.cluster
     fast_steps: list[Step] = [
         ("fast writes", lambda: trial.use_fast_writes(current)),
         ("lower the storage level", lambda: trial.end_fast_writes(current)),
     ]
-    steps: list[Step] = [
+    return [
         ("load on the release", lambda: until("records are written", lambda: any(trial.written()))),
         ("upgrade", lambda: cluster.roll(current)),
         *(fast_steps if fast_writes else []),
@@ -181,6 +251,27 @@ def run(cluster: Cluster, release: str, current: str, rate: float, fast_writes: 
         ("raise the levels", lambda: cluster.run(current, "cluster features upgrade --all")),
         ("restart", lambda: cluster.roll(current)),
     ]
+
+
+def steps_with_all_features(trial: Trial, release: str, current: str) -> list[Step]:
+    roll = trial.roll_with_all_features
+    return [
+        ("all features on the release", lambda: trial.use_all_features(release)),
+        ("upgrade", lambda: roll(current, SIGTERM, SIGKILL)),
+        ("rollback", lambda: roll(release, SIGKILL, SIGTERM)),
+        ("second upgrade", lambda: roll(current, SIGKILL, SIGKILL, SIGTERM)),
+    ]
+
+
+def run(cluster: Cluster, arguments: argparse.Namespace, bucket: str | None) -> list[str]:
+    """Returns what went wrong."""
+    release, current = arguments.release, arguments.current
+    cluster.start_all(release)
+    trial = Trial(cluster, release, arguments.rate, GROUPS[: arguments.groups])
+    if bucket:
+        steps = steps_with_all_features(trial, release, current)
+    else:
+        steps = steps_with_old_levels(trial, release, current, arguments.fast_writes)
     try:
         for name, step in steps:
             started = time.monotonic()
@@ -191,7 +282,9 @@ def run(cluster: Cluster, release: str, current: str, rate: float, fast_writes: 
             print(f"  ok: {name} ({time.monotonic() - started:.0f} s)", flush=True)
         trial.finish()
         cluster.run(current, "cluster health")
-    except (TimeoutError, KafkaException) as error:
+        if bucket:
+            trial.restore(current, bucket)
+    except (TimeoutError, KafkaException, subprocess.SubprocessError) as error:
         trial.faults.append(str(error))
     finally:
         for workload in trial.workloads:
@@ -204,13 +297,25 @@ def main() -> int:
     parser.add_argument("release", help="the binary of the earlier release")
     parser.add_argument("current", help="the binary to upgrade to")
     parser.add_argument("--rate", type=float, default=100, help="records per second")
-    parser.add_argument("--fast-writes", action="store_true", help="use them before the rollback")
+    parser.add_argument("--groups", type=int, default=len(GROUPS), help="active and idle, each")
+    parser.add_argument("--first-port", type=int, help="of eight; by default any free ones")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--fast-writes", action="store_true", help="use them before the rollback")
+    mode.add_argument(
+        "--all-features",
+        action="store_true",
+        help="use fast writes and tiering throughout, kill nodes, and end with a restore",
+    )
     arguments = parser.parse_args()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="milena-upgrade-"))
-    cluster = Cluster(directory)
+    bucket, settings = None, []
+    if arguments.all_features:
+        (directory / "bucket").mkdir()
+        bucket = (directory / "bucket").as_uri()
+        settings = [f"milena.tier.url={bucket}", *TIER_SETTINGS]
+    cluster = Cluster(directory, settings, arguments.first_port)
     try:
-        release, current = arguments.release, arguments.current
-        faults = run(cluster, release, current, arguments.rate, arguments.fast_writes)
+        faults = run(cluster, arguments, bucket)
     finally:
         cluster.kill_all()
     for fault in faults:

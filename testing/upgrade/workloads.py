@@ -20,6 +20,7 @@ INPUT = "input"
 OUTPUT = "output"
 PARTITIONS = 4
 REQUEST_SECONDS = 20.0
+MAX_UNACKNOWLEDGED = 200
 
 Settings = dict[str, str | int | float | bool]
 
@@ -101,20 +102,25 @@ class IdempotentProducer(Workload):
             self.faults.append("records are still unacknowledged")
 
 
-class SinglePartitionProducer(IdempotentProducer):
-    """Writes all numbers to the only partition of a topic, padded to `size` bytes."""
+class PaddedProducer(IdempotentProducer):
+    """Writes all numbers to the partitions in `targets` in turn, padded to `size` bytes."""
 
-    def __init__(self, bootstrap: str, topic: str, size: int, rate: float) -> None:
+    def __init__(self, bootstrap: str, topic: str, partitions: int, size: int, rate: float) -> None:
         super().__init__(bootstrap, 0, 1, rate)
         self.producer = Producer({**self.settings, "enable.idempotence": True, "linger.ms": 0})
-        self.name, self.topic, self.size = f"producer of {topic}", topic, size
+        self.name, self.topic = f"producer of {topic}", topic
+        self.partitions, self.size = partitions, size
+        self.targets: list[int] = []
 
     def step(self) -> None:
-        value = str(self.next).encode().ljust(self.size)
-        self.producer.produce(self.topic, value, partition=0, on_delivery=self.delivered)
-        self.next += 1
+        targets = self.targets
+        if targets and len(self.producer) < MAX_UNACKNOWLEDGED:
+            value = str(self.next).encode().ljust(self.size)
+            index = targets[self.next % len(targets)]
+            self.producer.produce(self.topic, value, partition=index, on_delivery=self.delivered)
+            self.next += 1
         self.producer.poll(0)
-        self.stopping.wait(self.pause)
+        self.stopping.wait(self.pause if targets else 0.1)
 
 
 class GroupMember(Workload):

@@ -11,7 +11,9 @@ use milena_programs::environment::TestEnvironment;
 use milena_programs::packages;
 
 /// The commits that were released, oldest first.
-const RELEASES: [&str; 2] = ["132bc03", "48073fed"];
+const RELEASES: [&str; 3] = ["132bc03", "48073fed", "9afe7236"];
+/// The releases without fast writes and tiered storage.
+const EARLY_RELEASES: [&str; 2] = ["132bc03", "48073fed"];
 
 const USAGE: &str = "usage: cargo xtask upgrade [--binary COMMIT=FILE]… [--python FILE] \
                      [--rate RECORDS_PER_SECOND] [COMMIT…]";
@@ -63,7 +65,8 @@ pub fn command(root: &Path, arguments: &[String]) -> TaskResult {
     for commit in &options.releases {
         let release = options.binaries.get(commit).cloned();
         let release = release.map_or_else(|| build_release(root, commit), Ok)?;
-        for flag in [None, Some("--fast-writes")] {
+        let is_early = EARLY_RELEASES.contains(&commit.as_str());
+        for flag in [None, Some(if is_early { "--fast-writes" } else { "--all-features" })] {
             println!("from {commit} {}", flag.unwrap_or_default());
             let mut trial = Command::new(&python);
             trial.arg("-B").arg(root.join("testing/upgrade/rolling_upgrade.py"));
