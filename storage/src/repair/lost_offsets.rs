@@ -32,6 +32,7 @@ impl Log {
     /// Extends the log over offsets that may be lost, and aborts its open transactions.
     /// An abort marker may be among the lost records, and the producer's next commit would then
     /// expose the aborted ones. The producers are fenced, so that none commits the rest of one.
+    /// The markers may extend the log beyond `end`.
     ///
     /// # Errors
     /// When the disk fails or is full, or the log has a later epoch.
@@ -41,10 +42,13 @@ impl Log {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<(), AppendError> {
+        if self.log_end_offset() >= end {
+            return Ok(());
+        }
         let mut open = self.producers();
         open.retain(|producer| producer.transaction_start_offset.is_some());
         open.sort_by_key(|producer| producer.transaction_start_offset);
-        for (producer, offset) in open.iter().zip(self.log_end_offset().0..end.0) {
+        for (producer, offset) in open.iter().zip(self.log_end_offset().0..) {
             let ActiveProducer { producer_id, producer_epoch, coordinator_epoch, .. } = *producer;
             let (kind, coordinator) = (ControlType::Abort, coordinator_epoch.max(0));
             let fencing = ProducerEpoch(producer_epoch.0.saturating_add(1));

@@ -116,7 +116,7 @@ impl Partition {
             return;
         }
         let mut state = self.state.lock(Work::ChangeRole);
-        for batches in state.log.find_salvage() {
+        while let Some(batches) = state.log.find_salvage().into_iter().next() {
             let (from, last) = (state.log.log_end_offset(), batches.offsets.start.plus(-1));
             if from <= last {
                 let aborted = describe_aborted(&state.log);

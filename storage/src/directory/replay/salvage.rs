@@ -21,15 +21,19 @@ pub struct SalvagedBatches {
 
 impl Log {
     /// Returns the batches beyond the end of an [incomplete](Self::incomplete) log that its write
-    /// buffer or sync journal had, in order. Blocks.
+    /// buffer or sync journal had, in order. Only the first are sure to leave the offsets that
+    /// [`Self::append_salvaged`] needs to abort the open transactions. Blocks.
     #[must_use]
     pub fn find_salvage(&self) -> Vec<SalvagedBatches> {
         let Some(incomplete) = self.incomplete else { return Vec::new() };
         let read = |path| LogEntries::decode(&std::fs::read(path).ok()?);
         let entries = self.rejected_files.iter().filter_map(read).flat_map(|it| it.entries);
         let mut end = self.log_end_offset();
+        let open = self.producers().iter().filter_map(|it| it.transaction_start_offset).count();
         let find = |entry: Entry| {
-            let found = batches_in(&entry.bytes, end, incomplete.expected_end)?;
+            let batches_from = |from| batches_in(&entry.bytes, from, incomplete.expected_end);
+            let adjacent = batches_from(end).filter(|it| it.offsets.start == end);
+            let found = adjacent.or_else(|| batches_from(end.plus(open as i64)))?;
             end = found.offsets.end;
             Some(found)
         };

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
+use milena_protocol::record::control::ControlType;
 use milena_storage::disk::FaultDisk;
-use milena_storage::{LogConfig, RealDisk};
+use milena_storage::{Log, LogConfig, RealDisk};
 
-use super::fixture::{FIRST_SEGMENT, Holder, crash_with, edit};
+use super::fixture::{FIRST_SEGMENT, Holder, crash_with, durable, edit, fill_journal, open};
+use crate::support::keyed::{NO_PRODUCER, Writer, batches, end, pair, write};
 use crate::support::{
     NOW, PARTITION, TOPIC, TOPIC_ID, append, context, open_directory, open_log, read_all,
 };
@@ -75,4 +77,51 @@ fn check_open_transaction_is_aborted(is_length_unknown: bool, end: Offset) {
     let [producer] = log.producers()[..] else { panic!("one producer") };
     assert_eq!(producer.transaction_start_offset, None);
     assert_eq!((producer.producer_epoch, log.log_end_offset()), (ProducerEpoch(4), end));
+}
+
+/// Opens two transactions, and returns the size of the log.
+fn open_two_transactions(log: &mut Log) -> usize {
+    for producer in [7, 8] {
+        let writer =
+            Writer { producer, epoch: 0, sequence: 0, is_transactional: true, ..NO_PRODUCER };
+        write(log, writer, &[pair("k", Some("v"))]);
+    }
+    batches(log).concat().len()
+}
+
+fn has_open_transaction(log: &Log) -> bool {
+    log.producers().iter().any(|it| it.transaction_start_offset.is_some())
+}
+
+#[test]
+fn more_transactions_than_lost_offsets_are_all_aborted() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    let size = open_two_transactions(&mut log);
+    end(&mut log, 8, 0, ControlType::Abort);
+    drop((log, directory));
+    edit(root.path(), FIRST_SEGMENT, |it| it.truncate(size));
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let mut log = open_log(&directory, LogConfig::default());
+    log.skip_lost_offsets(LeaderEpoch(1), NOW).unwrap();
+    assert!(!has_open_transaction(&log));
+}
+
+#[test]
+fn salvaged_batches_leave_an_offset_for_the_marker_of_each_open_transaction() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    let directory = open(root.path(), Arc::new(disk.clone()));
+    let mut log = open_log(&directory, durable());
+    let size = open_two_transactions(&mut log);
+    fill_journal(&directory, &mut log);
+    drop((log, directory));
+    edit(root.path(), FIRST_SEGMENT, |it| it.truncate(size));
+
+    let directory = open_directory(root.path(), Arc::new(disk));
+    let mut log = open_log(&directory, durable());
+    let salvaged = log.find_salvage().remove(0);
+    log.append_salvaged(&salvaged, NOW).unwrap();
+    assert_eq!((has_open_transaction(&log), log.log_end_offset()), (false, Offset(8)));
 }
