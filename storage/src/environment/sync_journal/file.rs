@@ -5,11 +5,13 @@
 //! Each group is written twice, because a damaged last group could not be told from a torn one.
 //! Earlier releases wrote one header and one copy of each group.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use super::copies::combine_copies;
 use super::progress::JournalProgress;
 use crate::disk::aligned::{BLOCK_BYTES, copy_aligned};
 use crate::disk::file_window::{FileWindow, ReadSource};
@@ -306,7 +308,11 @@ impl Generation<'_> {
         let mut groups: Vec<FoundGroup> = Vec::new();
         let (mut position, mut end, mut last_start) = (0, 0, entries.len());
         while position < self.available.min(end + GROUP_LIMIT_BYTES) {
-            let Some(found) = self.group_at(position)? else {
+            let found = match self.group_at(position)? {
+                Some(found) => Some(Cow::Borrowed(found)),
+                None => self.combine_at(position, end)?.map(Cow::Owned),
+            };
+            let Some(found) = found.as_deref() else {
                 position += BLOCK_BYTES as u64;
                 continue;
             };
@@ -329,6 +335,32 @@ impl Generation<'_> {
 
     /// Returns the entries of the group at `position`, if it is valid.
     fn group_at(&mut self, position: u64) -> io::Result<Option<&[u8]>> {
+        let Some((checksum, len)) = self.head_at(position)? else { return Ok(None) };
+        let (header, number) = (self.header, self.number);
+        let entries = self.entries_at(position, len)?;
+        Ok((header.checksum(number, position, entries) == checksum).then_some(entries))
+    }
+
+    /// Restores the invalid copy at `position` from both copies of the group at `first`.
+    fn combine_at(&mut self, position: u64, first: u64) -> io::Result<Option<Vec<u8>>> {
+        let Some((checksum, len)) = self.head_at(position)? else { return Ok(None) };
+        let (header, number) = (self.header, self.number);
+        let second = first + (GROUP_HEAD_BYTES + len).next_multiple_of(BLOCK_BYTES) as u64;
+        let has_copies = header.copy_position() < self.file.size();
+        if !has_copies || ![first, second].contains(&position) {
+            return Ok(None);
+        }
+        let copy = self.entries_at(first, len)?.to_vec();
+        let is_valid = |entries: &[u8]| header.checksum(number, position, entries) == checksum;
+        Ok(combine_copies([&copy[..], self.entries_at(second, len)?], is_valid))
+    }
+
+    fn entries_at(&mut self, position: u64, len: usize) -> io::Result<&[u8]> {
+        self.file.bytes(self.header.start_of(self.number) + position + GROUP_HEAD_BYTES as u64, len)
+    }
+
+    /// Returns the checksum and the length of the entries, if a group may begin at `position`.
+    fn head_at(&mut self, position: u64) -> io::Result<Option<(u32, usize)>> {
         let start = self.header.start_of(self.number) + position;
         let block = self.file.bytes(start, BLOCK_BYTES)?;
         let Some(([a, b, c, d, len @ ..], rest)) = block.split_first_chunk::<GROUP_HEAD_BYTES>()
@@ -343,7 +375,6 @@ impl Generation<'_> {
         {
             return Ok(None);
         }
-        let entries = self.file.bytes(start, bytes as usize)?.get(GROUP_HEAD_BYTES..);
-        Ok(entries.filter(|it| self.header.checksum(self.number, position, it) == checksum))
+        Ok(Some((checksum, len as usize)))
     }
 }

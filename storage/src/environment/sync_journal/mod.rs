@@ -7,10 +7,12 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | `copies` | restores a group from two damaged copies |
 //! | `file` | the file, and what a later process reads from it |
 //! | `group_commit` | collects the callers' bytes, and frees the file's space |
 //! | `progress` | a record outside the file of how far it was written |
 
+mod copies;
 pub(crate) mod file;
 mod group_commit;
 pub(crate) mod progress;

@@ -8,7 +8,8 @@ use milena_storage::{FlushHandle, Log, LogConfig, LogDirectory};
 use rustix::io::Errno;
 
 use super::fixture::{
-    append_numbered, commit, durable, file_has, fill_buffer, fill_journal, open, values,
+    Holder, append_numbered, commit, crash_with, durable, edit, file_has, fill_buffer,
+    fill_journal, is_tail_lost, open, values,
 };
 use crate::support::{NOW, PARTITION, TOPIC, open_directory, open_log};
 
@@ -153,5 +154,22 @@ fn a_journal_that_runs_out_of_space_leaves_the_logs_to_sync_their_segments() {
         disk.cut_power(root.path()).unwrap();
         let directory = open_directory(root.path(), Arc::new(disk));
         assert_eq!(values(&open_log(&directory, durable())), expected);
+    }
+}
+
+#[test]
+fn a_last_group_whose_copies_are_damaged_in_different_places_loses_nothing() {
+    const LAST_GROUP: usize = 9 << 12;
+    for [first, second] in [[150, 160], [4, 150], [150, 4], [0, 150], [150, 0]] {
+        let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+        let expected = crash_with(Holder::Journal, root.path(), &disk);
+        edit(root.path(), "sync-journal", |it| {
+            it[LAST_GROUP + first] ^= 1;
+            it[LAST_GROUP + 4096 + second] ^= 1;
+        });
+
+        let directory = open_directory(root.path(), Arc::new(disk));
+        let log = open_log(&directory, durable());
+        assert!(values(&log) == expected && !is_tail_lost(&log), "bytes {first} and {second}");
     }
 }
