@@ -3,8 +3,8 @@
 //! A record's value may hold valid batches, which must not become part of the log. Three things
 //! tell them from the log's own:
 //!
-//! * If the damaged batch's length leads to another header, nothing within that length counts,
-//!   unless the batch's checksum shows that it ends there.
+//! * If the damaged batch's length or its records lead to another header, nothing before that
+//!   counts, unless the batch's checksum shows that it ends there.
 //! * Otherwise the intact batches from a candidate on must fit between their neighbours: damage on
 //!   either side of them has the size and the offsets of at least one batch.
 //! * What follows them must not be the rest of a record and of its batch.
@@ -18,6 +18,7 @@ use milena_protocol::ids::Offset;
 use milena_protocol::record::batch::{
     ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, MAGIC_POSITION, crc32c,
 };
+use milena_protocol::record::record::Records;
 
 use super::{FileScan, LARGE_BATCH_BYTES};
 use crate::segment::batch_check::{BatchCursor, BatchPrefix, PREFIX_BYTES};
@@ -49,6 +50,11 @@ impl FileScan {
             (!self.is_end_of_claimed(start)?).then_some(self.claimed.end.min(start + len))
         } else if start == self.claimed.end {
             None
+        } else if base_offset == self.cursor.next_offset
+            && self.open.is_some_and(|open| start - open.start > HEADER_BYTES as u64)
+        {
+            // The damaged batch would have had no offset.
+            Some(start + len)
         } else {
             self.end_of_nested(start, base_offset)?
         };
@@ -59,14 +65,34 @@ impl FileScan {
         Ok(())
     }
 
-    /// Notes the bytes of the damaged batch at `start`, if its length leads to another batch.
+    /// Notes the bytes of the damaged batch at `start`, if its length or its records lead to
+    /// another batch.
     pub(super) fn claim(&mut self, start: u64) -> io::Result<()> {
-        let end = self.length_at(start)?.map(|len| start + len as u64);
-        self.claimed = match end {
-            Some(end) if self.is_boundary(end)? => start..end,
-            _ => start..start,
-        };
+        let stated = self.length_at(start)?.map(|len| start + len as u64);
+        self.claimed = start..start;
+        for end in stated.into_iter().chain(self.end_of_records(start)?) {
+            if end > self.claimed.end && self.is_boundary(end)? {
+                self.claimed.end = end;
+            }
+        }
         Ok(())
+    }
+
+    /// The end of the valid, uncompressed records after the header at `start`, if there are any.
+    fn end_of_records(&mut self, start: u64) -> io::Result<Option<u64>> {
+        let first = start + HEADER_BYTES as u64;
+        let (mut end, limit) = (first, self.size.min(start + LARGE_BATCH_BYTES as u64));
+        while let Some((len @ MIN_RECORD_BYTES.., body)) = self.varint_at(end)?
+            && body + len as u64 <= limit
+        {
+            let next = body + len as u64;
+            let mut record = Records::new(self.window.bytes(end, (next - end) as usize)?, 1);
+            if !record.all(|it| it.is_ok()) {
+                break;
+            }
+            end = next;
+        }
+        Ok((end > first).then_some(end))
     }
 
     /// Whether the claimed length is damaged, and the batch really ends at `end`.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use milena_protocol::ids::{LeaderEpoch, Offset};
 use milena_protocol::record::batch::patch;
+use milena_protocol::record::builder::{BatchBuilder, BatchOptions};
 
 use super::fixture::{Replica, config, flip, positions};
 use crate::support::keyed::batches;
@@ -73,18 +74,19 @@ fn with_fitting_batch(suffix: &[u8]) -> Replica {
     replica
 }
 
-fn destroy_second_header(replica: Replica) -> Replica {
+/// Zeroes the first `len` bytes of the second batch.
+fn destroy_second_header(replica: Replica, len: usize) -> Replica {
     let start = positions(&replica.segments()[0])[1];
     replica.restart(|files| {
         let mut bytes = std::fs::read(&files[0]).unwrap();
-        bytes[start..start + 61].fill(0);
+        bytes[start..start + len].fill(0);
         std::fs::write(&files[0], bytes).unwrap();
     })
 }
 
 #[test]
 fn a_batch_that_the_rest_of_a_record_follows_is_not_the_logs_own() {
-    let replica = destroy_second_header(with_fitting_batch(&[]));
+    let replica = destroy_second_header(with_fitting_batch(&[]), 64);
     let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
     assert_eq!(found, [Offset(2)..Offset(6)]);
 }
@@ -92,7 +94,7 @@ fn a_batch_that_the_rest_of_a_record_follows_is_not_the_logs_own() {
 #[test]
 fn a_repair_replaces_a_batch_that_only_the_other_replica_exposes() {
     let source = with_fitting_batch(&[0xff; 9]);
-    let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]));
+    let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]), 64);
     assert_eq!(replica.scrub()[0].offsets, Offset(2)..Offset(3), "the scan is not deceived");
     assert_eq!(replica.repair_from(&source), Ok(()));
     assert_eq!(batches(&replica.log), batches(&source.log));
@@ -109,4 +111,32 @@ fn a_damaged_length_that_leads_to_a_later_batch_hides_none() {
     assert_eq!(replica.scrub()[0].offsets, Offset(1)..Offset(2));
     assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()));
     assert_eq!(batches(&replica.log), written);
+}
+
+#[test]
+fn the_records_of_a_batch_without_a_header_show_where_it_ends() {
+    let replica = destroy_second_header(with_fitting_batch(&[0xff; 9]), 61);
+    let found = Vec::from_iter(replica.scrub().into_iter().map(|it| it.offsets));
+    assert_eq!(found, [Offset(2)..Offset(6)]);
+}
+
+#[test]
+fn a_batch_that_ends_the_damaged_one_does_not_take_its_offset() {
+    let filled = || {
+        let mut inner = batch(&[b"inner".to_vec()]);
+        patch::place(&mut inner, Offset(1), LeaderEpoch(0));
+        let mut outer = BatchBuilder::new(BatchOptions::default());
+        outer.append(NOW, None, Some(b"outer"), &[("last", Some(&inner[..]))]);
+        let mut replica = Replica::new(config());
+        append(&mut replica.log, &[vec![1; 9]]).unwrap();
+        replica.log.append_as_leader(&outer.build().unwrap(), context(0)).unwrap();
+        append(&mut replica.log, &[vec![2; 9]]).unwrap();
+        replica.log.roll(NOW).unwrap();
+        replica.settle();
+        replica
+    };
+    let (source, replica) = (filled(), destroy_second_header(filled(), 64));
+    drop(replica.scrub());
+    assert_eq!(replica.repair_from(&source), Ok(()));
+    assert!(batches(&replica.log) == batches(&source.log));
 }
