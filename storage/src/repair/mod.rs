@@ -5,6 +5,8 @@
 //! | `error` | why a repair does not go on |
 //! | `fill` | batches that are made here: restored headers, and placeholders for lost records |
 //! | `gaps` | whether a log was compacted before this replica copied it |
+//! | `indexed_offsets` | finding a moved batch in a segment without gap witnesses |
+//! | `lost_markers` | the transaction markers among records that are given up |
 //! | `lost_offsets` | covering the offsets of a lost end, so that they are not reused |
 //! | `merge` | rebuilding a compacted log from several replicas that may all be damaged |
 //! | `rewrite` | the files of one repaired segment, and how they are swapped in |
@@ -15,6 +17,8 @@
 mod error;
 mod fill;
 mod gaps;
+mod indexed_offsets;
+mod lost_markers;
 mod lost_offsets;
 mod merge;
 pub(crate) mod offline_check;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{Offset, Timestamp};
 
+use super::indexed_offsets::find_moved_batch;
 use crate::disk::OpenMode;
 use crate::disk::checkpoint::DurabilityLevel;
 use crate::disk::file_window::ReadSource;
@@ -91,7 +92,15 @@ impl SegmentScrub {
     #[must_use]
     pub fn finish(self) -> Vec<DamagedRange> {
         let Self { state, segment, mut scan, is_sealed, truncation_count } = self;
-        let missing_witnesses = scan.take_missing_witnesses();
+        let mut missing_witnesses = scan.take_missing_witnesses();
+        let mut has_moved_batch = false;
+        if is_sealed && !missing_witnesses.is_empty() {
+            let bounds = (&*segment, state.batch_rules(&segment).offsets.end);
+            let moved = find_moved_batch(&state.environment, bounds, &mut missing_witnesses);
+            if let Some((witness, base_offset)) = moved {
+                (witness.base_offset, has_moved_batch) = (base_offset, true);
+            }
+        }
         let ScanResult { mut damage, end_gap } = scan.finish();
         // The file may have been replaced, truncated or removed during the scan.
         let _alone = state.replacing.lock();
@@ -116,7 +125,13 @@ impl SegmentScrub {
         } else if was_suspect || !previous.is_empty() {
             let _ = disk.remove_file(&marker);
         }
-        if damage != previous {
+        // The next scan finds the batch by its witness, if that could be written.
+        let needs_scan = has_moved_batch && !was_suspect;
+        if needs_scan {
+            segment.distrust();
+            integrity.is_suspect.store(true, Ordering::Release);
+        }
+        if needs_scan || damage != previous {
             state.environment.suspected_logs.report(state.topic_id, state.partition);
         }
         damage

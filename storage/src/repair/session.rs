@@ -17,13 +17,14 @@ use std::sync::atomic::Ordering;
 
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{
-    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION,
+    ATTRIBUTES_POSITION, Batch, CRC_POSITION, HEADER_BYTES, LENGTH_POSITION, patch,
 };
 use milena_protocol::record::run::Batches;
 
 use super::error::RepairError;
 use super::fill::{self, HeaderEvidence};
 use super::gaps;
+use super::lost_markers::{MARKER_BYTES, abort_undecided, correct_marker};
 use super::rewrite::{self, SegmentRewrite};
 use super::rules::{RepairRules, SafeRepairRules};
 use crate::disk::OpenMode;
@@ -37,6 +38,7 @@ use crate::log::admission;
 use crate::log::reader::LogReader;
 use crate::log::state::LogState;
 use crate::segment::batch_check::{BatchRules, DamagedRange};
+use crate::segment::gap_witness::GapWitness;
 use crate::segment::{Segment, SegmentFileKind};
 
 /// The largest range whose headers are restored in memory.
@@ -348,10 +350,33 @@ impl<R: RepairRules> LogRepair<R> {
         if offsets.end < self.rules.offsets.end && self.state.may_be_compacted() {
             return Ok(None);
         }
-        let batches = fill::placeholders(&offsets, &self.rules.epochs, &self.known_aborts());
-        let batches = batches.ok_or(RepairError::TooLarge)?;
+        let batches = self.substitutes(&offsets)?;
         Batches::new(&batches).try_for_each(|batch| self.push(&batch))?;
         Ok(Some(offsets))
+    }
+
+    /// The batches that take the place of lost offsets.
+    fn substitutes(&mut self, lost: &Range<Offset>) -> Result<Vec<u8>, RepairError> {
+        let mut aborts = self.known_aborts();
+        if let RepairScope::Range { damage, remains, .. } = &mut self.scope {
+            let len = damage.bytes.end - damage.bytes.start;
+            let head = remains.bytes(damage.bytes.start, MARKER_BYTES);
+            let head = self.state.environment.check_io("read a segment", head)?;
+            let may_be_marker = len == MARKER_BYTES as u64;
+            let is_one_offset = *lost == damage.offsets && lost.start.plus(1) == lost.end;
+            if may_be_marker
+                && is_one_offset
+                && let Some(mut marker) = correct_marker(head)
+            {
+                patch::place(&mut marker, lost.start, self.rules.epochs.epoch_at(lost.start));
+                return Ok(marker);
+            }
+            let stated = GapWitness::of_header(0, head).map(|it| u64::from(it.bytes));
+            if may_be_marker || stated != Some(len) {
+                abort_undecided(&self.state, lost, &mut aborts)?;
+            }
+        }
+        fill::placeholders(lost, &self.rules.epochs, &aborts).ok_or(RepairError::TooLarge)
     }
 
     /// The transaction index of the first segment. An inserted segment finds that of the missing

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_protocol::ids::{NodeId, Offset, Timestamp};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
+use milena_protocol::record::batch::patch;
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::{FaultDisk, InjectedFault};
 use milena_storage::{
@@ -251,4 +252,36 @@ fn a_second_repair_keeps_the_quarantine_of_the_first() {
     }
     let kept = Vec::from_iter(replica.files("quarantined").iter().map(|it| std::fs::read(it).ok()));
     assert!(kept.len() == 2 && kept[0] != kept[1], "{kept:?}");
+}
+
+/// A sealed segment without witnesses, whose batches are at every fourth offset and are indexed.
+fn indexed_by_earlier_release() -> Replica {
+    let mut replica = Replica::new(compacted());
+    for number in 0..5 {
+        let mut batch = batch_at(Timestamp(NOW.0 + number), &[vec![1; 200]]);
+        patch::place(&mut batch, Offset(4 * number), LeaderEpoch(0));
+        replica.log.append_as_follower(&batch, NOW).unwrap();
+    }
+    replica.log.roll(NOW).unwrap();
+    replica.settle();
+    replica.restart(|files| std::fs::remove_file(files[0].with_extension("gaps")).unwrap())
+}
+
+#[test]
+fn the_indexes_of_an_earlier_release_restore_a_base_offset_that_has_moved() {
+    let replica = indexed_by_earlier_release();
+    let written = batches(&replica.log);
+    let replica = replica.restart(|files| set_base_offset(&files[0], 2, 2));
+    assert_eq!(replica.scrub().len(), 1);
+    assert_eq!(replica.repair_from(&Replica::new(config())), Ok(()));
+    assert_eq!((batches(&replica.log), replica.scrub()), (written, vec![]));
+}
+
+#[test]
+fn one_index_alone_moves_no_batch() {
+    for (extension, position) in [("index", 11), ("timeindex", 23)] {
+        let replica = indexed_by_earlier_release()
+            .restart(|files| flip(&files[0].with_extension(extension), position, 1));
+        assert_eq!(replica.scrub(), [], "{extension}");
+    }
 }

@@ -1,9 +1,11 @@
 //! Repairs keep the index of aborted transactions correct.
 
 use milena_protocol::ids::Offset;
+use milena_protocol::record::control::ControlType::{Abort, Commit};
 use milena_storage::{DamageKind, LogRepair, ReadError, ReadLimit};
 
-use super::fixture::{Replica, damage_batch, flip, positions, transactional};
+use super::fixture::{Replica, config, damage_batch, flip, positions, transactional};
+use crate::support::keyed::{NO_PRODUCER, Writer, end, pair, write};
 
 #[test]
 fn a_repaired_segment_knows_its_aborted_transactions() {
@@ -61,4 +63,26 @@ fn skipping_loses_only_the_damaged_offsets_even_with_an_abort_marker() {
     repair.commit().unwrap();
     let replica = replica.restart(|_| ());
     assert_eq!((replica.committed(), replica.scrub()), (committed, vec![]));
+}
+
+#[test]
+fn skipping_a_marker_that_no_index_has_yet_does_not_join_two_transactions() {
+    for (markers, bits) in [([Abort, Commit], 1), ([Commit, Abort], 1), ([Abort, Commit], 8)] {
+        let mut replica = Replica::new(config());
+        for (marker, sequence) in markers.into_iter().zip(0..) {
+            let writer =
+                Writer { producer: 7, epoch: 0, sequence, is_transactional: true, ..NO_PRODUCER };
+            write(&mut replica.log, writer, &[pair("k", Some("v"))]);
+            end(&mut replica.log, 7, 0, marker);
+        }
+        let committed = replica.committed();
+        let replica = replica.restart(|files| {
+            (0..bits).for_each(|bit| flip(&files[0], positions(&files[0])[1] + 69, bit));
+        });
+        let damage = replica.scrub().remove(0);
+        let mut repair = LogRepair::begin(&replica.log.reader(), &damage).unwrap();
+        repair.skip(&damage.offsets).unwrap();
+        repair.commit().unwrap();
+        assert_eq!((replica.scrub(), replica.committed()), (vec![], committed), "{markers:?}");
+    }
 }
