@@ -120,6 +120,24 @@ fn a_trim_deletes_only_what_was_previewed() {
 }
 
 #[test]
+fn the_preview_of_a_trim_does_not_apply_to_a_recreated_topic() {
+    let rest = Rest::start();
+    let create = |count| {
+        rest.create("orders", 1);
+        produce(&mut rest.process.connect(), "orders", batch(&vec![now_ms(); count]), -1);
+    };
+    create(2);
+    let path = "/console/topics/orders/trim";
+    let preview = submit(&rest, path, "all=yes");
+    let token = between(&preview.body, r#"name="previewed" value=""#, "\"");
+    assert_eq!(rest.call("DELETE", &rest.at("/topics/orders"), "").status, 204);
+    create(9);
+    let again = submit(&rest, path, &format!("all=yes&previewed={token}"));
+    assert_response(&again, 200, "9 records in 1 partition will be deleted");
+    assert_response(&again, 200, "records that arrive until you confirm");
+}
+
+#[test]
 fn a_trim_rejects_an_offset_together_with_all_records() {
     let rest = Rest::start();
     rest.create("orders", 1);

@@ -43,3 +43,29 @@ fn an_offset_of_a_page_that_looks_like_a_time_gets_a_hint() {
     assert_eq!(status, 400);
     assert!(error.to_string().contains("looks like the time 2025-12-06T05:46:40Z"), "{error}");
 }
+
+#[test]
+fn a_dry_run_or_a_partition_in_the_query_string_deletes_nothing() {
+    let rest = Rest::start();
+    rest.create("t", 2);
+    rest.call("POST", &rest.at("/topics/t/records"), r#"{"partition_id":0}"#);
+    let trim = |query: &str| {
+        let path = rest.at(&format!("/topics/t/records:trim?{query}"));
+        rest.call("POST", &path, r#"{"before":{"type":"LATEST"}}"#).status
+    };
+    for query in ["validate_only=true", "a=b&dryRun", "partition_id=1"] {
+        assert_eq!(trim(query), 400, "{query}");
+        assert_eq!(rest.call("DELETE", &rest.at(&format!("/topics/t?{query}")), "").status, 400);
+    }
+    assert_eq!(rest.get(&rest.at("/topics/t/partitions/0/offset")).1["earliest_offset"], 0);
+    assert_eq!(trim("validate_only=false&trace=7"), 200);
+}
+
+#[test]
+fn an_export_from_an_offset_that_looks_like_a_time_fails() {
+    let rest = Rest::start();
+    rest.create("t", 1);
+    let response = rest.call("GET", "/console/topics/t/records/export?at=1765000000000", "");
+    assert_eq!(response.status, 400);
+    assert!(response.body.contains("2025-12-06T05:46:40Z"), "{}", response.body);
+}

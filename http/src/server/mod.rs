@@ -4,6 +4,7 @@ mod authentication;
 mod claimed_identity;
 mod host;
 pub mod listener;
+mod misplaced_options;
 mod passwords;
 mod revocation;
 mod routes;

@@ -26,7 +26,7 @@ use crate::rest::{
     tier, topics, trim, users,
 };
 use crate::server::authentication::{self, Logins};
-use crate::server::host;
+use crate::server::{host, misplaced_options};
 use milena_broker::api::Broker;
 
 /// `utoipa_axum::routes!` with erased handlers, which must all be of one module.
@@ -96,6 +96,7 @@ pub fn router(node: Arc<Broker>, logins: Arc<Logins>, shared: &SharedState) -> R
         .nest(request_context::CLOUD_PREFIX, cloud)
         .fallback(error::no_such_route)
         .method_not_allowed_fallback(error::no_such_method)
+        .layer(middleware::from_fn(misplaced_options::check))
         .layer(middleware::from_fn_with_state(node.clone(), request_limits::apply))
         .layer(Extension(shared.nodes.clone()))
         .layer(Extension(Arc::new(SchemaCache::default())))

@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use maud::{Markup, html};
-use milena_admin::format::timestamp;
 
 use super::cursor::{self, Cursor};
 use super::search_form::hidden_fields;
@@ -98,12 +97,7 @@ pub async fn show(
     let link = format!("{path}?{filters}{}", query_of(&input, &START_PARAMETERS));
     let pager = pager(&link, (&path, &input), &neighbours, is_newest);
     let is_at_end = is_newest && neighbours.newer.is_none();
-    let mistaken_time = match selection.start {
-        Start::Offset(offset) if ranges.logs.iter().all(|log| log.until < offset) => {
-            timestamp::resembled_by(offset)
-        }
-        _ => None,
-    };
+    let mistaken_time = selection.start.mistaken_time(&ranges);
     let content = html! {
         (search_form::render(&topic, &input))
         @if let Some(time) = mistaken_time {

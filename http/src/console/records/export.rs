@@ -81,6 +81,10 @@ pub async fn download(
         ))
         .into());
     }
+    if let Some(time) = selection.start.mistaken_time(&ranges) {
+        let message = format!("no partition has this offset; to start at a time, enter {time}");
+        return Err(Failure::bad_request(message).into());
+    }
     let request = context.read_request(&topic, 0).await?;
     let export = Export {
         request,

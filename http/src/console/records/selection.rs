@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_admin::format::timestamp;
 use milena_admin::key_hash::likely_partitions;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::OffsetSpec;
@@ -43,6 +44,16 @@ impl Start {
     /// Returns the time, if reading starts at one.
     pub fn time(self) -> Option<Timestamp> {
         if let Self::Time(time) = self { Some(time) } else { None }
+    }
+
+    /// Returns the time that the offset resembles, if no partition has reached that offset.
+    pub fn mistaken_time(self, ranges: &LogRanges) -> Option<String> {
+        match self {
+            Self::Offset(offset) if ranges.logs.iter().all(|log| log.until < offset) => {
+                timestamp::resembled_by(offset)
+            }
+            _ => None,
+        }
     }
 
     /// A typed offset or time wins over the drop-down list.

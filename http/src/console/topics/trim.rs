@@ -53,6 +53,10 @@ impl TrimRequest {
 /// What a trim would delete.
 struct Preview {
     command: String,
+    /// Confirms this trim of this topic, and not of a later topic with its name.
+    token: String,
+    /// Whether the trim can also delete records that are written until it is confirmed.
+    is_open_ended: bool,
     records: i64,
     partitions: usize,
 }
@@ -92,10 +96,13 @@ pub async fn submit(
     } else {
         let (records, partitions) =
             (count(preview.records, "record"), count(preview.partitions, "partition"));
-        let body = html! { p { "This cannot be undone." } };
+        let body = html! {
+            @if preview.is_open_ended { p { "So will records that arrive until you confirm." } }
+            p { "This cannot be undone." }
+        };
         let title = format!("Up to {records} in {partitions} will be deleted");
         form.markup(alert(Tone::Warning, &title, &body))
-            .hidden("previewed", &preview.command)
+            .hidden("previewed", &preview.token)
             .submit("Delete records")
             .danger()
             .command(&[&preview.command])
@@ -114,7 +121,8 @@ async fn trim(
     reject_internal(&topic)?;
     let request = TrimRequest::read(input, topic.partition_count())?;
     let command = request.command(name);
-    let is_confirmed = input.text("previewed") == command;
+    let token = format!("{} {command}", topic.id());
+    let is_confirmed = input.text("previewed") == token;
     let results = context.trim(name, request.partition, request.before, !is_confirmed).await?;
     let targets = all_succeeded(results, is_confirmed)?;
     if is_confirmed {
@@ -125,7 +133,11 @@ async fn trim(
     let deleted = targets.iter().zip(firsts).map(|(target, first)| target.0 - first.0);
     let deleted: Vec<i64> = deleted.filter(|records| *records > 0).collect();
     let records = deleted.iter().copied().fold(0, i64::saturating_add);
-    Ok(Some(Preview { command, records, partitions: deleted.len() }))
+    let is_open_ended = match request.before {
+        Position::Timestamp(time) => time > context.broker.clock.now(),
+        before => before == Position::Latest,
+    };
+    Ok(Some(Preview { command, token, is_open_ended, records, partitions: deleted.len() }))
 }
 
 /// Returns the offset of each partition, or the first failure.
