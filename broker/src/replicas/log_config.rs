@@ -9,6 +9,7 @@ use milena_cluster::configs::{
 };
 use milena_cluster::metadata::image::{MetadataImage, TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
+use milena_cluster::share::coordinator as share_coordinator;
 use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;
@@ -127,8 +128,13 @@ fn resolve(
         min_insync_replicas: resolver.topic(topic, keys::MIN_INSYNC_REPLICAS),
         max_lag: resolver.broker(broker_keys::REPLICA_LAG_TIME_MAX_MS),
     };
-    if topic == TRANSACTIONS_TOPIC {
-        // A transaction whose record is deleted stays open forever, and blocks consumers.
+    if topic == share_coordinator::TOPIC {
+        // Only the coordinator knows which records are obsolete.
+        log.cleanup = LogCleanupPolicy { delete: true, compact: false };
+        (log.retention_ms, log.retention_bytes) = (-1, -1);
+    }
+    if matches!(topic, TRANSACTIONS_TOPIC | "__consumer_offsets") {
+        // Without its record, a transaction stays open forever and a group loses its offset.
         log.cleanup = LogCleanupPolicy { delete: false, compact: true };
     }
     if topic == ZOOKEEPER_TOPIC {

@@ -70,12 +70,14 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
     if failed { Err(CliError::PartialFailure) } else { Ok(()) }
 }
 
-/// Describes what is lost with a coordinator's topic. As in Kafka, one can be deleted as a last
+/// Describes what is lost with an internal topic. As in Kafka, one can be deleted as a last
 /// resort.
 fn consequence_of_deleting(topic: &str) -> Option<&'static str> {
     match topic {
         "__consumer_offsets" => Some("deletes all groups with their committed offsets"),
         "__share_group_state" => Some("deletes the progress of all share groups"),
+        "__milena_zookeeper" => Some("deletes all znodes and locks"),
+        "__milena_dead_letters" => Some("lets all dead letters be sent back a second time"),
         "__transaction_state" => {
             Some("leaves all open transactions hanging; find them with `milena txn list --hanging`")
         }

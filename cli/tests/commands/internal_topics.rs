@@ -54,6 +54,8 @@ const TRANSACTIONS: &str = "__transaction_state";
 fn with_open_transaction() -> Shell {
     let shell = Shell::start_with(&[
         "transaction.state.log.num.partitions=1",
+        "offsets.topic.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
         "log.initial.task.delay.ms=0",
         "log.retention.check.interval.ms=50",
     ]);
@@ -62,9 +64,8 @@ fn with_open_transaction() -> Shell {
     shell
 }
 
-#[test]
-fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
-    let shell = with_open_transaction();
+/// Sends each request that changes a topic, except its deletion.
+fn attempt_every_change(shell: &Shell, name: &'static str) {
     for (line, message) in [
         ("topic create TOPIC", "already exists"),
         ("topic alter TOPIC -p 2", "internal topic"),
@@ -72,24 +73,25 @@ fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
         ("topic produce TOPIC -K :", "INVALID_TOPIC_EXCEPTION"),
         ("txn abort --topic TOPIC --partition 0 --start-offset 0", "no transaction is open"),
     ] {
-        let output = shell.run_with_input(&line.replace("TOPIC", TRANSACTIONS), "key:value\n");
+        let output = shell.run_with_input(&line.replace("TOPIC", name), "key:value\n");
         assert_failed(&output, 1, &[message]);
     }
-    let topic = WriteTxnMarkersTopic {
-        name: TRANSACTIONS.into(),
-        partition_indexes: vec![PartitionIndex(0)],
-    };
+    let topic =
+        WriteTxnMarkersTopic { name: name.into(), partition_indexes: vec![PartitionIndex(0)] };
     let marker = WriteTxnMarkersMarker {
         producer_id: ProducerId(7),
         topics: vec![topic],
         ..Default::default()
     };
     shell.node.connect().ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
-    shell.out(&format!("topic move {TRANSACTIONS} --to 1"));
-    shell.out(&format!("cluster leaders elect {TRANSACTIONS}"));
+    shell.out(&format!("topic move {name} --to 1"));
+    shell.out(&format!("cluster leaders elect {name}"));
     let settings = "-s cleanup.policy=delete -s retention.ms=1ms -s retention.bytes=1B";
-    shell.out(&format!("topic alter {TRANSACTIONS} {settings} -s max.message.bytes=10B"));
-    // Retention has passed over all logs once it has emptied a later topic twice.
+    shell.out(&format!("topic alter {name} {settings} -s max.message.bytes=10B"));
+}
+
+/// Retention has passed over all logs once it has emptied a later topic twice.
+fn await_retention(shell: &Shell) {
     shell.out("topic create expiring -c retention.ms=1ms");
     for _ in 0..2 {
         succeeded(shell.run_with_input("topic produce expiring", "a\n"));
@@ -97,6 +99,53 @@ fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
             shell.out("topic describe expiring").contains("0 between first and end")
         });
     }
+}
+
+#[test]
+fn groups_survive_every_change_of_their_coordinators_topics() {
+    let shell = with_open_transaction();
+    shell.out("topic create jobs");
+    succeeded(shell.run_with_input("topic produce jobs", "a\nb\nc\n"));
+    let seeks = ["readers", "workers --share"].map(|it| format!("group seek {it} --topic jobs"));
+    let before = seeks.each_ref().map(|seek| shell.out(&format!("{seek} --to 2 --json")));
+    attempt_every_change(&shell, "__consumer_offsets");
+    attempt_every_change(&shell, "__share_group_state");
+    await_retention(&shell);
+    let shell = shell.restart(|_| {});
+    for (seek, before) in seeks.iter().zip(before) {
+        until(seek, || {
+            shell.run(&format!("{seek} --by 0 --dry-run --json")).stdout == before.as_bytes()
+        });
+    }
+}
+
+#[test]
+fn znodes_survive_every_change_of_their_topic_and_its_deletion_warns() {
+    let mut node = ZooKeeperNode::start();
+    node.out("milena zk set /a kept");
+    for (command, code) in [
+        ("topic create", 1),
+        ("topic alter -p 2", 1),
+        ("topic trim --all", 1),
+        ("topic produce -K :", 1),
+        ("topic move --to 1 --", 0),
+        ("cluster leaders elect", 0),
+        ("topic alter -s cleanup.policy=compact -s max.message.bytes=10B", 0),
+    ] {
+        let output = node.run(&format!("echo a:b | milena {command} __milena_zookeeper"));
+        assert_failed(&output, code, &[]);
+    }
+    node.restart();
+    assert_eq!(node.out("milena zk get /a").trim(), "kept");
+    node.out("milena zk set /b written");
+    assert_failed(&node.run("milena topic delete __milena_zookeeper"), 0, &["all znodes"]);
+}
+
+#[test]
+fn an_open_transaction_survives_every_change_of_its_coordinators_topic() {
+    let shell = with_open_transaction();
+    attempt_every_change(&shell, TRANSACTIONS);
+    await_retention(&shell);
     let shell = shell.restart(|_| {});
     assert!(shell.out("txn abort open").contains("its transaction is aborted"));
     write_in_open_transaction(&mut shell.node.connect(), "next", "t", now_ms());
