@@ -52,10 +52,7 @@ pub fn instant(text: &str) -> Result<Timestamp, String> {
         Some(Timestamp(now().0.saturating_sub(i64::try_from(age.as_millis()).ok()?).max(0)))
     };
     let millis = text.parse::<i64>().ok().filter(|millis| *millis >= 0).map(Timestamp);
-    // As milliseconds, a time in another unit is before or after all records.
-    if let Some(time) = millis.and_then(|millis| timestamp::resembled_by(millis.0))
-        && timestamp::read(&time) != millis
-    {
+    if let Some(time) = millis.and_then(in_another_unit) {
         return Err(format!(
             "{text} looks like {time} in another unit than milliseconds; write that time instead"
         ));
@@ -70,6 +67,24 @@ pub fn instant(text: &str) -> Result<Timestamp, String> {
              duration before now such as 2h, or milliseconds since 1970"
         )
     })
+}
+
+/// Returns the time that a number probably stands for, if that is not milliseconds since 1970. As
+/// milliseconds, it would be before or after all records.
+pub fn in_another_unit(number: Timestamp) -> Option<String> {
+    match timestamp::resembled_by(number.0) {
+        Some(time) => (timestamp::read(&time) != Some(number)).then_some(time),
+        None => without_separators(&number.0.to_string()),
+    }
+}
+
+/// Recognizes a date of this century with an optional time, such as `20260205191442`.
+fn without_separators(digits: &str) -> Option<String> {
+    let rest = digits.strip_prefix("20").filter(|_| matches!(digits.len(), 8 | 12 | 14))?;
+    let [year, month, day, hour, minute, second] =
+        [0, 2, 4, 6, 8, 10].map(|at| rest.get(at..at + 2).unwrap_or("00"));
+    let time = format!("20{year}-{month}-{day}T{hour}:{minute}:{second}Z");
+    timestamp::read(&time).is_some().then_some(time)
 }
 
 /// Completes an ISO 8601 time without seconds, or with a zone such as `+0100` or `+01`.

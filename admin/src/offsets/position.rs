@@ -144,7 +144,8 @@ impl Positions {
 /// Returns the offset of each position. `committed` has the offsets from which to shift.
 ///
 /// # Errors
-/// When a partition does not exist, an offset is beyond the end, or no broker responds.
+/// When a partition does not exist, an offset is beyond the end, the topic is recreated, or no
+/// broker responds.
 pub(crate) async fn resolve(
     admin: &Admin,
     topic: &Topic,
@@ -169,6 +170,12 @@ pub(crate) async fn resolve(
         }
     }
     let mut by_time = find_offsets(admin, times, isolation).await?;
+    // The lookups name the topic, and can wait for a leader for a long time.
+    if admin.describe_topic(&topic.name).await?.id != topic.id {
+        let message =
+            "it was deleted and recreated in the meantime; nothing was changed".to_owned();
+        return Err(Refused { code: ErrorCode::INVALID_REQUEST, message: Some(message) }.of(name));
+    }
     let positions = BTreeMap::from_iter(positions);
     let resolved = ranges.into_iter().filter_map(|(partition, range)| {
         let position = positions.get(&partition)?;

@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::exported_record;
+use crate::time::in_another_unit;
 
 /// The most bytes that JSON needs for one byte of a record, as in `\u0000`.
 pub const MAX_EXPANSION: usize = 6;
@@ -60,6 +61,8 @@ fn parse_printed(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>,
         return Err("it has no \"payload\"; write \"payload\": null for a tombstone".to_owned());
     }
     let mut record = NewRecord::new(template.topic.clone());
+    // A copy keeps whatever timestamp its original has.
+    let is_copy = fields.contains_key("tstype");
     for (name, value) in fields {
         match name.as_str() {
             "key" => record.key = bytes(&name, value)?,
@@ -68,6 +71,12 @@ fn parse_printed(line: &[u8], template: &NewRecord) -> Result<Option<NewRecord>,
             "ts" => {
                 let time = value.as_i64().filter(|time| *time >= Timestamp::NONE.0);
                 let time = time.ok_or("\"ts\" must be milliseconds since 1970")?;
+                if !is_copy && let Some(meant) = in_another_unit(Timestamp(time)) {
+                    return Err(format!(
+                        "\"ts\" looks like {meant} in another unit than milliseconds; convert it, \
+                         or add \"tstype\": \"create\" to keep it"
+                    ));
+                }
                 record.timestamp = Some(Timestamp(time));
             }
             "partition" => {

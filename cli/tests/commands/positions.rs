@@ -1,5 +1,13 @@
 //! Mistaken offsets and times change nothing.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+use milena_admin::offsets::{Position, trim};
+use milena_client::admin::Admin;
+use milena_client::client::{Client, ClientOptions};
+
 use crate::shell::{Shell, assert_failed, succeeded};
 
 /// Starts a node whose topic `t` has partitions with three records, one record and none.
@@ -19,6 +27,8 @@ fn a_mistaken_trim_deletes_nothing() {
         ("-p 0 --before 1765000000", 1, "looks like the time 2025-12-06T05:46:40Z"),
         ("--before 4", 1, "beyond the end of partition 0 (3)"),
         ("--before 2", 1, "beyond the end of partition 1 (1)"),
+        ("--before-time 20260205191442", 2, "looks like 2026-02-05T19:14:42Z"),
+        ("--before-time 20260205", 2, "looks like 2026-02-05T00:00:00Z"),
         ("--before-time 1765000000", 2, "another unit"),
         ("--before-time 1765000000000000", 2, "another unit"),
         ("--before-time 1765000000000000000", 2, "another unit"),
@@ -61,4 +71,36 @@ fn a_start_offset_that_looks_like_a_time_gets_a_hint() {
 fn a_default_retention_without_its_unit_gets_a_warning() {
     let output = Shell::start().run("cluster config set log.retention.ms=7 --dry-run");
     assert_failed(&output, 0, &["means 7 milliseconds"]);
+}
+
+/// Retention would delete it at once, as a record of 1970.
+#[test]
+fn a_timestamp_in_seconds_is_written_only_in_a_copy() {
+    let shell = Shell::start();
+    shell.out("topic create t -c retention.ms=-1");
+    let lines = r#"{"payload":"typed","ts":1765000000}
+        {"payload":"copied","ts":1765000000,"tstype":"create"}"#;
+    let output = shell.run_with_input("topic produce t --input json", lines);
+    assert_failed(&output, 1, &["record 1:", "looks like 2025-12-06T05:46:40Z"]);
+    assert_eq!(shell.out("topic consume t -e"), "copied\n");
+}
+
+#[tokio::test]
+async fn a_trim_does_not_continue_in_a_recreated_topic() {
+    let shell = Shell::start();
+    let client = Client::connect(ClientOptions::new(&shell.node.address)).await.unwrap();
+    let admin = Admin::new(client.clone());
+    shell.out("topic create t");
+    let mut planning = pin!(trim::plan(&admin, "t", None, Position::Latest));
+    // Suspends it once it has found the topic, as a frozen leader would.
+    poll_fn(|context| {
+        assert!(planning.as_mut().poll(context).is_pending());
+        if client.metadata().topic("t").is_some() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    shell.out("topic delete t");
+    shell.out("topic create t");
+    succeeded(shell.run_with_input("topic produce t", "new\n"));
+    let error = planning.await.unwrap_err().to_string();
+    assert!(error.contains("deleted and recreated"), "{error}");
 }
