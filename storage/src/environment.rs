@@ -2,6 +2,7 @@
 //! queues of the background threads.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::fs::File;
 use std::io::Read as _;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -48,6 +49,8 @@ pub(crate) struct LogNumber(pub(crate) u64);
 pub(crate) struct DirectoryEnvironment {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
+    /// Open since before the first append, so that `syncfs` reports every failed write to it.
+    pub(crate) root_descriptor: Option<File>,
     pub(crate) descriptors: DescriptorCache,
     pub(crate) health: Arc<DirectoryHealth>,
     pub(crate) write_buffer: WriteBuffer,
@@ -82,6 +85,7 @@ impl DirectoryEnvironment {
             sync_journal: SyncJournal::new(disk.clone(), health.clone(), root.clone(), writes),
             health,
             disk,
+            root_descriptor: File::open(&root).ok(),
             root,
             descriptors: DescriptorCache::new(descriptors),
             maintenance: MaintenanceQueue::default(),

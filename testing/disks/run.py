@@ -12,6 +12,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import struct
 import subprocess
 import sys
@@ -195,6 +196,10 @@ class Node:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+    def send_signal(self, number: int) -> None:
+        if self.process:
+            self.process.send_signal(number)
 
     def exit_status(self) -> int | None:
         return self.process.poll() if self.process else None
@@ -390,6 +395,33 @@ def rejected_write_back(run: Run, has_fast_writes: bool) -> None:
     until("the node is healthy after the remount", lambda: node.is_healthy(1))
 
 
+def error_seen_elsewhere(run: Run) -> None:
+    """Another program's `syncfs` is the first to learn that the node's records were not written."""
+    data = run.disk.path / "data"
+    node = run.add_node([run.root / "node1", data], "milena.log.fast.writes.enable=false")
+    # With this many logs in a directory, the node syncs the file system instead of each segment.
+    Load(node, "--partitions 100")
+    records = "".join(f"{key}:{'v' * 1000}\n" for key in range(1000))
+
+    def produce() -> None:
+        check(node.call("topic produce orders -K :", records).returncode == 0, "rejected")
+
+    def reject_write_back() -> bool:
+        produce()
+        node.send_signal(signal.SIGSTOP)
+        fill(run.disk.pool)
+        synced = subprocess.run(["sync", "-f", str(data)], capture_output=True, check=False)
+        (run.disk.pool / "filler").unlink()
+        node.send_signal(signal.SIGCONT)
+        return synced.returncode != 0
+
+    # The marks get their blocks, so that their own sync does not fail.
+    produce()
+    run.disk.sync()
+    until("a write-back fails", reject_write_back)
+    until("the directory is offline", lambda: "is offline, and" in node.log.read_text())
+
+
 def shared_blocks(run: Run) -> None:
     """The disk fills up after a reflink copy, so that no block can be overwritten."""
     data = run.disk.path / "data"
@@ -445,6 +477,7 @@ SCENARIOS = {
     "thin-without-fast-writes": Scenario(
         lambda run: rejected_write_back(run, has_fast_writes=False), ("ext4",), THIN
     ),
+    "thin-shared": Scenario(error_seen_elsewhere, ("ext4",), THIN),
     "reflink": Scenario(shared_blocks, ("xfs",), Volume(is_large=True)),
     "sectors": Scenario(large_sectors, ("xfs",), Volume(is_large=True, sector_bytes=16 << 10)),
 }

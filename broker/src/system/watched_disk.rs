@@ -66,6 +66,10 @@ impl<D: Disk> Disk for WatchedDisk<D> {
         watched(Work::Sync, None, || self.0.sync_all(path))
     }
 
+    fn sync_all_since_open(&self, directory: &File, path: &Path) -> io::Result<()> {
+        watched(Work::Sync, None, || self.0.sync_all_since_open(directory, path))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         watched(Work::ChangeDirectory, None, || self.0.rename(from, to))
     }

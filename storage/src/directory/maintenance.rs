@@ -202,6 +202,7 @@ impl LogRegistry {
 
     /// Syncs the whole file system. Returns false if the system does not support that.
     fn sync_together(&self, dirty: &[&Arc<LogState>]) -> Result<bool, StorageError> {
+        let Some(root) = &self.environment.root_descriptor else { return Ok(false) };
         let mut begun: Vec<_> = Vec::with_capacity(dirty.len());
         let mut rejected = Ok(());
         for state in dirty {
@@ -219,7 +220,7 @@ impl LogRegistry {
             begun.iter().for_each(|(state, _)| state.end_sync_all(None));
             return Err(error);
         }
-        let synced = environment.disk.sync_all(&environment.root);
+        let synced = environment.disk.sync_all_since_open(root, &environment.root);
         if synced.is_ok() {
             begun.iter().for_each(|(state, (_, mark))| state.raise_durable_mark(*mark));
         }

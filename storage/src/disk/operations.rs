@@ -110,6 +110,11 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Makes the whole file system that holds `path` durable (`syncfs`). Fails as unsupported if
     /// the system lacks the call or does not report write errors through it.
     fn sync_all(&self, path: &Path) -> io::Result<()>;
+    /// As [`Self::sync_all`], and fails if any write has failed since `directory` was opened as
+    /// `path`. A new descriptor misses an error that the kernel has reported to another one.
+    fn sync_all_since_open(&self, _directory: &File, path: &Path) -> io::Result<()> {
+        self.sync_all(path)
+    }
     /// Renames a file or directory, replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.

@@ -118,10 +118,14 @@ impl Disk for RealDisk {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
+        self.sync_all_since_open(&File::open(path)?, path)
+    }
+
+    fn sync_all_since_open(&self, directory: &File, _path: &Path) -> io::Result<()> {
         if !*SYNCFS_REPORTS_ERRORS {
             return Err(Errno::OPNOTSUPP.into());
         }
-        Ok(rustix::fs::syncfs(File::open(path)?)?)
+        Ok(rustix::fs::syncfs(directory)?)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
