@@ -211,6 +211,11 @@ fn one_command_skips_offsets_that_no_replica_has() {
     until_reported(&cluster, "orders-0 offset 4 on node 2 (checksum mismatch): milena topic skip-");
     let skip = ["topic", "skip-damaged", TOPIC, "--partition", "0"];
     assert_eq!(run_milena(&cluster, &skip).status.code(), Some(1), "it needs a confirmation");
+    let shown = run_milena(&cluster, &[&skip[..], &["--dry-run"]].concat());
+    assert!(shown.status.success() && String::from_utf8_lossy(&shown.stdout).contains('4'));
+    for node in cluster.up() {
+        assert_eq!(fetch(node, &mut 4, &mut Vec::new()), ErrorCode::KAFKA_STORAGE_ERROR);
+    }
     let confirmed = [&skip[..], &["--i-accept-that-records-are-lost", "--json"]].concat();
     let skipped = run_milena(&cluster, &confirmed);
     assert!(skipped.status.success(), "{}", String::from_utf8_lossy(&skipped.stderr));

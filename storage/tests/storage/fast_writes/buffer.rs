@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::ids::{NodeId, Offset, PartitionIndex};
 use milena_protocol::record::run::Batches;
 use milena_storage::disk::FaultDisk;
 use milena_storage::{
@@ -18,7 +18,7 @@ use milena_storage::{
 use super::fixture::{
     CHUNK_BYTES, append_numbered, file_has, fill_buffer, first_segment, open, options, values,
 };
-use crate::support::{NOW, open_directory, open_log};
+use crate::support::{NOW, TOPIC, TOPIC_ID, open_directory, open_log};
 
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 
@@ -274,4 +274,26 @@ fn the_buffer_is_removed_before_the_disk_is_full() {
     directory.maintain().unwrap();
     assert!(!root.path().join("write-buffer").exists());
     assert!(file_has(root.path(), expected.last().unwrap()));
+}
+
+/// That makes 48 logs for the 128 chunks of the default size.
+#[test]
+fn at_most_three_logs_for_every_eight_chunks_use_the_buffer() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(root.path(), Arc::new(FaultDisk::new()));
+    let open_partition =
+        |index| directory.open_log(TOPIC, TOPIC_ID, PartitionIndex(index), LogConfig::default());
+    let mut logs: Vec<_> = (0..10).map(|index| open_partition(index).unwrap()).collect();
+    for _ in 0..6 {
+        for log in &mut logs {
+            (0..9).for_each(|_| _ = append_numbered(log, 1000));
+        }
+        directory.maintain().unwrap();
+    }
+    logs.retain_mut(|log| {
+        let value = append_numbered(log, 20);
+        let file = fs::read(log.path().join("00000000000000000000.log")).unwrap();
+        !file.windows(value.len()).any(|it| it == value)
+    });
+    assert!((1..=6).contains(&logs.len()), "{} logs", logs.len());
 }
