@@ -189,6 +189,7 @@ fn weak_and_misused_certificates_are_rejected() {
         (P256, "", "-sha1", "too weak"),
         (P256, "", "-sha224", "SHA-256"),
         (P256, "extendedKeyUsage=clientAuth", "", "InvalidPurpose"),
+        (P256, "extendedKeyUsage=anyExtendedKeyUsage", "", "InvalidPurpose"),
         (P256, "extendedKeyUsage=nsSGC", "", "InvalidPurpose"),
         (P256, "keyUsage=keyAgreement", "", "InvalidPurpose"),
     ] {

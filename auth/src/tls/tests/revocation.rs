@@ -152,3 +152,19 @@ fn a_replaced_truststore_is_advertised_to_clients() {
     let hints = truststore.issuer_hints().iter().map(|name| distinguished_name(name.as_ref()));
     assert_eq!(hints.collect::<Vec<_>>(), [Some("CN=other".to_owned())]);
 }
+
+#[test]
+fn the_purposes_of_an_intermediate_ca_outside_the_truststore_restrict_its_certificates() {
+    let (root, middle) = (Authority::new(), Authority::new());
+    revoke(&root, &[]);
+    let truststore = watch(&root, "ca.pem", "crl.pem").unwrap();
+    for (purpose, is_accepted) in [("clientAuth", true), ("serverAuth", false)] {
+        let extensions = "DNS:middle -addext basicConstraints=CA:TRUE -addext extendedKeyUsage";
+        root.issue(P256, "/CN=middle", &format!("{extensions}={purpose}"));
+        fs::write(middle.path("ca.pem"), root.read("one.pem")).unwrap();
+        fs::write(middle.path("ca.key"), root.read("one.key")).unwrap();
+        let mut chain = identity(&middle, "/CN=alice", "DNS:a").chain;
+        chain.extend(store(&middle).0);
+        assert_eq!(truststore.still_accepts_client(&chain, SystemTime::now()), is_accepted);
+    }
+}

@@ -169,3 +169,10 @@ fn an_outdated_scram_client_does_not_block_one_with_another_id() {
     let output = current.arg("--command-config").arg(file).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn limits_on_connections_do_not_apply_to_http() {
+    let node = AuditedNode::start(&["max.connections.per.ip.overrides=127.0.0.1:0"]);
+    assert!(node.process.connect().frame().is_none());
+    assert_eq!(node.call("alice", "GET", "/v3/clusters", "").status, 200);
+}

@@ -229,3 +229,25 @@ fn a_password_file_with_a_mark_gives_client_files_with_the_same_password() {
         machine.succeed(&format!("topic list --command-config {file}"));
     }
 }
+
+#[test]
+fn a_command_with_an_address_does_not_use_the_credentials_of_the_node() {
+    let mut machine = Machine::new();
+    machine.start(&[]);
+    let line = format!("topic list --bootstrap 127.0.0.1:{}", machine.ports["NODES"]);
+    assert!(!machine.run(&format!("{line} --timeout 2")).status.success());
+    machine.succeed(&format!("{line} --command-config data/local.properties"));
+}
+
+#[test]
+fn a_certificate_for_http_leaves_clients_with_the_ca_of_the_cluster() {
+    let mut machine = Machine::new();
+    let ca = CertificateAuthority::new("Company");
+    machine.write("company.pem", ca.certificate_pem());
+    machine.write("server.pem", ca.issue("kafka", tomorrow()));
+    machine.start(&["listener.name.http.ssl.keystore.location=server.pem"]);
+    assert_eq!(machine.http_status(&["--cacert", "company.pem"]), "401");
+    machine.succeed("user add app --client-config --command-config data/local.properties");
+    assert_eq!(machine.read("app.librdkafka-ca.pem"), machine.read("data/authority.pem"));
+    machine.succeed("topic list --command-config app.properties");
+}
