@@ -332,3 +332,33 @@ fn a_tombstone_of_a_user_who_may_not_read_is_written_with_a_warning() {
     assert_failed(&output, 0, &["tombstones may miss their keys", "--partitioner"]);
     assert_eq!(tombstones(&shell), ["ann@2"]);
 }
+
+#[test]
+fn a_filter_in_the_syntax_of_another_tool_is_rejected() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    succeeded(shell.run_with_input("topic produce t", r#"{"s":"A*","a:b":1}"#));
+    let consume = |filter: &str| {
+        let mut command = std::process::Command::new(milena_harness::milena());
+        command.args(["topic", "consume", "t", "-e", "-f", "%o", "-b", &shell.node.address]);
+        command.args(["--where", filter]).output().unwrap()
+    };
+    for filter in ["s:A", "s=A*", "s~%A%", "s=A;", "s=A | B", "s=A LIMIT 5", "s=A order by s"] {
+        assert_failed(&consume(filter), 2, &["the filter is invalid"]);
+    }
+    assert_eq!(succeeded(consume("s = 'A*' and s ~ * and a:b = 1 and 'a:b'")), "0");
+}
+
+#[test]
+fn a_dump_prints_each_record_from_the_batch_of_an_offset() {
+    let shell = Shell::start();
+    shell.out("topic create t");
+    for lines in ["a\n", "b\nc\n"] {
+        succeeded(shell.run_with_input("topic produce t", lines));
+    }
+    let segment = shell.write("input", "").with_file_name("data/t-0/00000000000000000000.log");
+    let mut command = std::process::Command::new(milena_harness::milena());
+    command.args(["log", "dump", "--records", "--from", "1"]).arg(segment);
+    let dump = succeeded(command.output().unwrap());
+    assert_eq!(["value a", "value b", "value c"].map(|it| dump.contains(it)), [false, true, true]);
+}

@@ -90,8 +90,9 @@ impl Parser<'_> {
         }
         let path = FieldPath::parse(scanner)?;
         if scanner.is_at_boundary() {
-            // Without an operator, `total above 5` would be the name of a field.
-            let is_clear = !path.has_spaces() || scanner.since(start).contains(['\'', '"']);
+            // Without an operator, `total above 5` or `status:PAID` would be the name of a field.
+            let text = scanner.since(start);
+            let is_clear = !(path.has_spaces() || text.contains(':')) || text.contains(['\'', '"']);
             return if is_clear {
                 Ok(Expression::Exists(path))
             } else {
@@ -140,7 +141,24 @@ fn parse_words<'a>(scanner: &mut Scanner<'a>, operator: Operator) -> Result<&'a 
     if operator.is_ordering() && is_misspelled_number(first, value) {
         return Err(start.error("write a number such as 1000.5, or put text in quotes"));
     }
-    Ok(value)
+    other_syntax(value).map_or(Ok(value), |advice| Err(start.error(advice)))
+}
+
+/// Recognizes patterns, alternatives and the end of an SQL query, which would be compared as text.
+fn other_syntax(value: &str) -> Option<&'static str> {
+    let words: Vec<String> = value.split_whitespace().map(str::to_ascii_lowercase).collect();
+    let has_clause = words.windows(3).any(|words| match words {
+        [_, keyword, next] if keyword == "limit" => number(next).is_some(),
+        [_, keyword, next] => keyword == "order" && next == "by",
+        _ => false,
+    });
+    if value.len() > 1 && (value.starts_with(['*', '%']) || value.ends_with('*')) {
+        Some("there are no wildcards; use ~ with a part of the text, or put the value in quotes")
+    } else if has_clause || value.ends_with(';') {
+        Some("remove what follows the condition, or put the whole value in quotes")
+    } else {
+        value.contains(" | ").then_some(QUOTE_VALUE)
+    }
 }
 
 /// Consumes a word, with the parentheses that the value itself opens and closes.
