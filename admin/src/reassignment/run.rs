@@ -154,6 +154,7 @@ impl ReplicaMigration {
             let left = seen.partitions.iter().filter(|found| self.goal.is_pending(found));
             let left: Vec<_> = left.filter(|found| !observer.gives_up(&found.id)).collect();
             if left.is_empty() {
+                self.warn_of_later_drains(admin, &seen, observer).await;
                 return Ok(());
             }
             course.check_leaders(&left)?;
@@ -182,6 +183,25 @@ impl ReplicaMigration {
                 course.reported = line;
             }
             observer.report(admin, &course.reported, &under_way).await;
+        }
+    }
+
+    /// A drain that began after this plan may have ended before the new replicas were assigned.
+    async fn warn_of_later_drains(
+        &self,
+        admin: &Admin,
+        seen: &ClusterSnapshot,
+        observer: &mut impl MigrationObserver,
+    ) {
+        let PlacementGoal::ReplicationFactor(topic, _) = &self.goal else { return };
+        for node in drained_brokers(admin).await.unwrap_or_default() {
+            let mut partitions = seen.partitions.iter().filter(|it| it.id.topic.as_str() == topic);
+            if partitions.any(|partition| partition.replicas.contains(&node)) {
+                observer.warn(&format!(
+                    "broker {node} has replicas of {topic} despite its drain; run `milena cluster \
+                     drain {node}` again before you stop it"
+                ));
+            }
         }
     }
 

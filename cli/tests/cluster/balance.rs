@@ -12,8 +12,7 @@ use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
 use milena_harness::milena;
-use milena_harness::process::broker::POLL_PAUSE;
-use milena_harness::process::broker::create_replicated;
+use milena_harness::process::broker::{POLL_PAUSE, create_replicated, until};
 use milena_harness::process::cluster::{Cluster, topic};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::PartitionIndex;
@@ -288,4 +287,41 @@ fn a_cluster_matches_its_export_during_a_drain() {
     let plan = run(&cluster, "cluster balance --dry-run");
     assert!(plan.contains("the balancer is draining broker"), "{plan}");
     assert_eq!(replicas().len(), 2, "the move has lasted");
+}
+
+#[test]
+fn a_change_of_the_replication_factor_reports_replicas_on_a_drained_broker() {
+    let cluster = three_nodes(1);
+    run(&cluster, "cluster features upgrade milena.version=3");
+    run(&cluster, "cluster drain 3");
+    // The same assignment results from a drain that ends while the change is being planned.
+    run(&cluster, "topic move orders --partition 0 --to 3");
+    let altered = run(&cluster, "topic alter orders --replicas 1");
+    assert!(altered.contains("run `milena cluster drain 3` again"), "{altered}");
+    run(&cluster, "cluster drain 3");
+    until_report(&cluster, "an empty broker", |it| counts(it, "replicas")[2] == 0);
+}
+
+#[test]
+fn a_slow_move_reports_its_partitions_and_bytes() {
+    let cluster = three_nodes(1);
+    block_on(async {
+        let client = Client::connect(ClientOptions::new(&addresses(&cluster))).await.unwrap();
+        let producer = Producer::new(client, ProducerOptions::default());
+        for _ in 0..8 {
+            let mut record = NewRecord::new(TOPIC).value(vec![7; 600_000]);
+            record.partition = Some(PartitionIndex(0));
+            producer.send(record).await.unwrap().wait().await.unwrap();
+        }
+    });
+    let other = topic(&mut cluster.connect(), TOPIC).partitions[0].replica_nodes[0].0 % 3 + 1;
+    let line = format!("topic move {TOPIC} --partition 0 --to {other} --throttle 1");
+    let screen = tempfile::NamedTempFile::new().unwrap();
+    let mut moving = command(&cluster, &line).stdout(screen.reopen().unwrap()).spawn().unwrap();
+    let output = || std::fs::read_to_string(screen.path()).unwrap();
+    until("the move", || output().contains("to move"));
+    until("the remaining bytes", || output().contains("MiB to copy"));
+    moving.kill().unwrap();
+    moving.wait().unwrap();
+    assert!(output().contains("1 partition to move, "), "{}", output());
 }
