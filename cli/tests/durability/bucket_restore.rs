@@ -386,17 +386,19 @@ fn an_old_manifest_deletes_no_record_of_a_topic_that_was_restored_without_tierin
         site.fill(&old);
         site.out(&old, "topic trim orders --before 3");
         until("the expiry", || site.saved()["topics"][0]["offsets"] == 0);
-        if !is_cleared {
-            fs::rename(site.path("bucket"), site.path("away")).unwrap();
-        }
+        let topic = fs::read_dir(site.path("bucket/topics")).unwrap().next().unwrap().unwrap();
+        let manifest = topic.path().join("0/manifest");
+        let trimmed = fs::read(&manifest).unwrap();
         let off = "--set remote.storage.enable=false --set remote.log.delete.on.disable=true";
         site.out(&old, &format!("topic alter orders {off}"));
         if !is_cleared {
             site.out(&old, "topic alter orders --set remote.log.delete.on.disable=false");
-            fs::rename(site.path("away"), site.path("bucket")).unwrap();
         }
         until("the change is saved", || site.saved()["topics"][0]["tiered"] == false);
         old.kill();
+        if !is_cleared {
+            fs::write(manifest, trimmed).unwrap();
+        }
         site.restore("new");
         let new = site.start("new", &[]);
         succeeded(site.run(Some(&new), "topic produce orders", "d\ne\n"));

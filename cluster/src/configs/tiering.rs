@@ -17,6 +17,8 @@ const KAFKA_TIER_METADATA_TOPIC: &str = "__remote_log_metadata";
 pub(crate) const BUCKET_RESOURCE_TYPE: i8 = 120;
 /// Its key that the active controller sets once it has a bucket and the feature level for it.
 pub(crate) const BUCKET_OWNER_KEY: &str = "owner";
+/// With a topic's id, its key that says that the topic's tiering has been switched off.
+pub(crate) const SWITCHED_OFF_KEY: &str = "off.";
 /// In `local.retention.*`: the same as `retention.*`.
 const AS_RETENTION: i64 = -2;
 /// The longest local retention of a compacted topic that does not set one.
@@ -82,19 +84,30 @@ impl TopicTiering {
     }
 
     /// Returns the settings of a topic that is not tiered, and whose objects are to be deleted.
+    /// Unsetting `remote.log.delete.on.disable` does not end that: a replica may still need them.
     #[must_use]
     pub fn of_switched_off(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
-        let is_off = resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE)
-            && !resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE);
+        let image = resolver.image;
+        let is_off = Self::has_bucket(image)
+            && !resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE)
+            && (resolver.topic(topic, keys::REMOTE_LOG_DELETE_ON_DISABLE)
+                || image.topic(topic).is_some_and(|topic| Self::was_switched_off(image, topic)));
         is_off.then(|| Self::read(resolver, topic))?
+    }
+
+    /// Whether the controller has ever switched off the tiering of a topic.
+    pub(crate) fn was_switched_off(image: &MetadataImage, topic: &TopicImage) -> bool {
+        let key = format!("{SWITCHED_OFF_KEY}{}", topic.id());
+        image.config_entry(BUCKET_RESOURCE_TYPE, "", &key).is_some()
     }
 
     fn read(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
         if !Self::has_bucket(resolver.image) || INTERNAL_TOPICS.contains(&topic) {
             return None;
         }
-        let overrides = resolver.image.config(&ConfigResource::topic(Text::from(topic)))?;
-        let values = TopicValues { resolver, overrides };
+        let overrides = resolver.image.config(&ConfigResource::topic(Text::from(topic)));
+        let none = ConfigOverrides::new();
+        let values = TopicValues { resolver, overrides: overrides.map_or(&none, |it| &**it) };
         let [(local_retention_bytes, copy_lag_bytes), (local_retention_ms, copy_lag_ms)] =
             DIMENSIONS.map(|[local, total, lag]| {
                 let (local, _) = values.local_and_total(local, total);

@@ -237,7 +237,9 @@ impl Controller {
             ClientPatterns::read(clients).map_err(invalid_config)?;
         }
         self.check_rules(resource, &current, &after)?;
-        self.records_between(resource, &current, &after)
+        let mut records = self.records_between(resource, &current, &after)?;
+        records.extend(self.note_switched_off(resource, &after));
+        Ok(records)
     }
 
     /// The records that turn one configuration into the other.

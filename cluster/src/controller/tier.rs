@@ -1,26 +1,48 @@
 //! The controller's part in tiered storage: it notes deleted topics until their objects are gone,
 //! and takes over the metadata of a restored cluster.
 
+use milena_protocol::codec::Text;
 use milena_protocol::ids::{Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 
 use super::machine::{Controller, ControllerDecision};
-use crate::configs::broker_keys;
-use crate::metadata::image::TopicImage;
+use crate::configs::{TopicTiering, broker_keys, topic_keys};
+use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::tier::{self, BucketOwner, DeletedTopic, SavedTopic};
 
 /// Keeps the batch of one maintenance step small.
 const MAX_RECORDS: usize = 100;
 
 impl Controller {
-    /// The record that goes into the batch that deletes a topic, so that no crash can orphan its
+    /// The records that go into the batch that deletes a topic, so that no crash can orphan its
     /// objects; none in a cluster that has never had a bucket.
-    pub(super) fn note_deleted_topic(&self, topic: &TopicImage) -> Option<MetadataRecord> {
-        BucketOwner::of(&self.image)?;
-        let topic = SavedTopic::of(topic, &self.resolver());
+    pub(super) fn note_deleted_topic(&self, topic: &TopicImage) -> Vec<MetadataRecord> {
+        if BucketOwner::of(&self.image).is_none() {
+            return Vec::new();
+        }
+        let saved = SavedTopic::of(topic, &self.resolver());
         // A topic that is not tiered may have been, and then still has manifests.
-        let is_purging = !topic.is_tiered();
-        Some(DeletedTopic { topic, deleted_at: None, is_purging }.record())
+        let is_purging = !saved.is_tiered();
+        let deleted = DeletedTopic { topic: saved, deleted_at: None, is_purging };
+        let mut records = vec![deleted.record()];
+        if TopicTiering::was_switched_off(&self.image, topic) {
+            records.push(tier::switched_off_record(topic.id(), false));
+        }
+        records
+    }
+
+    /// The record that goes with new overrides, if they switch off the tiering of a topic.
+    pub(super) fn note_switched_off(
+        &self,
+        resource: &ConfigResource,
+        overrides: &ConfigOverrides,
+    ) -> Option<MetadataRecord> {
+        let is_topic = resource.kind == ConfigResource::TOPIC;
+        let topic = self.image.topic(&resource.name).filter(|_| is_topic)?;
+        let (resolver, key) = (self.resolver(), topic_keys::REMOTE_STORAGE_ENABLE);
+        TopicTiering::of(&resolver, topic.name())?;
+        let stays_tiered = resolver.with_own(overrides.get(key.name()).map(Text::as_str), key);
+        (!stays_tiered).then(|| tier::switched_off_record(topic.id(), true))
     }
 
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,

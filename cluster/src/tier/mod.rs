@@ -34,7 +34,7 @@ pub use registry::{
     BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, is_bucket_unused,
     missing_replicas,
 };
-pub(crate) use registry::{failure_record, replicas_record, unused_record};
+pub(crate) use registry::{failure_record, replicas_record, switched_off_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};
 pub use saved_topic::SavedTopic;
 pub use schedule::{RemoteCompaction, RemoteRetention, UploadBacklog, UploadPlan, UploadPolicy};

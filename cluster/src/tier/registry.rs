@@ -9,6 +9,7 @@
 //! | `unused` | present until the owner has saved its metadata in a bucket for the first time |
 //! | `failure` | why the active controller cannot do its work in the bucket |
 //! | `deleted.<topic id>` | a [`DeletedTopic`] whose objects still exist, as JSON |
+//! | `off.<topic id>` | present once the topic's tiering has been switched off |
 //! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
 
 use milena_protocol::codec::Text;
@@ -17,7 +18,7 @@ use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
 use serde_json::{Value, json};
 
 use super::saved_topic::SavedTopic;
-use crate::configs::{BUCKET_OWNER_KEY, BUCKET_RESOURCE_TYPE};
+use crate::configs::{BUCKET_OWNER_KEY, BUCKET_RESOURCE_TYPE, SWITCHED_OFF_KEY};
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// As a setting in CreateTopics, it restores the deleted topic of that name. Its value is that
@@ -130,6 +131,11 @@ pub fn missing_replicas(image: &MetadataImage) -> impl Iterator<Item = (Uuid, us
 /// Sets or removes a topic's entry in [`missing_replicas`].
 pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> MetadataRecord {
     entry(format!("{REPLICAS}{topic_id}"), factor.map(|factor| factor.to_string()))
+}
+
+/// Sets or removes the note that a topic's tiering has been switched off.
+pub(crate) fn switched_off_record(topic_id: Uuid, is_noted: bool) -> MetadataRecord {
+    entry(format!("{SWITCHED_OFF_KEY}{topic_id}"), is_noted.then(|| "true".to_owned()))
 }
 
 fn entries<'a>(

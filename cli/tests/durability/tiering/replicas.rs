@@ -345,6 +345,20 @@ fn a_short_follower_that_is_elected_after_tiering_is_switched_off_deletes_nothin
 }
 
 #[test]
+fn a_short_follower_deletes_nothing_after_the_settings_of_tiering_are_unset() {
+    let (mut tiered, leader, short) = with_a_short_follower();
+    assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
+    tiered.run(&["topic", "alter", "t", "--unset", OFF[0].0, "--unset", OFF[1].0]);
+    tiered.cluster.node(leader).stop();
+    assert_eq!((tiered.elected().id, tiered.write(batch(&[3]))), (short, 2));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 2]);
+    tiered.cluster.node(leader).start();
+    until_in_sync(&tiered, 3);
+    assert_eq!(tiered.delete_records(2), 2);
+    until("an empty bucket", || tiered.objects().is_empty());
+}
+
+#[test]
 fn local_retention_ends_the_wait_for_a_short_follower() {
     let (tiered, ..) = with_a_short_follower();
     assert_eq!(tiered.alter(&OFF), ErrorCode::NONE);
@@ -546,5 +560,33 @@ fn an_original_that_restarts_while_it_overwrites_the_bucket_adopts_nothing_of_it
             && !identity().contains("\"distrusts_bucket\":true")
     });
     assert_eq!((tiered.offset(EARLIEST), tiered.write(batch(&[3]))), (0, 1));
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
+}
+
+#[test]
+fn the_earlier_state_of_the_bucket_brings_back_what_a_snapshot_has_deleted() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create(&OFFLOADED);
+    tiered.write(batch(&[1]));
+    tiered.until_offloaded();
+    let [original, versions] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let directory = tiered.cluster.node(1).directory().to_owned();
+    tiered.cluster.node(1).stop();
+    replace_contents(&directory, original.path());
+    replace_contents(&tiered.bucket(), versions.path());
+    // This run is the snapshot's.
+    tiered.cluster.node(1).start();
+    assert_eq!(tiered.delete_records(1), 1);
+    until("an empty bucket", || tiered.objects().is_empty());
+    tiered.cluster.node(1).stop();
+
+    replace_contents(original.path(), &directory);
+    tiered.cluster.node(1).start();
+    until("the conflict", || tiered.problems().contains("a second writer"));
+    tiered.cluster.node(1).stop();
+    replace_contents(versions.path(), &tiered.bucket());
+    tiered.cluster.node(1).start();
+    assert_eq!(tiered.write(batch(&[2])), 1);
+    tiered.until_offloaded();
     assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1]);
 }
