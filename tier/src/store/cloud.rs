@@ -37,6 +37,21 @@ const RETRIES: RetryConfig = RetryConfig {
 };
 /// The largest object that is read whole. A metadata snapshot is the largest of them.
 const MAX_WHOLE_BYTES: u64 = 1 << 30;
+/// What the environment says about the store itself, and so applies with any keys.
+const S3_STORE_OPTIONS: [&str; 12] = [
+    "region",
+    "endpoint",
+    "aws_endpoint_url_s3",
+    "virtual_hosted_style_request",
+    "checksum_algorithm",
+    "s3_express",
+    "request_payer",
+    "disable_bulk_delete",
+    "aws_server_side_encryption",
+    "aws_sse_kms_key_id",
+    "aws_sse_bucket_key_enabled",
+    "aws_sse_customer_key_base64",
+];
 
 pub(super) struct CloudStore {
     client: Box<dyn ObjectStore>,
@@ -109,17 +124,10 @@ fn configure_s3(
 ) -> Result<AmazonS3Builder, String> {
     use AmazonS3ConfigKey as Key;
     let mut builder = environment;
-    // A session token in the environment belongs to the keys in the environment. The store's
-    // address still applies, or nodes and commands would use different stores.
+    // A session token in the environment belongs to the keys in the environment.
     if keys.secret.is_some() {
         let environment = std::mem::take(&mut builder);
-        for key in [
-            Key::Region,
-            Key::Endpoint,
-            Key::S3Endpoint,
-            Key::VirtualHostedStyleRequest,
-            Key::Checksum,
-        ] {
+        for key in S3_STORE_OPTIONS.iter().filter_map(|name| name.parse::<Key>().ok()) {
             if let Some(value) = environment.get_config_value(&key) {
                 builder = builder.with_config(key, value);
             }
@@ -430,6 +438,15 @@ mod tests {
             [Key::Endpoint, Key::Region, Key::Token].map(|key| builder.get_config_value(&key)),
             [Some("http://127.0.0.1:9000".to_owned()), Some("eu-1".to_owned()), None]
         );
+    }
+
+    #[test]
+    fn configured_keys_keep_the_encryption_of_the_environment() {
+        assert!(S3_STORE_OPTIONS.iter().all(|name| name.parse::<Key>().is_ok()));
+        let keys = Credentials { key_id: Some("id".into()), secret: Some("secret".into()) };
+        let key: Key = "aws_server_side_encryption".parse().unwrap();
+        let builder = configure_s3(environment().with_config(key, "aws:kms"), &bucket(), &keys);
+        assert_eq!(builder.unwrap().get_config_value(&key).as_deref(), Some("aws:kms"));
     }
 
     /// Without a role, the library would ignore the file and use the machine's credentials.
