@@ -212,7 +212,7 @@ impl RemoteCompaction {
             |objects: &[TierObject]| objects.iter().map(|it| it.records_bytes as f64).sum::<f64>();
         let is_due = has_expired
             || bytes(dirty) > self.min_dirty_ratio * bytes(objects)
-            || dirty.first().is_some_and(|oldest| age(oldest) > self.max_lag_ms);
+            || dirty.iter().any(|object| age(object) > self.max_lag_ms);
         if is_due { objects } else { &[] }
     }
 }

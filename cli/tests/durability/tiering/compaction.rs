@@ -25,10 +25,14 @@ fn compacted(delete_retention_ms: &str) -> Tiered {
 
 /// Builds a batch from `key=value`, or from `key` for a tombstone.
 fn keyed(records: &[&str]) -> Bytes {
+    keyed_at(now_ms(), records)
+}
+
+fn keyed_at(time_ms: i64, records: &[&str]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for record in records {
         let mut parts = record.split('=').map(str::as_bytes);
-        builder.append(Timestamp(now_ms()), parts.next(), parts.next(), &[]);
+        builder.append(Timestamp(time_ms), parts.next(), parts.next(), &[]);
     }
     builder.build().unwrap()
 }
@@ -134,4 +138,36 @@ fn every_partition_is_compacted_in_each_round() {
         text.contains("erased") && !text.contains("personal")
     };
     until("40 compacted partitions", || (0..40).filter(is_clean).count() == 40);
+}
+
+#[test]
+fn a_timestamp_in_the_future_does_not_extend_the_compaction_lag_of_later_objects() {
+    let tiered = Tiered::start(1, &[]);
+    let lag = [("min.cleanable.dirty.ratio", "1"), ("max.compaction.lag.ms", "500")];
+    tiered.create(&[OFFLOADED[0], ("cleanup.policy", "compact"), lag[0], lag[1]]);
+    tiered.write(keyed_at(now_ms() + 1_800_000, &["clock=ahead"]));
+    tiered.until_offloaded();
+    tiered.write(keyed(&["name=personal", "name=erased"]));
+    until("compaction", || content(&tiered) == ["0:clock=ahead", "2:name=erased"]);
+}
+
+#[test]
+fn a_compacted_topic_keeps_an_hour_on_its_disks_by_default() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[OFFLOADED[0], ("cleanup.policy", "compact")]);
+    tiered.write(keyed_at(now_ms() - 3_600_000, &["a=1"]));
+    tiered.until_offloaded();
+}
+
+#[test]
+fn only_objects_that_have_left_the_disk_are_compacted() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create(&[OFFLOADED[0], ("local.retention.ms", "3600000"), OFFLOADED[2]]);
+    tiered.write(keyed_at(1, &["a=1", "a=2"]));
+    tiered.until_offloaded();
+    tiered.write(keyed(&["a=3"]));
+    tiered.run(&["tier", "flush"]);
+    assert_eq!(tiered.alter(&[("cleanup.policy", "compact")]), ErrorCode::NONE);
+    until("compaction", || content(&tiered)[0] != "0:a=1");
+    assert_eq!(content(&tiered), ["1:a=2", "2:a=3"]);
 }
