@@ -7,7 +7,8 @@
 //! | `topics/<topic id>/<partition>/manifest.until.<time>` | a manifest from before a cut |
 //! | `topics/<topic id>/<partition>/manifest.outdated.<sequence>` | marks an earlier version |
 //! | `topics/<topic id>/<partition>/<generation>-<nonce>.kept` | a copy of what a cut dropped |
-//! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a rebuild |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.unused` | set aside by a command |
+//! | `topics/<topic id>/<partition>/<generation>-<nonce>.until.<time>` | an unlisted last upload |
 //! | `cluster/metadata` | the cluster's metadata, and the owner of the bucket |
 //! | `cluster/offsets/<owner>/<coordinator>` | group offsets |
 //! | `cluster/shares/<owner>/<coordinator>` | the start offsets of share groups |
@@ -30,6 +31,7 @@ pub(crate) const TREES: &str = "cluster/zookeeper";
 pub const TOKENS: &str = "cluster/writers";
 pub(crate) const MANIFEST: &str = "manifest";
 const KEPT_MANIFEST: &str = "manifest.until.";
+const UNLISTED_COPY: &str = ".until.";
 const OUTDATED_MANIFEST: &str = "manifest.outdated.";
 /// Ends the name of an object's copy. Release 9afe7236 deletes every unlisted object without it.
 pub(crate) const KEPT_COPY: &str = ".kept";
@@ -130,4 +132,19 @@ pub fn parse_object_name(name: &str) -> Option<ObjectId> {
         generation: generation.parse().ok()?,
         nonce: u64::from_str_radix(nonce, 16).ok()?,
     })
+}
+
+/// The key of a copy of an unlisted object, which stays until a time.
+pub(crate) fn unlisted_copy_key(
+    partition: TierPartition,
+    id: ObjectId,
+    until: Timestamp,
+) -> String {
+    format!("{}{UNLISTED_COPY}{}", object_key(partition, id), until.0)
+}
+
+/// Parses the last part of an [`unlisted_copy_key`].
+pub(crate) fn parse_unlisted_copy_name(name: &str) -> Option<(ObjectId, Timestamp)> {
+    let (object, until) = name.split_once(UNLISTED_COPY)?;
+    Some((parse_object_name(object)?, Timestamp(until.parse().ok()?)))
 }

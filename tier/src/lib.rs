@@ -32,7 +32,9 @@ mod writer;
 pub use error::{StoreError, StoreErrorKind, TierError};
 pub use format::object::{MAX_OBJECT_BYTES, ObjectContent};
 pub use manifests::load_manifest;
-pub use outdated::{is_outdated, mark_outdated, outdated_manifest};
+pub use outdated::{
+    ManifestAge, is_outdated, keep_unlisted, manifest_age, mark_outdated, outdated_manifest,
+};
 pub use presence::first_lost_object;
 pub use read::{RemoteSlice, TierReader};
 pub use writer::TierWriter;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::tier::{Manifest, TierPartition};
-use milena_protocol::ids::Offset;
+use milena_cluster::tier::{Manifest, ObjectId, TierPartition};
+use milena_protocol::ids::{Offset, Timestamp};
 
 use crate::error::{StoreErrorKind, TierError};
 use crate::format::{found_object, manifest};
@@ -13,8 +13,18 @@ use crate::manifests::load_manifest;
 use crate::presence::object_sizes;
 use crate::store::{Condition, Store};
 
-/// How many of the newest unlisted objects are read.
+/// How many of the newest unlisted objects are read. The retries of an upload count as one.
 const MAX_SAMPLES: usize = 8;
+
+/// What the objects in its folder say about a stored manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ManifestAge {
+    Current,
+    /// This object follows its end, and has no copy yet. Either its commit has failed, or a later
+    /// manifest has listed it.
+    InDoubt(ObjectId),
+    Outdated,
+}
 
 /// Whether the bucket shows that the stored `manifest` had a successor. `reached_end` is an end
 /// that the partition's manifest is known to have had, and is awaited only if it can matter.
@@ -26,32 +36,81 @@ pub async fn is_outdated(
     manifest: &Manifest,
     reached_end: impl Future<Output = Result<Offset, TierError>>,
 ) -> Result<bool, TierError> {
+    Ok(manifest_age(store, manifest, reached_end).await? == ManifestAge::Outdated)
+}
+
+/// Like [`is_outdated`], but also finds an object that may have been committed.
+///
+/// # Errors
+/// If a request fails.
+pub async fn manifest_age(
+    store: &dyn Store,
+    manifest: &Manifest,
+    reached_end: impl Future<Output = Result<Offset, TierError>>,
+) -> Result<ManifestAge, TierError> {
     let partition = manifest.partition;
     let listing = store.list(&layout::partition_folder(partition)).await?;
     let sizes = object_sizes(&listing);
     let later = manifest.later_objects(sizes.keys().copied().collect());
-    let Some(newest) = later.first() else { return Ok(false) };
+    let Some(newest) = later.first() else { return Ok(ManifestAge::Current) };
     let names = || listing.objects.iter().map(|(name, _)| name.as_str());
     let is_marked = names().any(|it| layout::parse_outdated_name(it) == Some(manifest.sequence));
     // A cut has lowered the end since it was reached.
     let was_cut = names().any(|it| layout::parse_kept_name(it).is_some());
     if !is_marked && newest.generation == manifest.generation {
-        let mut first_offsets = BTreeSet::new();
-        for id in later.iter().take(MAX_SAMPLES) {
-            match store.get_range(&layout::object_key(partition, *id), 0..8).await {
-                Ok(head) => first_offsets.extend(found_object::first_offset(&head)),
-                Err(error) if error.kind == StoreErrorKind::Unavailable => return Err(error.into()),
-                Err(_) => {}
+        let (mut first_offsets, mut appended) = (BTreeSet::new(), None);
+        for id in &later {
+            let first = match store.get_range(&layout::object_key(partition, *id), 0..8).await {
+                Ok(head) => found_object::first_offset(&head),
+                Err(error) if error.kind == StoreErrorKind::NotFound => None,
+                Err(error) => return Err(error.into()),
+            };
+            appended = appended.or((first >= Some(manifest.end_offset)).then_some(*id));
+            first_offsets.extend(first);
+            if first_offsets.len() == MAX_SAMPLES {
+                break;
             }
         }
         let reached_end = if was_cut { Offset::ZERO } else { reached_end.await? };
         if !manifest.lacks_commits(&first_offsets, reached_end, |id| sizes.contains_key(&id)) {
-            return Ok(false);
+            let mut copies = names().filter_map(layout::parse_unlisted_copy_name);
+            let uncopied = appended.filter(|id| copies.all(|(copied, _)| copied != *id));
+            return Ok(uncopied.map_or(ManifestAge::Current, ManifestAge::InDoubt));
         }
     }
     // Its writer may have committed meanwhile.
     let current = load_manifest(store, partition, Some(manifest)).await?;
-    Ok(current.is_some_and(|current| current.sequence == manifest.sequence))
+    let is_unchanged = current.is_some_and(|current| current.sequence == manifest.sequence);
+    Ok(if is_unchanged { ManifestAge::Outdated } else { ManifestAge::Current })
+}
+
+/// Copies the object of [`ManifestAge::InDoubt`] before a claim turns it into garbage, unless the
+/// log has its records, which it does below `held_end`. Returns the key of the copy, which without
+/// `until` stays for an operator to delete.
+///
+/// # Errors
+/// If a request fails.
+pub async fn keep_unlisted(
+    store: &dyn Store,
+    (partition, id): (TierPartition, ObjectId),
+    held_end: Offset,
+    until: Option<Timestamp>,
+) -> Result<Option<String>, TierError> {
+    let key = layout::object_key(partition, id);
+    let bytes = match store.get(&key).await {
+        Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(None),
+        found => found?.0,
+    };
+    let found = found_object::decode(&key, id, &bytes);
+    if matches!(found, Ok(Some(found)) if found.entry.end_offset <= held_end) {
+        return Ok(None);
+    }
+    let copy = match until {
+        Some(until) => layout::unlisted_copy_key(partition, id, until),
+        None => key + layout::UNUSED_COPY,
+    };
+    store.put(&copy, vec![bytes], Condition::Always).await?;
+    Ok(Some(copy))
 }
 
 /// Records that a manifest [`is_outdated`], because the evidence may not last: brokers replace

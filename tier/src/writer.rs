@@ -54,13 +54,17 @@ pub struct TierWriter {
 #[derive(Debug, Default)]
 struct KeptObjects {
     ids: BTreeSet<ObjectId>,
-    /// When the first of those manifests expires.
+    /// When the first of those manifests, or a copy of an unlisted object, expires.
     until: Option<Timestamp>,
 }
 
 impl KeptObjects {
     fn add(&mut self, manifest: &Manifest, until: Timestamp) {
         self.ids.extend(manifest.listed_ids());
+        self.note_expiry(until);
+    }
+
+    fn note_expiry(&mut self, until: Timestamp) {
         self.until = Some(self.until.map_or(until, |earlier| earlier.min(until)));
     }
 }
@@ -213,6 +217,11 @@ impl TierWriter {
         let (listing, mut kept) = (self.list().await?, KeptObjects::default());
         let mut keys = Vec::new();
         for (name, _) in &listing.objects {
+            match layout::parse_unlisted_copy_name(name) {
+                Some((_, until)) if until > now => kept.note_expiry(until),
+                Some((id, until)) => keys.push(layout::unlisted_copy_key(partition, id, until)),
+                None => {}
+            }
             let Some(until) = layout::parse_kept_name(name) else { continue };
             let key = layout::kept_manifest_key(partition, until);
             if until <= now {

@@ -11,15 +11,14 @@ use milena_cluster::tier::{
     Verdict, Writer, has_later_epoch, reconcile,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use milena_tier::backup::{check_owner, load_checkpoints};
-use milena_tier::{
-    TierError, TierWriter, is_outdated, load_manifest, mark_outdated, outdated_manifest,
-};
+use milena_tier::backup::check_owner;
+use milena_tier::{TierError, TierWriter, load_manifest};
 use tokio::time::Instant;
 
 use super::audit::Auditor;
 use super::compaction::Compactor;
 use super::error::{TieringError, on_disk};
+use super::outdated::reject_outdated;
 use super::planted::TieringBug;
 use super::remote_log::RemoteLog;
 use super::state::Tiering;
@@ -441,33 +440,6 @@ impl TierLeader {
         }
         Ok(writer)
     }
-}
-
-/// Fails if an earlier manifest has been put back. A claim would turn the later objects into
-/// garbage.
-async fn reject_outdated(
-    tiering: &Tiering,
-    log: &RemoteLog,
-    manifest: &Manifest,
-) -> Result<(), TieringError> {
-    let (store, reader) = (&*tiering.bucket()?.store, log.partition.reader());
-    // Records that the disk still has are simply uploaded again.
-    let reached_end = async {
-        let noted = load_checkpoints(store, tiering.owner()).await?.end_offset(log.id());
-        let is_assumed = reader.is_start_assumed();
-        let offsets = reader.offsets();
-        let has_prefix = is_assumed || offsets.log_start_offset < offsets.local_start_offset;
-        Ok::<Offset, TierError>(match noted > offsets.log_end_offset {
-            true => noted,
-            false if has_prefix => offsets.local_start_offset,
-            false => Offset::ZERO,
-        })
-    };
-    if !is_outdated(store, manifest, reached_end).await? {
-        return Ok(());
-    }
-    mark_outdated(&*tiering.probed_store().await?, manifest).await?;
-    Err(outdated_manifest(log.id()).into())
 }
 
 /// Runs `work` until the store has responded to no request of this broker for

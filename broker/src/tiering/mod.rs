@@ -11,6 +11,7 @@
 //! | `reader`, `search` | read both tiers by offset and by timestamp |
 //! | `driver` | runs one task for each tiered partition |
 //! | `leader` | claims a manifest, applies retention, and deletes objects |
+//! | `outdated` | protects the objects that an earlier manifest does not list |
 //! | `compare` | checks that the bucket has the records of a log, and not another's |
 //! | `epochs` | repairs the leader epochs of records that have left the disk |
 //! | `audit` | checks that it still has them, and uploads them again |
@@ -35,6 +36,7 @@ mod flush;
 mod follower;
 mod leader;
 mod origin;
+mod outdated;
 mod planted;
 mod quota;
 mod reader;

@@ -26,7 +26,7 @@ use crate::error::TierError;
 use crate::format::backup;
 use crate::layout::GroupKind;
 use crate::manifests::load_manifest;
-use crate::outdated::{is_outdated, mark_outdated, outdated_manifest};
+use crate::outdated::{ManifestAge, keep_unlisted, manifest_age, mark_outdated, outdated_manifest};
 use crate::store::Store;
 use crate::writer::TierWriter;
 
@@ -198,23 +198,31 @@ async fn check_partitions(
 ) -> Result<BTreeMap<TierPartition, PartitionCheck>, TierError> {
     let tiered = topics.iter().filter(|topic| topic.is_tiered());
     let partitions = tiered.flat_map(|topic| partitions_of(topic).map(move |it| (topic, it)));
+    // Only one object is in memory at a time.
+    let copying = &tokio::sync::Mutex::new(());
     let checks = partitions.map(|(topic, partition)| async move {
         let stored = match load_manifest(&**store, partition, None).await {
             Err(error) if error.is_damage() => None,
             loaded => loaded?,
         };
         let reached_end = ready(Ok(checkpoints.end_offset(partition)));
-        if let Some(stored) = stored
-            && is_outdated(&**store, &stored, reached_end).await?
-        {
+        let age = match &stored {
+            Some(stored) => manifest_age(&**store, stored, reached_end).await?,
+            None => ManifestAge::Current,
+        };
+        if let Some(stored) = stored.filter(|_| age == ManifestAge::Outdated) {
             if writer.is_some() {
                 mark_outdated(&**store, &stored).await?;
             }
             let damage = vec![outdated_manifest(partition).to_string()];
             return Ok((partition, PartitionCheck { damage, ..PartitionCheck::default() }));
         }
-        let mut is_created = false;
+        let (mut is_created, mut kept_upload) = (false, None);
         if let Some(writer) = writer {
+            if let ManifestAge::InDoubt(id) = age {
+                let _turn = copying.lock().await;
+                kept_upload = keep_unlisted(&**store, (partition, id), Offset::ZERO, None).await?;
+            }
             match TierWriter::claim(Arc::clone(store), partition, &topic.name, writer).await {
                 Err(error) if !error.is_damage() => return Err(error),
                 Err(_) => {}
@@ -225,7 +233,7 @@ async fn check_partitions(
         if is_created || (check.manifest.is_none() && check.damage.is_empty()) {
             check.damage.push(verify::missing_manifest(partition));
         }
-        Ok::<_, TierError>((partition, check))
+        Ok::<_, TierError>((partition, PartitionCheck { kept_upload, ..check }))
     });
     stream::iter(checks).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
 }
@@ -278,6 +286,9 @@ impl RestoreReport {
             let Some(check) = checks.get(&partition) else { continue };
             let name = format!("{}-{}", topic.name, partition.index);
             self.missing.extend(check.damage.iter().map(|damage| format!("{name}: {damage}")));
+            self.missing.extend(check.kept_upload.iter().map(|key| {
+                format!("{name}: an upload that the manifest did not list, which is kept as {key}")
+            }));
             let Some(manifest) = &check.manifest else { continue };
             topic.leader_epoch = topic.leader_epoch.max(manifest.epoch_at(manifest.end_offset));
             restored.offset_count += manifest.end_offset.0 - manifest.log_start.0;

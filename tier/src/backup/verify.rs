@@ -36,6 +36,8 @@ pub struct PartitionCheck {
     /// The number of objects that the manifest does not list: running uploads, or garbage that the
     /// leader has yet to delete.
     pub unlisted_count: usize,
+    /// The key under which a restore has kept an unlisted last upload.
+    pub kept_upload: Option<String>,
 }
 
 impl PartitionCheck {

@@ -1,3 +1,5 @@
+use std::future::ready;
+
 use bytes::Bytes;
 use milena_cluster::tier::Change;
 use milena_protocol::ids::{Offset, Timestamp};
@@ -7,6 +9,7 @@ use super::fixture::{PARTITION, append, claim, claimed, content};
 use crate::error::TierError;
 use crate::layout::manifest_key;
 use crate::manifests::load_manifest;
+use crate::outdated::{ManifestAge, keep_unlisted, manifest_age};
 use crate::store::{Fault, Operation};
 
 #[tokio::test]
@@ -119,4 +122,21 @@ async fn a_writer_puts_back_its_manifest_and_pages_unless_it_has_a_successor() {
     append(&mut claim(store.clone(), 1).await.unwrap(), content(6..7, 10)).await.unwrap();
     store.overwrite(&manifest_key(PARTITION), None);
     assert!(writer.rewrite_manifest().await.unwrap_err().is_damage());
+}
+
+#[tokio::test]
+async fn an_unlisted_upload_stays_until_its_time_unless_the_log_has_all_of_it() {
+    let (store, mut old) = claimed().await;
+    let id = old.upload(content(0..5, 10)).await.unwrap().id;
+    let age = || manifest_age(&*store, old.manifest(), ready(Ok(Offset::ZERO)));
+    assert_eq!(age().await, Ok(ManifestAge::InDoubt(id)));
+    let keep = |end| keep_unlisted(&*store, (PARTITION, id), Offset(end), Some(Timestamp(100)));
+    assert_eq!(keep(5).await, Ok(None));
+    let copy = keep(4).await.unwrap().unwrap();
+    assert_eq!(age().await, Ok(ManifestAge::Current));
+    let mut next = claim(store.clone(), 1).await.unwrap();
+    next.sweep(Timestamp(99)).await.unwrap();
+    assert!(store.objects().contains_key(&copy) && next.needs_sweep(Timestamp(100)));
+    next.sweep(Timestamp(100)).await.unwrap();
+    assert_eq!(store.objects().len(), 1);
 }

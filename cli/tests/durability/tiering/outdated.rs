@@ -10,6 +10,10 @@ const FINDING: &str = "it is an earlier version";
 
 /// A stopped node with three offsets in an object each, of which the manifest lists `listed`.
 fn with_an_earlier_manifest(listed: i64) -> Tiered {
+    with_an_earlier_manifest_after(listed, &[])
+}
+
+fn with_an_earlier_manifest_after(listed: i64, last_command: &[&str]) -> Tiered {
     let mut tiered = Tiered::start(1, &[]);
     tiered.create(&OFFLOADED);
     let (manifest, mut earlier) = (tiered.folder().join("manifest"), Vec::new());
@@ -21,6 +25,9 @@ fn with_an_earlier_manifest(listed: i64) -> Tiered {
         tiered.until_offloaded();
     }
     tiered.run(&["tier", "flush"]);
+    if !last_command.is_empty() {
+        tiered.run(last_command);
+    }
     tiered.cluster.node(1).stop();
     fs::write(manifest, earlier).unwrap();
     tiered
@@ -33,6 +40,16 @@ fn forget_checkpoints(tiered: &Tiered) {
 fn is_named_by_verify(tiered: &Tiered) -> bool {
     let output = tiered.output(&["tier", "verify", &tiered.url()]);
     !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(FINDING)
+}
+
+/// Replaces the stopped node with a restored one, and returns what the command has printed.
+fn restore(tiered: &mut Tiered) -> String {
+    let directory = tiered.cluster.node(1).directory().to_owned();
+    fs::remove_dir_all(&directory).unwrap();
+    let (url, path) = (tiered.url(), directory.to_str().unwrap());
+    let output = tiered.output(&["restore", &url, "--log-dir", path, "--fence-old-cluster"]);
+    tiered.cluster.node(1).start();
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[track_caller]
@@ -64,12 +81,8 @@ fn a_leader_whose_records_have_left_the_disk_waits_for_the_rebuild() {
 fn a_restore_names_an_earlier_manifest_and_keeps_the_later_objects() {
     let mut tiered = with_an_earlier_manifest(2);
     assert!(is_named_by_verify(&tiered));
-    let directory = tiered.cluster.node(1).directory().to_owned();
-    fs::remove_dir_all(&directory).unwrap();
-    let (url, path) = (tiered.url(), directory.to_str().unwrap());
-    let output = tiered.output(&["restore", &url, "--log-dir", path, "--fence-old-cluster"]);
-    assert!(String::from_utf8_lossy(&output.stdout).contains(FINDING), "{output:?}");
-    tiered.cluster.node(1).start();
+    let printed = restore(&mut tiered);
+    assert!(printed.contains(FINDING), "{printed}");
     assert_rebuilt(&tiered);
 }
 
@@ -80,4 +93,57 @@ fn without_a_checkpoint_one_unlisted_upload_may_be_uncommitted_but_two_are_not()
         forget_checkpoints(&tiered);
         assert_eq!(is_named_by_verify(&tiered), is_outdated);
     }
+}
+
+#[test]
+fn one_unlisted_upload_that_a_restored_cluster_lacks_is_kept_and_can_be_recovered() {
+    let mut tiered = with_an_earlier_manifest(2);
+    forget_checkpoints(&tiered);
+    let printed = restore(&mut tiered);
+    assert_recovered(tiered, ".unused");
+    assert!(printed.contains("an upload that the manifest did not list"), "{printed}");
+}
+
+#[test]
+fn one_unlisted_upload_that_a_restored_topic_lacks_is_kept_and_can_be_recovered() {
+    let mut tiered = with_an_earlier_manifest_after(2, &["topic", "delete", "t"]);
+    forget_checkpoints(&tiered);
+    tiered.cluster.node(1).start();
+    tiered.cluster.until_live(&[1]);
+    tiered.run(&["topic", "restore", "t"]);
+    assert_recovered(tiered, ".until.");
+}
+
+#[track_caller]
+fn assert_recovered(mut tiered: Tiered, suffix: &str) {
+    tiered.connect();
+    until("the sweep", || tiered.objects().len() == 2);
+    tiered.run(&["tier", "flush"]);
+    let folder = tiered.folder();
+    tiered.cluster.node(1).stop();
+    let entries = fs::read_dir(&folder).unwrap();
+    let mut names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let copy = names.find(|name| name.contains(suffix)).expect("the upload is kept");
+    fs::rename(folder.join(&copy), folder.join(copy.split_once('.').unwrap().0)).unwrap();
+    fs::remove_file(folder.join("manifest")).unwrap();
+    tiered.run(&["tier", "rebuild", &tiered.url()]);
+    restore(&mut tiered);
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 0)), [0, 1, 2]);
+}
+
+#[test]
+fn the_retries_of_a_last_upload_hide_no_committed_object() {
+    let tiered = with_an_earlier_manifest(1);
+    forget_checkpoints(&tiered);
+    let topic = fs::read_dir(tiered.bucket().join("topics")).unwrap().next().unwrap().unwrap();
+    let folder = topic.path().join("0");
+    let entries = fs::read_dir(&folder).unwrap();
+    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let last = names.filter(|name| name.contains('-')).max().unwrap();
+    let (generation, nonce) = last.split_once('-').unwrap();
+    for retry in 1..=10 {
+        let nonce = u64::from_str_radix(nonce, 16).unwrap() + retry;
+        fs::copy(folder.join(&last), folder.join(format!("{generation}-{nonce:016x}"))).unwrap();
+    }
+    assert!(is_named_by_verify(&tiered));
 }

@@ -1,0 +1,62 @@
+//! Protects the objects that a manifest does not list, before a leader claims it.
+
+use milena_cluster::configs::broker_keys;
+use milena_cluster::tier::{Manifest, ObjectId};
+use milena_protocol::ids::{Offset, Timestamp};
+use milena_tier::backup::load_checkpoints;
+use milena_tier::{
+    ManifestAge, TierError, keep_unlisted, manifest_age, mark_outdated, outdated_manifest,
+};
+
+use super::error::TieringError;
+use super::remote_log::RemoteLog;
+use super::state::Tiering;
+use crate::system::clock::WallClock;
+
+/// Fails if an earlier manifest has been put back. A claim would turn the later objects into
+/// garbage.
+pub(super) async fn reject_outdated(
+    tiering: &Tiering,
+    log: &RemoteLog,
+    manifest: &Manifest,
+) -> Result<(), TieringError> {
+    let (store, reader) = (&*tiering.bucket()?.store, log.partition.reader());
+    // Records that the disk still has are simply uploaded again.
+    let reached_end = async {
+        let noted = load_checkpoints(store, tiering.owner()).await?.end_offset(log.id());
+        let is_assumed = reader.is_start_assumed();
+        let offsets = reader.offsets();
+        let has_prefix = is_assumed || offsets.log_start_offset < offsets.local_start_offset;
+        Ok::<Offset, TierError>(match noted > offsets.log_end_offset {
+            true => noted,
+            false if has_prefix => offsets.local_start_offset,
+            false => Offset::ZERO,
+        })
+    };
+    match manifest_age(store, manifest, reached_end).await? {
+        ManifestAge::InDoubt(id) if log.partition.is_tiered() => keep(tiering, log, id).await,
+        ManifestAge::InDoubt(_) | ManifestAge::Current => Ok(()),
+        ManifestAge::Outdated => {
+            mark_outdated(&*tiering.probed_store().await?, manifest).await?;
+            Err(outdated_manifest(log.id()).into())
+        }
+    }
+}
+
+/// Keeps an unlisted last upload for the grace period, if it may be the only copy of its records.
+async fn keep(tiering: &Tiering, log: &RemoteLog, id: ObjectId) -> Result<(), TieringError> {
+    let (store, partition) = (tiering.probed_store().await?, &log.partition);
+    // A log that waits for the bucket may have other records at the same offsets.
+    let is_waiting = partition.tier().awaited_epoch().is_some();
+    let held_end = if is_waiting { Offset::ZERO } else { partition.leadership_start() };
+    let grace_ms = tiering.setting(broker_keys::MILENA_TIER_DELETED_TOPIC_RETENTION_MS);
+    let until = Timestamp(WallClock.now().0.saturating_add(grace_ms));
+    if let Some(copy) = keep_unlisted(&*store, (log.id(), id), held_end, Some(until)).await? {
+        tracing::warn!(
+            %partition, %copy,
+            "the manifest does not list the last upload, whose records this log may lack; a copy \
+             stays for milena.tier.deleted.topic.retention.ms"
+        );
+    }
+    Ok(())
+}
