@@ -40,7 +40,7 @@ pub async fn keep_state_saved(broker: Arc<Broker>) {
             broker.tiering.saved_offsets.lock().await.clear();
             checked_at = Instant::now();
         }
-        sleep(interval.min(if noted_at.is_some() { MAX_INTERVAL } else { FIRST_INTERVAL })).await;
+        sleep(save_pause(interval, noted_at)).await;
         let (image, now) = (broker.metadata.image_owned(), broker.clock.now());
         let saved = save_changed(&broker).await;
         let mut error = saved.as_ref().err().map(|it| it.to_string());
@@ -55,12 +55,20 @@ pub async fn keep_state_saved(broker: Arc<Broker>) {
             continue;
         }
         note_state_saved(&broker, now);
-        if noted_at.is_none_or(|at| at.elapsed() >= interval / CHECKPOINTS_PER_INTERVAL) {
+        if is_checkpoint_due(interval, noted_at, Instant::now()) {
             let result = write_checkpoints(&broker).await;
             noted_at = Some(Instant::now());
             board.note(BackupTask::Checkpoints, result.err().map(|it| it.to_string()));
         }
     }
+}
+
+fn save_pause(upload_interval: Duration, noted_at: Option<Instant>) -> Duration {
+    upload_interval.min(if noted_at.is_some() { MAX_INTERVAL } else { FIRST_INTERVAL })
+}
+
+fn is_checkpoint_due(upload_interval: Duration, noted_at: Option<Instant>, now: Instant) -> bool {
+    noted_at.is_none_or(|at| now - at >= upload_interval / CHECKPOINTS_PER_INTERVAL)
 }
 
 /// Notes that the bucket has all topics, and the offsets that this broker had at a time.
@@ -111,4 +119,17 @@ pub(super) async fn are_topics_saved(
     let mut wanted = TopicTiering::topics(&resolver);
     Ok(wanted
         .all(|it| ids.contains(&it.id()) || topic.is_some_and(|name| it.name().as_str() != name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_are_saved_within_a_minute_and_noted_up_to_four_times_in_an_interval() {
+        let (seconds, at) = (Duration::from_secs, Instant::now());
+        assert_eq!([10, 600].map(|it| save_pause(seconds(it), Some(at))), [10, 60].map(seconds));
+        let is_due = |later| is_checkpoint_due(seconds(600), Some(at), at + seconds(later));
+        assert_eq!([149, 150].map(is_due), [false, true]);
+    }
 }

@@ -152,7 +152,8 @@ async fn verify(store: &Arc<dyn Store>, arguments: &Verify) -> Result<Verified, 
                 topic.bytes += manifest.records_bytes();
                 topic.name = manifest.topic;
             }
-            verified.damage.extend(check.damage.iter().map(|it| format!("{}: {it}", topic.name)));
+            let name = if topic.name.is_empty() { &topic.id } else { &topic.name };
+            verified.damage.extend(check.damage.iter().map(|it| format!("{name}: {it}")));
         }
         verified.topics.push(topic);
     }

@@ -25,6 +25,11 @@ pub struct Bucket {
     pub rejects_deletes: bool,
     /// Objects with records cannot be read.
     pub is_archived: bool,
+    /// Uploads of records get no response.
+    pub stalls_uploads: bool,
+    pub stalled_count: usize,
+    /// The method and target of each request, and the size of its response.
+    pub requests: Vec<(String, usize)>,
 }
 
 pub struct MockS3 {
@@ -85,7 +90,16 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     loop {
         let request = read_request(&mut reader)?;
+        if request.method == "PUT" && has_records(&request.key) && bucket.lock().stalls_uploads {
+            bucket.lock().stalled_count += 1;
+            // It returns when the node closes the connection.
+            read_request(&mut reader);
+            bucket.lock().stalled_count -= 1;
+            return None;
+        }
+        let line = format!("{} {}", request.method, request.target);
         let (status, headers, body) = bucket.lock().respond(request);
+        bucket.lock().requests.push((line, body.len()));
         let head =
             format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
         stream.write_all(&[head.as_bytes(), &body].concat()).ok()?;

@@ -145,3 +145,19 @@ fn is_gap_reported(tiered: &Tiered, offset: i64) -> bool {
     let report = format!("offsets {offset} to {offset}; unless compaction");
     !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(&report)
 }
+
+#[test]
+fn the_lost_manifest_of_a_deleted_topic_is_named_and_rebuilt_after_its_restore() {
+    let tiered = with_a_lost_manifest();
+    let id = json(&tiered, &["tier", "verify", &url(&tiered)])["topics"][0]["id"].take();
+    tiered.run(&["topic", "delete", "t"]);
+    until("a report that starts with the topic's id", || {
+        let report = json(&tiered, &["tier", "verify", &url(&tiered)]);
+        report["damage"][0].as_str().is_some_and(|it| it.starts_with(id.as_str().unwrap()))
+    });
+    tiered.run(&["topic", "restore", "t"]);
+    until("the rebuild", || {
+        json(&tiered, &["tier", "rebuild", &url(&tiered)])["partitions"][0]["offsets"]["end"] == 4
+    });
+    assert_eq!(offsets(&consume(&mut tiered.connect(), 1)), [1, 2, 3]);
+}

@@ -1,7 +1,13 @@
 //! A store that damages uploads, rejects requests, or changes its keys.
 
-use milena_harness::process::broker::{BROKER, alter, batch, large, until};
+use std::process::Command;
+
+use milena_harness::milena;
+use milena_harness::process::broker::{
+    BROKER, alter, batch, create, large, produce_request, until,
+};
 use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::PartitionIndex;
 
 use super::fixture::{OFFLOADED, Tiered, consume, metric, offsets};
 use super::mock_s3::MockS3;
@@ -83,4 +89,65 @@ fn requests_are_signed_with_the_secret_of_the_static_settings() {
     store.bucket().secret = "other".to_owned();
     tiered.write(batch(&[2]));
     until("a rejected signature", || tiered.problems().contains("SignatureDoesNotMatch"));
+}
+
+#[test]
+fn an_audit_takes_one_listing_and_at_most_seven_reads() {
+    let store = MockS3::start();
+    let tiered = start(&store);
+    for _ in 0..4 {
+        tiered.write(batch(&[1]));
+        tiered.until_offloaded();
+    }
+    store.bucket().requests.clear();
+    let is_listing = |(line, _): &(String, usize)| line.contains("prefix=topics");
+    until("two audits", || store.bucket().requests.split(is_listing).count() > 2);
+    let mut audit = store.bucket().requests.split(is_listing).nth(1).unwrap().to_vec();
+    audit.retain(|(line, _)| line.contains("/topics/"));
+    assert!(audit.len() <= 7 && audit.iter().all(|it| it.0.starts_with("GET")), "{audit:?}");
+}
+
+#[test]
+fn a_broker_uploads_64_partitions_at_a_time() {
+    let store = MockS3::start();
+    store.bucket().stalls_uploads = true;
+    let tiered = Tiered::start(1, &store.settings.each_ref().map(String::as_str));
+    let mut connection = tiered.cluster.connect();
+    assert_eq!(create(&mut connection, "t", 70, &[OFFLOADED[2]]), ErrorCode::NONE);
+    for index in 0..70 {
+        let mut request = produce_request("t", batch(&[1]), -1);
+        request.topic_data[0].partition_data[0].index = PartitionIndex(index);
+        until("a write", || {
+            connection.ask(&request, 9).responses[0].partition_responses[0].error_code.is_none()
+        });
+    }
+    assert_eq!(tiered.alter(&OFFLOADED), ErrorCode::NONE);
+    until("the uploads", || store.bucket().stalled_count >= 64);
+    store.bucket().requests.clear();
+    until("several upload intervals", || store.bucket().requests.len() > 20);
+    assert!(store.bucket().stalled_count <= 64);
+}
+
+#[test]
+fn a_restore_downloads_no_records() {
+    let store = MockS3::start();
+    let [url, key_id, secret] = store.settings.each_ref().map(String::as_str);
+    // An audit would read them.
+    let rarely = "milena.tier.upload.interval.ms=3600000";
+    let mut tiered = Tiered::start(1, &[url, key_id, secret, rarely]);
+    tiered.create(&OFFLOADED);
+    tiered.write(large(500_000));
+    tiered.run(&["tier", "flush"]);
+    let node = tiered.cluster.node(1);
+    node.kill();
+    std::fs::remove_dir_all(node.directory()).unwrap();
+    store.bucket().requests.clear();
+    let mut restore = Command::new(milena());
+    restore.args(["restore", url.split_once('=').unwrap().1, "--fence-old-cluster", "--log-dir"]);
+    restore.envs([("AWS_ACCESS_KEY_ID", "first"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
+    assert!(restore.arg(node.directory()).output().unwrap().status.success());
+    node.start();
+    assert_eq!(tiered.offset(-1), 1);
+    let read_bytes: usize = store.bucket().requests.iter().map(|(_, bytes)| bytes).sum();
+    assert!(read_bytes < 500_000, "{read_bytes}");
 }
