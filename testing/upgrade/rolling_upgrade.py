@@ -40,7 +40,6 @@ TIER_SETTINGS = [
     "milena.tier.upload.interval.ms=5000",
     "remote.log.manager.task.interval.ms=1000",
     "log.retention.check.interval.ms=1000",
-    "log.initial.task.delay.ms=0",
 ]
 TIERED_TOPIC = "--set remote.storage.enable=true --set local.retention.ms=2s --set segment.ms=5s"
 

@@ -284,6 +284,7 @@ fn contradictions_and_missing_protection_are_rejected() {
         ("log.retention.hours=0", "log.retention.hours=0 (from --set) is not valid"),
         ("max.connections.per.ip=0", "max.connections.per.ip.overrides"),
         ("log.roll.ms=0", "at least 1"),
+        ("group.coordinator.rebalance.protocols=consumer", "add classic"),
         ("replica.fetch.wait.max.ms=30001", "replica.lag.time.max.ms"),
         ("queued.max.request.bytes=100", "socket.request.max.bytes"),
         ("log.cleaner.dedupe.buffer.size=10", "at least 1MB per cleaner thread"),

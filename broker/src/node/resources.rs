@@ -281,3 +281,16 @@ fn previous_epoch(directories: &[Arc<LogDirectory>]) -> Option<BrokerEpoch> {
     let is_registering = witnesses().any(|witness| witness.incarnation_id.is_some());
     (!is_registering).then(|| BrokerRegistration::lossy_epoch(latest))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{ConfigSources, Secret};
+
+    #[test]
+    fn the_write_buffers_take_at_most_a_32nd_of_the_memory() {
+        let set = vec![Secret::new(format!("milena.log.write.buffer.bytes={}", i64::MAX))];
+        let config = Config::load(&ConfigSources { set, ..ConfigSources::default() }).unwrap();
+        assert_eq!(write_buffer_bytes(&config), memory::usable_bytes() / 32);
+    }
+}

@@ -83,3 +83,17 @@ fn a_node_that_is_started_without_the_setting_begins_no_new_metadata_log() {
     assert!(error.contains("set metadata.log.dir"), "{error}");
     assert!(directory.path().join("orders-0").exists());
 }
+
+#[test]
+fn the_only_voter_starts_once_its_damaged_quorum_state_is_removed() {
+    let Broker { directory, process, .. } = start_with_record(&[]);
+    process.kill();
+    let state = directory.path().join(METADATA_LOG).join("quorum-state");
+    fs::write(&state, "damage").unwrap();
+    let error = failed_start(directory.path(), &[]);
+    assert!(error.contains("quorum-state"), "{error}");
+    fs::remove_file(state).unwrap();
+    let process = Process::start(directory.path(), &[]);
+    let mut broker = Broker { directory, connection: process.connect(), process };
+    assert_eq!(broker.fetch("orders", 0).high_watermark, Offset(1));
+}

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::process::Command;
 use std::time::Duration;
 
+use milena_cluster::configs;
 use milena_harness::group_client;
 use milena_harness::milena;
 use milena_harness::process;
@@ -420,5 +421,16 @@ fn a_cordoned_directory_gets_nothing_new() {
         let is_first = directory.log_dir == first.as_str();
         assert_eq!(directory.is_cordoned, is_first, "{directory:?}");
         assert!(!is_first || directory.topics.is_empty(), "{directory:?}");
+    }
+}
+
+#[test]
+fn no_setting_that_is_read_at_the_start_can_be_altered() {
+    let mut broker = Broker::start(&[]);
+    for key in configs::of_brokers().iter().filter(|key| !key.is_dynamic()) {
+        for node in ["", "1"] {
+            let code = broker.alter(BROKER, node, &[(key.name, key.default.unwrap_or("1"))]);
+            assert_eq!(code, ErrorCode::INVALID_REQUEST, "{} of {node:?}", key.name);
+        }
     }
 }

@@ -261,3 +261,13 @@ fn timestamps_are_kept_within_the_topics_bounds() {
         assert_eq!(broker.produce("free", batch(&[timestamp])).error_code.is_none(), taken);
     }
 }
+
+#[test]
+fn batch_validation_checks_the_checksum_but_no_record() {
+    let mut broker = Broker::start(&["milena.record.validation=batch"]);
+    broker.create("t", &[]);
+    let good = batch(&[1, 1]);
+    assert_eq!(broker.produce("t", corrupted(&good)).error_code, ErrorCode::CORRUPT_MESSAGE);
+    let invalid = with_records(&good, Compression::None, |records| records[OFFSET_DELTA] = 8);
+    assert_eq!(broker.produce("t", invalid).error_code, ErrorCode::NONE);
+}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_harness::group_client;
 use milena_harness::process::broker::{batch, create_replicated, now_ms, produce, until};
 use milena_harness::process::cluster::{Cluster, Node, topic};
 use milena_harness::rest_client::{call, cluster_path};
@@ -153,4 +154,22 @@ fn a_trim_reports_the_partitions_that_fail_beside_the_others() {
     let response = call(&cluster.nodes[0], "POST", &format!("{topics}/t/records:trim"), &body);
     let has_error = [0, 1].map(|index| !response.json()["data"][index]["error"].is_null());
     assert_eq!((response.status, has_error), (207, [false, true]), "{}", response.body);
+}
+
+#[test]
+fn a_scrape_has_at_most_10_000_offsets() {
+    let cluster = Cluster::start(1, &SETTINGS);
+    cluster.until_live(&[1]);
+    let mut connection = cluster.connect();
+    assert_eq!(create_replicated(&mut connection, "read", 100, 1, &[]), ErrorCode::NONE);
+    for group in (0..101).map(|number| format!("g{number}")) {
+        group_client::find(&mut connection, &group, 0);
+        group_client::commit_each(&mut connection, &group, ("read", 0..100, 0), ("", -1));
+    }
+    until("a scrape is full", || {
+        let page = call(&cluster.nodes[0], "GET", "/metrics", "").body;
+        let offsets = page.matches("\nkafka_consumergroup_current_offset{").count();
+        assert!(offsets <= 10_000, "{offsets}");
+        offsets == 10_000
+    });
 }

@@ -12,6 +12,7 @@ mod liveness_sim;
 mod node;
 mod quorum_sim;
 mod quorum_traps;
+mod reachability;
 mod replay;
 mod replica_sim;
 mod scenarios;

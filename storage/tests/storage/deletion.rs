@@ -136,3 +136,26 @@ fn a_file_that_another_program_cut_is_one_damaged_log() {
     assert!(matches!(read, Err(ReadError::Corrupt { .. })), "{read:?}");
     assert!(!directory.is_offline(), "{:?}", directory.usage());
 }
+
+#[test]
+fn a_start_removes_unfinished_files_but_no_stray_log() {
+    let root = tempfile::tempdir().unwrap();
+    let config = || LogConfig { file_delete_delay_ms: 0, ..LogConfig::default() };
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    append(&mut open_log(&directory, config()), &[vec![1]]).unwrap();
+    directory.quarantine_log(TOPIC, PARTITION).unwrap();
+    drop(open_log(&directory, config()));
+    directory.maintain().unwrap();
+    drop(directory);
+    let file = |suffix| root.path().join(format!("orders-0/{:020}.log.{suffix}", 0));
+    let files = ["tmp", "truncated", "1.quarantined"].map(file);
+    files.iter().for_each(|file| std::fs::write(file, "x").unwrap());
+
+    let directory = open_directory(root.path(), Arc::new(RealDisk));
+    let _log = open_log(&directory, config());
+    directory.maintain().unwrap();
+    assert_eq!(files.map(|file| file.exists()), [false, false, true]);
+    let mut paths = std::fs::read_dir(root.path()).unwrap().map(|entry| entry.unwrap().path());
+    let stray = paths.find(|path| path.to_str().unwrap().ends_with("-stray")).unwrap();
+    assert!(stray.join("00000000000000000000.log").exists());
+}

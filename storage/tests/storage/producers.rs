@@ -114,3 +114,27 @@ fn a_producer_continues_after_a_kill_that_follows_the_removal_of_all_its_batches
     let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
     send(&mut log, 2).unwrap();
 }
+
+/// Without the tail checkpoint, `.producers` does not count either.
+#[test]
+fn a_retry_from_before_the_last_two_segments_needs_the_file_of_producers() {
+    let producers = "orders-0/00000000000000000004.producers";
+    for lost in [None, Some(producers), Some("milena-tail-checkpoint")] {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, mut log) = open(root.path(), Arc::new(RealDisk));
+        for sequence in 0..4 {
+            send(&mut log, sequence);
+            log.roll(NOW).unwrap();
+        }
+        directory.stop().unwrap();
+        drop((log, directory));
+        if let Some(file) = lost {
+            std::fs::remove_file(root.path().join(file)).unwrap();
+        }
+
+        let (_directory, mut log) = open(root.path(), Arc::new(RealDisk));
+        assert_eq!(send(&mut log, 2), (Offset(2), true), "{lost:?}");
+        let retry = log.append_as_leader(&idempotent(7, 0, 0, &[vec![7; 100]]), context(0));
+        assert_eq!((retry.is_ok(), log.log_end_offset()), (lost.is_none(), Offset(4)), "{lost:?}");
+    }
+}

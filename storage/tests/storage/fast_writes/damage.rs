@@ -416,3 +416,14 @@ fn an_entry_does_not_replace_other_intact_batches() {
     let log = open_log(&directory, LogConfig::default());
     assert_eq!((values(&log), is_tail_lost(&log)), (expected, true));
 }
+
+#[test]
+fn an_entry_without_a_witness_replaces_no_bytes() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    crash_with(Holder::Journal, root.path(), &disk);
+    edit(root.path(), FIRST_SEGMENT, |it| it[300..306].copy_from_slice(b"damage"));
+    delete(root.path(), &["loss-witness-syncs"]);
+
+    let _directory = open_directory(root.path(), Arc::new(disk));
+    assert!(file_has(root.path(), b"damage"));
+}
