@@ -57,6 +57,17 @@ def values(helm: Helm) -> None:
         assert status != 0 and message in output, f"{invalid}: {output[:500]}"
     print("ok: valid values render the same each time, and invalid ones are rejected")
     check_job_pods(helm)
+    schema = json.loads((CHART / "values.schema.json").read_text())
+    described = set(re.findall(r"(\w+):", (CHART / "values.yaml").read_text()))
+    # Helm passes `global` to every subchart.
+    missing = value_names(schema) - described - {"global"}
+    assert not missing, f"values.yaml lacks {missing}"
+    print("ok: values.yaml has every value")
+
+
+def value_names(schema: Json) -> set[str]:
+    properties = schema.get("properties", {})
+    return set(properties).union(*map(value_names, properties.values()))
 
 
 def check_job_pods(helm: Helm) -> None:

@@ -5,6 +5,7 @@ mod balance;
 mod disks;
 mod drain;
 mod frozen;
+mod health;
 mod internal_topics;
 mod join;
 mod roles;

@@ -638,6 +638,9 @@ fn benchmarks_count_what_they_do() {
     assert_eq!(read["count"].as_u64().unwrap(), requests * 10);
     let paced = shell.json("bench produce -t d --seconds 0.5 --prepared 10 --rate 100 --json");
     assert!((1..=5).contains(&paced["count"].as_u64().unwrap()), "{paced}");
+    // At this rate all requests are due at the start, and the last one ends with the run.
+    let late = shell.json("bench produce -t d --seconds 1 --prepared 1 --rate 1000000000 --json");
+    assert!(late["latency_us"]["max"].as_u64().unwrap() > 200_000, "{late}");
     let latency = shell.json("bench latency -t c --seconds 0.2 --rate 500 --json");
     assert_eq!(latency["count"], 100);
     assert_eq!(latency["failed"], 0);

@@ -114,3 +114,20 @@ async fn a_letter_without_its_record_stays() {
     assert_eq!(returned(&client).await.len(), 1);
     assert_eq!(run(&broker, &[]).matches("orders").count(), 1, "it still waits");
 }
+
+#[tokio::test]
+async fn two_users_at_once_send_each_record_back_once() {
+    const COUNT: usize = 1_000;
+    let directory = tempfile::tempdir().unwrap();
+    let (broker, client) = start(directory.path(), COUNT).await;
+    // Either may fence the other.
+    std::thread::scope(|scope| {
+        for mut sender in [(); 2].map(|()| command(&broker, &["--send-back"])) {
+            scope.spawn(move || sender.output().unwrap());
+        }
+    });
+    run(&broker, &["--send-back"]);
+    let records = returned(&client).await;
+    let values: BTreeSet<_> = records.iter().filter_map(|one| one.value.clone()).collect();
+    assert_eq!((records.len(), values.len()), (COUNT, COUNT));
+}

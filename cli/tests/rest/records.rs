@@ -307,3 +307,18 @@ fn a_page_has_100_records_by_default_and_at_most_1000() {
         assert_eq!(page["data"].as_array().map(Vec::len), Some(count), "{query}");
     }
 }
+
+#[test]
+fn a_stream_is_not_read_further_while_its_reports_are_unread() {
+    let rest = Rest::start();
+    let topic = "t".repeat(200);
+    rest.create(&topic, 1);
+    let mut stream = rest.connect();
+    let head = chunked_head(&rest.at(&format!("/topics/{topic}/records")));
+    stream.write_all(head.as_bytes()).unwrap();
+    stream.set_write_timeout(Some(std::time::Duration::from_millis(500))).unwrap();
+    // Together they are several times as large as the buffers of the sockets.
+    let records = chunk(&format!("{:1000}", "{}").repeat(100));
+    let error = (0..3_000).find_map(|_| stream.write_all(&records).err());
+    assert_eq!(error.map(|error| error.kind()), Some(std::io::ErrorKind::WouldBlock));
+}

@@ -264,3 +264,9 @@ fn json_that_does_not_match_is_not_encoded() {
         assert_eq!(encode(ORDER, json).unwrap_err(), reason);
     }
 }
+
+#[test]
+fn a_record_without_a_required_field_is_not_encoded() {
+    let error = encode("message M { required int32 n = 1; }", "{}").unwrap_err();
+    assert_eq!(error, r#"the field "n" is missing"#);
+}

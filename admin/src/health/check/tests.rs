@@ -333,3 +333,15 @@ fn a_degraded_partition_of_a_hidden_topic_counts_once() {
     let finding = &diagnosis.findings[0];
     assert_eq!((finding.kind, finding.count), ("under-replicated partitions", 1));
 }
+
+#[test]
+fn the_balancers_mode_is_advised_only_while_it_is_not_on() {
+    for is_automatic in [false, true] {
+        let mut observations = NodeObservations::default();
+        observations.balance.plan = Some("2 moves".to_owned());
+        observations.balance.is_automatic = is_automatic;
+        let hints = Cluster::healthy().with_report(1, observing(observations)).diagnose(&[]).hints;
+        let hint = hints.iter().find(|hint| hint.kind == "unbalanced cluster").unwrap();
+        assert_eq!(hint.advice.contains("mode=on"), !is_automatic);
+    }
+}

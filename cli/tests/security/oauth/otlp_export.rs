@@ -148,3 +148,43 @@ fn a_collector_with_an_untrusted_certificate_gets_nothing() {
     broker.await_log("TLS failed: invalid peer certificate");
     assert!(collector.requests().is_empty());
 }
+
+#[test]
+fn repeated_failures_and_partial_successes_are_each_logged_once() {
+    let body = r#"{"partialSuccess":{"rejectedDataPoints":"3","errorMessage":"too old"}}"#;
+    let collector = MockServer::start(None, move |_, earlier_count| match earlier_count % 2 {
+        0 => response(200, &[], body),
+        _ => response(400, &[], "bad unit"),
+    });
+    let mut command = milena();
+    command.env("OTEL_METRIC_EXPORT_INTERVAL", "100");
+    let broker = LoggingBroker::start(command, &[&endpoint_setting(&collector)]);
+    collector.await_requests(6);
+    let log = broker.await_log("bad unit");
+    assert_eq!(["too old", "bad unit"].map(|reason| log.matches(reason).count()), [1, 1], "{log}");
+}
+
+#[test]
+fn a_retry_after_of_over_a_minute_drops_the_data() {
+    let collector = MockServer::start(None, |_, _| response(429, &["Retry-After: 3600"], ""));
+    let mut command = milena();
+    command.env("OTEL_METRIC_EXPORT_INTERVAL", "100");
+    let broker = LoggingBroker::start(command, &[&endpoint_setting(&collector)]);
+    broker.await_log("its data is dropped");
+    assert_eq!(collector.requests().len(), 1);
+}
+
+#[test]
+fn requests_do_not_wait_for_a_collector_that_hangs() {
+    let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("milena.otlp.endpoint=http://{}", collector.local_addr().unwrap());
+    let mut command = milena();
+    command.env("OTEL_TRACES_SAMPLER", "always_on").env("OTEL_EXPORTER_OTLP_TIMEOUT", "0");
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Process::launch(command, directory.path(), &[&endpoint]);
+    let mut connection = broker.connect();
+    // More spans than the queue and one export hold.
+    for _ in 0..5_000 {
+        assert_eq!(connection.ask(&MetadataRequest::default(), 12).brokers.len(), 1);
+    }
+}

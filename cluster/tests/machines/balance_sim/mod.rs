@@ -70,3 +70,13 @@ fn planted_bugs_are_found() {
         .map(|bug| simulation::finds("BALANCE", &format!("{bug:?}"), run(Some(bug))));
     assert!(found.iter().all(|found| *found), "a planted bug was not found");
 }
+
+#[test]
+fn a_broker_takes_part_in_four_large_moves_at_a_time() {
+    let mut world = World::new(0, None, false);
+    world.join(1 << 42);
+    world.create_topic("orders", 20, 1);
+    world.join(1 << 42);
+    world.tick(Duration::from_secs(10));
+    assert_eq!(world.take_moves().len(), 4);
+}

@@ -150,3 +150,10 @@ fn the_service_name_wins_over_resource_attributes() {
     ];
     assert_eq!(resource, json!({ "attributes": expected }));
 }
+
+#[test]
+fn a_timeout_is_at_most_ten_minutes() {
+    for variable in ["OTEL_EXPORTER_OTLP_TIMEOUT=0", "OTEL_EXPORTER_OTLP_TIMEOUT=600001"] {
+        assert_eq!(metrics_target(&read(&[ENDPOINT, variable])).timeout, Duration::from_secs(600));
+    }
+}
