@@ -103,10 +103,10 @@ pub async fn drain(
     let cluster = admin.describe_cluster().await?;
     let brokers = &cluster.brokers;
     let topics = admin.list_topics().await?;
-    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let assigned = partitions.filter(|one| one.replicas.contains(&node)).count();
     // A broker that was removed from the cluster may still have replicas assigned.
-    let is_known = brokers.iter().any(|broker| broker.node_id == node)
-        || partitions.any(|one| one.replicas.contains(&node));
+    let is_known = brokers.iter().any(|broker| broker.node_id == node) || assigned > 0;
     if !is_known {
         let known = join_ids(brokers.iter().map(|broker| &broker.node_id));
         return Err(CliError::Cannot(format!(
@@ -141,7 +141,7 @@ pub async fn drain(
     let drain = Drain { may_shrink, throttle, removes, is_complete: false };
     balancer_client::execute(admin, &BalanceCommand::Drain { broker: node.0, drain }).await?;
     follow_drain(admin, node, drain, progress).await?;
-    Ok(Drained { moved: plan.moves.len() + plan.shrinking.len(), is_removed: removes })
+    Ok(Drained { moved: assigned, is_removed: removes })
 }
 
 /// Waits until the active controller has emptied or removed a broker.
@@ -185,11 +185,11 @@ async fn follow_drain(
                 format!("node {node} leaves once a majority of the other voters is live")
             }
             left => {
-                format!(
-                    "broker {node}: {} to move{}",
-                    counted(left, "partition"),
-                    remaining(&report)
-                )
+                let mut down = report.brokers_in("down");
+                down.extend(report.brokers_in("dead"));
+                let label = if down.is_empty() { "" } else { "; brokers that are down: " };
+                let (left, copy) = (counted(left, "partition"), remaining(&report));
+                format!("broker {node}: {left} to move{copy}{label}{}", join_ids(&down))
             }
         };
         if poller.is_news(&line) {

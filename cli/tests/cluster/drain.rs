@@ -59,11 +59,16 @@ fn on_broker(id: i32) -> Resource {
     Resource::Broker(NodeId(id))
 }
 
-/// Starts three nodes with a topic that has two replicas and several batches per partition.
+/// Starts a cluster at the level at which the command itself carries out a drain.
 fn filled() -> Cluster {
-    let mut cluster = Cluster::alone(&[]);
-    cluster.grow(1, &[]);
-    cluster.grow(1, &[]);
+    filled_with("milena.initial.version=0")
+}
+
+/// Starts three nodes with a topic that has two replicas and several batches per partition.
+fn filled_with(setting: &str) -> Cluster {
+    let mut cluster = Cluster::alone(&[setting]);
+    cluster.grow(1, &[setting]);
+    cluster.grow(1, &[setting]);
     cluster.until_voters(&[1, 2, 3]);
     let mut connection = cluster.node(1).connect();
     assert_eq!(create_replicated(&mut connection, TOPIC, PARTITIONS, 2, &[]), ErrorCode::NONE);
@@ -215,6 +220,25 @@ fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
     let (done, said) = run("cluster drain 3 --throttle 100000000", &address);
     assert!(done, "{said}");
     assert_eq!(replicas(&cluster, TOPIC), vec![vec![1, 2]; PARTITIONS as usize]);
+}
+
+#[test]
+fn the_balancers_drain_names_brokers_that_are_down_and_counts_moves_in_progress() {
+    let mut cluster = filled_with("milena.balance.disk.limit.percent=100");
+    cluster.grow(1, &[]);
+    let address = cluster.node(1).address();
+    let screen = tempfile::NamedTempFile::new().unwrap();
+    let mut command = run_milena("cluster drain 3 --throttle 1", &address);
+    let mut draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
+    until("something moves", || is_moving(&address));
+    cluster.node(4).kill();
+    until("the broker is named", || {
+        std::fs::read_to_string(screen.path()).unwrap().contains("brokers that are down: 4")
+    });
+    draining.kill().and_then(|()| draining.wait()).unwrap();
+    cluster.node(4).start();
+    let (done, output) = run("cluster drain 3 --throttle 100000000", &address);
+    assert!(done && !output.contains("; 0 partitions moved"), "{output}");
 }
 
 /// A dead broker must not block the drain, nor lose its replicas when it may only be restarting.

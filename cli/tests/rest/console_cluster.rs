@@ -32,7 +32,11 @@ fn submit(node: &Node, path: &str, fields: &str) {
 
 /// Starts three nodes, and a topic with two replicas on the last two.
 fn filled() -> Cluster {
-    let mut cluster = Cluster::alone(&[HTTP]);
+    filled_with(&[HTTP])
+}
+
+fn filled_with(settings: &[&str]) -> Cluster {
+    let mut cluster = Cluster::alone(settings);
     cluster.grow(2, &[HTTP]);
     cluster.until_voters(&[1, 2, 3]);
     let mut connection = cluster.connect();
@@ -77,7 +81,7 @@ fn migration(page: &str) -> &str {
 /// throttle is removed.
 #[test]
 fn a_node_is_emptied_and_gets_its_replicas_back() {
-    let mut cluster = filled();
+    let mut cluster = filled_with(&[HTTP, "milena.initial.version=0"]);
     let preview = page(cluster.node(1), "/console/nodes/3/drain");
     assert!(preview.contains("2 partitions will be reassigned: 2 to node 1"), "{preview}");
     assert_eq!(replicas(&cluster), [[2, 3]; 2], "a look changes nothing");
@@ -110,6 +114,13 @@ fn a_node_is_emptied_and_gets_its_replicas_back() {
     until("the other node's traffic is shown", || {
         page(&cluster.nodes[0], "/console/topics/orders").contains("Throughput over time")
     });
+}
+
+#[test]
+fn the_reassignments_of_the_balancer_show_its_throttle() {
+    let mut cluster = filled();
+    submit(cluster.node(1), "/console/nodes/3/drain", "rate=1");
+    until("the throttle", || page(&cluster.nodes[0], "/console/moves").contains(">1 B/s<"));
 }
 
 #[test]

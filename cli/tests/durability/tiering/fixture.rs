@@ -33,14 +33,7 @@ pub struct Tiered {
 }
 
 impl Tiered {
-    /// Starts nodes at the level that tiering needs.
     pub fn start(nodes: usize, more: &[&str]) -> Self {
-        let tiered = Self::start_without_level(nodes, more);
-        tiered.run(&["cluster", "features", "upgrade", "milena.version=3"]);
-        tiered
-    }
-
-    pub fn start_without_level(nodes: usize, more: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("bucket")).unwrap();
         let url = format!("milena.tier.url=file://{}/bucket", root.path().display());

@@ -7,7 +7,7 @@ use super::fixture::{EARLIEST, LATEST_TIERED, OFFLOADED, Tiered, consume, offset
 
 #[test]
 fn tiering_waits_for_its_feature_level() {
-    let tiered = Tiered::start_without_level(1, &[]);
+    let tiered = Tiered::start(1, &["milena.initial.version=0"]);
     let created = create(&mut tiered.cluster.connect(), "t", 1, &OFFLOADED);
     assert_eq!(created, ErrorCode::INVALID_CONFIG);
 }

@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use milena_admin::format::duration::format_duration;
 use milena_admin::format::node_ids::join_ids;
 use milena_broker::access::{AclResource, RequestedApi};
+use milena_cluster::balance::ledger::{copy_rate, is_own_move};
 
 use super::header::{REASSIGNMENTS, cluster_page};
 use super::reassignment_forms::{cancel_form, start_form, throttle_form};
@@ -30,7 +31,13 @@ pub async fn show(
 ) -> PageResult {
     context.check(RequestedApi::Http(REASSIGNMENTS), DESCRIBE_CLUSTER)?;
     let moving = context.moving_partitions().await;
-    let mut rates: Vec<i64> = limits(&context.broker.metadata.image()).into_values().collect();
+    let image = context.broker.metadata.image();
+    let mut rates: Vec<i64> = limits(&image).into_values().collect();
+    let is_balancing =
+        image.reassignments().any(|(topic, index, _)| is_own_move(&image, topic.id(), index));
+    if is_balancing && !moving.is_empty() {
+        rates.push(copy_rate(&context.broker.resolver(&image)));
+    }
     rates.sort_unstable();
     rates.dedup();
     let input = FormInput::default();

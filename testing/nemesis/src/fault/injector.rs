@@ -322,7 +322,10 @@ impl FaultInjector {
             // The command may have failed because of a second fault. Running it again resumes the
             // drain.
             command.kill()?;
-            self.members.administer(&["cluster", "drain", &node.0.to_string()])?;
+            let id = node.0.to_string();
+            self.members.administer(&["cluster", "drain", &id])?;
+            // Reopens the broker for later drains. Below the balancer's level, it is open anyway.
+            let _ = self.members.administer(&["cluster", "drain", &id, "--cancel"]);
             self.draining = None;
         }
         if let Some(command) = &mut self.rotating {
