@@ -65,6 +65,11 @@ pub async fn manifest_age(
                 Err(error) if error.kind == StoreErrorKind::NotFound => None,
                 Err(error) => return Err(error.into()),
             };
+            // An upload that was damaged on its way can seem to start later than its retry.
+            let is_news = |it| it > manifest.end_offset && !first_offsets.contains(&it);
+            if first.is_some_and(is_news) && !is_intact(store, partition, *id).await? {
+                continue;
+            }
             appended = appended.or((first >= Some(manifest.end_offset)).then_some(*id));
             first_offsets.extend(first);
             if first_offsets.len() == MAX_SAMPLES {
@@ -82,6 +87,19 @@ pub async fn manifest_age(
     let current = load_manifest(store, partition, Some(manifest)).await?;
     let is_unchanged = current.is_some_and(|current| current.sequence == manifest.sequence);
     Ok(if is_unchanged { ManifestAge::Outdated } else { ManifestAge::Current })
+}
+
+async fn is_intact(
+    store: &dyn Store,
+    partition: TierPartition,
+    id: ObjectId,
+) -> Result<bool, TierError> {
+    let key = layout::object_key(partition, id);
+    let bytes = match store.get(&key).await {
+        Err(error) if error.kind == StoreErrorKind::NotFound => return Ok(false),
+        found => found?.0,
+    };
+    Ok(!matches!(found_object::decode(&key, id, &bytes), Err(TierError::Damaged { .. })))
 }
 
 /// Copies the object of [`ManifestAge::InDoubt`] before a claim turns it into garbage, unless the

@@ -105,3 +105,10 @@ fn no_failover_deletes_what_a_replica_has_skipped_before_tiering_is_switched_off
         }
     }
 }
+
+#[test]
+fn an_upload_with_a_damaged_first_offset_does_not_make_the_manifest_look_outdated() {
+    for seed in [1925, 2506] {
+        assert_eq!(violation(&mut simulation(seed)), None);
+    }
+}
