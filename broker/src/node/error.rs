@@ -91,9 +91,8 @@ pub enum ServeError {
     Quorum(membership::JoinError),
     /// The plan of `milena restore` cannot be carried out, for this reason.
     Restore(String),
-    /// The metadata has security settings that it would ignore.
-    Unprotected(String),
-    /// A signal handler could not be installed.
+    /// A signal handler could not be installed. With the kind `Unsupported`, the metadata has
+    /// security settings that the node would ignore.
     System(io::Error),
 }
 
@@ -121,7 +120,7 @@ impl fmt::Display for ServeError {
             Self::Join(error @ JoinError::Storage(..)) => error.fmt(f),
             Self::Join(error) => write!(f, "cannot join the cluster: {error}"),
             Self::Ended(end) => end.fmt(f),
-            Self::Unprotected(reason) => f.write_str(reason),
+            Self::System(error) if error.kind() == io::ErrorKind::Unsupported => error.fmt(f),
             Self::Restore(reason) => write!(f, "cannot restore the cluster: {reason}"),
             Self::Removed(removed) => removed.fmt(f),
             Self::Quorum(error) => error.fmt(f),

@@ -141,7 +141,8 @@ impl Node {
         if let Err(reason) = checked {
             hand_over_with_notice(&broker, registration).await;
             stop_directories(&broker).await;
-            return Err(ServeError::Unprotected(reason));
+            let error = std::io::Error::new(std::io::ErrorKind::Unsupported, reason);
+            return Err(ServeError::System(error));
         }
         broker.readiness.declare();
         tasks.spawn("metadata backup", backup::keep_metadata_saved(broker.clone()));
