@@ -31,7 +31,7 @@ use crate::controller::broker_liveness;
 use crate::diagnostics::flight_recorder::{ConnectionActivity, RequestMark, Stage};
 use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use crate::limits::memory_budget::MemoryReservation;
-use crate::limits::response_budget::{EVICTED, HeldResponse, MIN_COUNTED_BYTES};
+use crate::limits::response_budget::{EVICTED, MIN_COUNTED_BYTES};
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestRejection, ResponseAccounting,
     ResponseAction, StartedRequest,
@@ -598,29 +598,27 @@ impl<'a> ClientConnection<'a> {
         let mut outbox = std::mem::take(&mut self.ready);
         let ResponseAccounting { mapped_bytes, is_for_node } = std::mem::take(&mut self.accounting);
         let bytes = outbox.bytes().saturating_sub(mapped_bytes);
-        let is_counted = bytes >= MIN_COUNTED_BYTES;
-        let mut held: Option<(HeldResponse, Arc<Notify>)> = None;
+        let held = (bytes >= MIN_COUNTED_BYTES).then(|| {
+            let (limits, evicted) = (&self.broker.limits, Arc::new(Notify::new()));
+            let budget = if is_for_node { limits.node_responses() } else { limits.responses() };
+            (budget.hold(bytes, &evicted), evicted)
+        });
         let (began_at, mut sent_bytes) = (Instant::now(), 0);
         while outbox.bytes() > 0 {
             match outbox.try_send(&mut self.stream) {
                 Ok(0) => return Err(DisconnectReason::ByPeer),
                 Ok(sent) => sent_bytes += sent,
-                Err(error) if is_counted && is_temporary(&error) => {
-                    let (_, evicted) = held.get_or_insert_with(|| {
-                        let (limits, evicted) = (&self.broker.limits, Arc::new(Notify::new()));
-                        let budget =
-                            if is_for_node { limits.node_responses() } else { limits.responses() };
-                        (budget.hold(bytes, &evicted), evicted)
-                    });
+                Err(error) if is_temporary(&error) => {
                     let time_left = left_of(RESPONSE_TIMEOUT, began_at, sent_bytes);
+                    let Some((_, evicted)) = &held else {
+                        self.wait_writable(time_left).await?;
+                        continue;
+                    };
                     tokio::select! {
                         biased;
                         () = evicted.notified() => return Err(DisconnectReason::Evicted),
                         writable = self.wait_writable(time_left) => writable?,
                     }
-                }
-                Err(error) if is_temporary(&error) => {
-                    self.wait_writable(left_of(RESPONSE_TIMEOUT, began_at, sent_bytes)).await?;
                 }
                 Err(error) => return Err(DisconnectReason::Failed(error)),
             }
