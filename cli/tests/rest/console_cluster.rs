@@ -164,7 +164,8 @@ fn a_certificate_that_ends_is_a_warning() {
 /// known.
 #[test]
 fn a_node_that_hangs_is_named() {
-    let mut cluster = filled();
+    // With this timeout set, the node is not demoted while the page waits for its records.
+    let mut cluster = filled_with(&[HTTP, "broker.session.timeout.ms=10000"]);
     page(cluster.node(1), "/console/nodes");
     let leader = topic(&mut cluster.connect(), "orders").partitions[0].leader_id.0;
     let hung = cluster.node(leader).pause();
