@@ -123,7 +123,6 @@ pub struct BalanceAdvice {
 }
 
 impl BalanceAdvice {
-    #[must_use]
     pub fn of(round: &BalanceRound, copy_rate: u64) -> Self {
         let report = BalanceReport::of(round, copy_rate);
         let obstacles = round.plan.obstacles.iter().filter(|it| it.goal <= MoveReason::FullDisk);
@@ -145,7 +144,6 @@ impl BalanceAdvice {
 
 impl BalanceReport {
     /// Describes a round. `copy_rate` is what each broker copies, in bytes per second.
-    #[must_use]
     pub fn of(round: &BalanceRound, copy_rate: u64) -> Self {
         let share = |totals: &BrokerTotals| BrokerShare {
             replicas: totals.replicas,
@@ -178,13 +176,11 @@ impl BalanceReport {
     }
 
     /// Returns the brokers with this [`BrokerBalance::state`].
-    #[must_use]
     pub fn brokers_in(&self, state: &str) -> Vec<NodeId> {
         let brokers = self.brokers.iter().filter(|broker| broker.state == state);
         brokers.map(|broker| NodeId(broker.broker_id)).collect()
     }
 
-    #[must_use]
     pub fn broker(&self, id: NodeId) -> Option<&BrokerBalance> {
         self.brokers.iter().find(|broker| broker.broker_id == id.0)
     }
@@ -271,7 +267,6 @@ impl StatusQuery for BalanceQuery {
 }
 
 /// Whether the cluster's feature level lets the balancer move replicas.
-#[must_use]
 pub fn is_available(cluster: &ClusterDescription) -> bool {
     let feature = cluster.features.iter().find(|feature| feature.name == MILENA_VERSION);
     feature.and_then(|feature| feature.finalized) >= Some(OWN_FORMATS_LEVEL)

@@ -21,7 +21,6 @@ impl KeyHash {
     pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
 
     /// Returns the best-known client that uses this hash by default.
-    #[must_use]
     pub fn client(self) -> &'static str {
         match self {
             Self::Murmur2 => "Java",
@@ -31,7 +30,6 @@ impl KeyHash {
     }
 
     /// Returns the partition of a key, out of `count`.
-    #[must_use]
     pub fn partition(self, key: &[u8], count: usize) -> PartitionIndex {
         let hash = match self {
             Self::Murmur2 => return partition_of_key(key, count),
@@ -43,7 +41,6 @@ impl KeyHash {
 }
 
 /// Returns the partitions, out of `count`, that any of the hashes chooses for a key.
-#[must_use]
 pub fn likely_partitions(key: &[u8], count: usize) -> BTreeSet<PartitionIndex> {
     KeyHash::ALL.into_iter().map(|hash| hash.partition(key, count)).collect()
 }

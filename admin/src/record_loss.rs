@@ -4,7 +4,6 @@ use milena_client::admin::{ConfigChange, ConfigEntry};
 
 /// Whether a setting of a topic, or its default on a broker, can delete records with a new value.
 /// `new` is `None` if the setting returns to its default, which may be anything.
-#[must_use]
 pub fn can_delete_records(settings: &[ConfigEntry], name: &str, new: Option<&str>) -> bool {
     let old = settings.iter().find(|entry| entry.name == name);
     let old = old.and_then(|entry| entry.value.as_deref());
@@ -26,7 +25,6 @@ pub fn can_delete_records(settings: &[ConfigEntry], name: &str, new: Option<&str
 }
 
 /// Describes the changes that can delete records.
-#[must_use]
 pub fn deleting_changes(settings: &[ConfigEntry], changes: &[ConfigChange]) -> Vec<String> {
     let described = changes.iter().filter_map(|change| match change {
         ConfigChange::Set(name, value) | ConfigChange::Append(name, value) => {

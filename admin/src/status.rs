@@ -74,13 +74,11 @@ impl StatusKind {
     ];
 
     /// Returns the kind with this number.
-    #[must_use]
     pub fn from_number(number: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as i8 == number)
     }
 
     /// Parses the key of a hidden broker setting into the kind and the name that it stands for.
-    #[must_use]
     pub fn from_setting(key: &str) -> Option<(Self, &str)> {
         Self::ALL.into_iter().find_map(|kind| {
             let prefix = kind.setting()?;

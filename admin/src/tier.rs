@@ -131,7 +131,6 @@ pub struct TierProblems {
 }
 
 impl TierProblems {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

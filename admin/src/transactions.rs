@@ -26,7 +26,6 @@ pub struct Aborted {
 }
 
 /// Whether a transaction in this state has begun and is not complete.
-#[must_use]
 pub fn is_open(state: &str) -> bool {
     matches!(TransactionState::from_name(state), Ok(Some(known)) if !known.is_idle())
 }

@@ -76,7 +76,6 @@ pub struct RequestedKey {
 impl RequestedKey {
     /// Reads a request in PEM; `None` unless it is signed with its own key, which is on P-256. Its
     /// subject and extensions are ignored.
-    #[must_use]
     pub fn from_request(text: &str) -> Option<Self> {
         let request = X509Req::from_pem(text.as_bytes()).ok()?;
         let key = request.public_key().ok()?;
@@ -89,7 +88,6 @@ impl RequestedKey {
     }
 
     /// The key's fingerprint.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.subject_public_key_info())
     }
@@ -134,25 +132,21 @@ impl Authority {
     }
 
     /// Returns the certificate in PEM, for clients and nodes.
-    #[must_use]
     pub fn certificate_pem(&self) -> String {
         pem("CERTIFICATE", &self.certificate)
     }
 
     /// The private key in PEM.
-    #[must_use]
     pub fn key_pem(&self) -> String {
         pem("PRIVATE KEY", self.issuer.key().serialized_der())
     }
 
     /// Returns the fingerprint of the certificate.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)
     }
 
     /// The fingerprint of the public key, which cross certificates share.
-    #[must_use]
     pub fn key_fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.issuer.key().subject_public_key_info())
     }
@@ -199,7 +193,6 @@ impl Authority {
 
     /// Whether clients accept its cross certificates. The CAs of release 48073fed have a path
     /// length constraint that forbids them.
-    #[must_use]
     pub fn allows_cross_signing(&self) -> bool {
         X509::from_der(&self.certificate).is_ok_and(|certificate| certificate.pathlen().is_none())
     }
@@ -237,7 +230,6 @@ fn parse_keys(text: &str) -> Vec<KeyPair> {
 
 /// Whether a text consists of valid private keys of CAs in PEM. Anything else in it may be what is
 /// left of another key.
-#[must_use]
 pub fn has_only_ca_keys(text: &str) -> bool {
     let keys = parse_keys(text);
     let encoded: String = keys.iter().map(|key| pem("PRIVATE KEY", key.serialized_der())).collect();
@@ -246,19 +238,16 @@ pub fn has_only_ca_keys(text: &str) -> bool {
 }
 
 /// The fingerprint of the public key of a certificate in PEM.
-#[must_use]
 pub fn ca_key_fingerprint(certificate: &str) -> Option<Fingerprint> {
     key_fingerprint(&X509::from_pem(certificate.as_bytes()).ok()?)
 }
 
 /// The fingerprint of a certificate in PEM.
-#[must_use]
 pub fn ca_fingerprint(certificate: &str) -> Option<Fingerprint> {
     Some(Fingerprint::of(&CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?))
 }
 
 /// Derives a secret for one purpose from a CA's private key.
-#[must_use]
 pub fn common_secret(key_pem: &str, purpose: &str) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key_pem.trim().as_bytes());
     BASE64.encode(hmac::sign(&key, purpose.as_bytes()))

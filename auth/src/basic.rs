@@ -51,7 +51,6 @@ impl BasicLogin {
     }
 
     /// Returns the user name.
-    #[must_use]
     pub fn user(&self) -> &str {
         self.message.get(1..=self.user_bytes).unwrap_or_default()
     }
@@ -62,13 +61,11 @@ impl BasicLogin {
 
     /// Returns whether the password equals the user's plain-text password. Takes the same time if
     /// `known` is `None`.
-    #[must_use]
     pub fn has_password(&self, known: Option<&str>) -> bool {
         PlainLogin::read(self.message.as_bytes()).is_ok_and(|login| login.check(known).is_ok())
     }
 
     /// Whether the password matches a SCRAM credential. This hashes it thousands of times.
-    #[must_use]
     pub fn fits(&self, mechanism: ScramMechanism, credential: &ScramCredential) -> bool {
         let (salt, iterations) = (&credential.salt, credential.iterations);
         let salted = mechanism.salted_password(self.password(), salt, iterations);
@@ -106,7 +103,6 @@ impl Default for RememberedPasswords {
 
 impl RememberedPasswords {
     /// Returns whether this password recently matched this credential.
-    #[must_use]
     pub fn has(&self, login: &BasicLogin, credential: &ScramCredential, now: Instant) -> bool {
         let (Some(key), Some(known)) = (&self.key, self.by_user.get(login.user())) else {
             return false;

@@ -27,7 +27,6 @@ pub struct ClientProperties {
 
 impl ClientProperties {
     /// Whether a properties file has the credentials of this user.
-    #[must_use]
     pub fn is_login_of(file: &[u8], user: &str) -> bool {
         let entries = properties::parse(file).unwrap_or_default();
         entries.iter().filter(|entry| entry.key == "sasl.jaas.config").any(|entry| {
@@ -38,7 +37,6 @@ impl ClientProperties {
     /// The same in the format of librdkafka and kcat, which read the CA certificates from
     /// `ca_file`. `None` if a value has a line break or outer white space: the format has no
     /// escapes.
-    #[must_use]
     pub fn to_librdkafka(&self, ca_file: &Path) -> Option<String> {
         let mut entries = vec![
             ("bootstrap.servers", self.bootstrap.as_str()),
@@ -82,7 +80,6 @@ impl fmt::Display for ClientProperties {
 }
 
 /// The certificates of a truststore in PEM.
-#[must_use]
 pub fn truststore_pem(truststore: &CertificateStore) -> String {
     let certificates = truststore.0.iter().filter_map(|der| X509::from_der(der).ok());
     certificates.filter_map(|certificate| to_pem(&certificate)).collect()
@@ -90,7 +87,6 @@ pub fn truststore_pem(truststore: &CertificateStore) -> String {
 
 /// The root CA that clients of a server must trust, in PEM, if the server's chain or its
 /// truststore has it. This selects a certificate; it verifies nothing.
-#[must_use]
 pub fn root_pem(server: &Identity, truststore: &CertificateStore) -> Option<String> {
     let all = server.chain.iter().chain(&truststore.0);
     let all: Vec<X509> = all.filter_map(|der| X509::from_der(der).ok()).collect();

@@ -10,7 +10,6 @@ pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
     /// Computes the fingerprint of a certificate.
-    #[must_use]
     pub fn of(certificate: &[u8]) -> Self {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest::digest(&digest::SHA256, certificate).as_ref());
@@ -18,7 +17,6 @@ impl Fingerprint {
     }
 
     /// The fingerprint in lowercase hexadecimal, without separators.
-    #[must_use]
     pub fn to_hex(self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }

@@ -79,7 +79,6 @@ impl HttpsUrl {
     }
 
     /// Builds a GET request for the URL.
-    #[must_use]
     pub fn get(&self) -> Vec<u8> {
         let Self { authority, target, .. } = self;
         format!(

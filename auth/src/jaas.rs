@@ -86,13 +86,11 @@ impl JaasConfig {
     }
 
     /// Returns the value of an option.
-    #[must_use]
     pub fn option(&self, key: &str) -> Option<&str> {
         self.options.get(key).map(String::as_str)
     }
 
     /// Returns the `username` and `password` with which a node or client authenticates.
-    #[must_use]
     pub fn login(&self) -> Option<(&str, &str)> {
         Some((self.option("username")?, self.option("password")?))
     }
@@ -115,7 +113,6 @@ impl JaasConfig {
 }
 
 /// Writes a text that [`JaasConfig::read`] and Kafka read as this module with these options.
-#[must_use]
 pub fn format<'a>(
     module: LoginModule,
     options: impl IntoIterator<Item = (impl fmt::Display, &'a str)>,

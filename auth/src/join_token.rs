@@ -74,7 +74,6 @@ impl JoinSecret {
     }
 
     /// The SHA-256 of the secret, in hexadecimal. It identifies the token and is not secret.
-    #[must_use]
     pub fn hash(&self) -> String {
         Fingerprint::of(&self.to_bytes()).to_hex()
     }
@@ -100,7 +99,6 @@ impl JoinSecret {
     }
 
     /// Encodes the secret for transmission.
-    #[must_use]
     pub fn to_bytes(&self) -> [u8; SECRET_BYTES] {
         let mut bytes = [0; SECRET_BYTES];
         let parts = self.expires_at.to_be_bytes().into_iter().chain(self.id).chain(self.code);
@@ -109,7 +107,6 @@ impl JoinSecret {
     }
 
     /// Decodes a secret; `None` if the length is wrong.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (expires_at, rest) = bytes.split_first_chunk::<8>()?;
         let (id, rest) = rest.split_first_chunk::<8>()?;
@@ -168,7 +165,6 @@ pub struct MalformedToken;
 
 impl JoinToken {
     /// Returns whether a text looks like a token rather than an address.
-    #[must_use]
     pub fn is_meant(text: &str) -> bool {
         text.starts_with(PREFIX)
     }

@@ -34,33 +34,28 @@ impl fmt::Debug for NodeKey {
 
 impl NodeKey {
     /// Generates a key; `None` if the system provides no random bytes.
-    #[must_use]
     pub fn generate() -> Option<Self> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).ok().map(Self)
     }
 
     /// The first private key in a PEM text, if it is of this type.
-    #[must_use]
     pub fn from_pem(text: &str) -> Option<Self> {
         let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes()).ok()?;
         KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).ok().map(Self)
     }
 
     /// The key in PEM.
-    #[must_use]
     pub fn to_pem(&self) -> String {
         pem("PRIVATE KEY", self.0.serialized_der())
     }
 
     /// The fingerprint of the public key.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.0.subject_public_key_info())
     }
 
     /// A certificate signing request in PEM, which proves possession of the key; `None` if the
     /// system provides no random bytes.
-    #[must_use]
     pub fn signing_request(&self) -> Option<String> {
         let request = CertificateParams::default().serialize_request(&self.0).ok()?;
         Some(pem("CERTIFICATE REQUEST", request.der()))
@@ -79,13 +74,11 @@ pub struct NodeCertificate {
 
 impl NodeCertificate {
     /// Reads a certificate in DER; `None` if it is malformed or names no node.
-    #[must_use]
     pub fn from_der(der: &[u8]) -> Option<Self> {
         Self::from_x509(X509::from_der(der).ok()?)
     }
 
     /// Reads the first certificate in a PEM text; `None` if it is malformed or names no node.
-    #[must_use]
     pub fn from_pem(text: &str) -> Option<Self> {
         Self::from_x509(X509::from_pem(text.as_bytes()).ok()?)
     }
@@ -100,14 +93,12 @@ impl NodeCertificate {
     }
 
     /// Whether the CA with this certificate, in PEM, has signed it. Expiry is not checked.
-    #[must_use]
     pub fn is_signed_by(&self, ca: &str) -> bool {
         let key = X509::from_pem(ca.as_bytes()).and_then(|ca| ca.public_key());
         key.and_then(|key| self.x509.verify(&key)).unwrap_or(false)
     }
 
     /// Whether it has all of these host names and addresses that a certificate can have.
-    #[must_use]
     pub fn covers(&self, hosts: &[String]) -> bool {
         let names = self.x509.subject_alt_names();
         let has = |host: &String| {
@@ -124,7 +115,6 @@ impl NodeCertificate {
     }
 
     /// Whether a third of its lifetime has passed, or it is not valid yet.
-    #[must_use]
     pub fn needs_renewal(&self, now: SystemTime) -> bool {
         let validity = system_time(self.x509.not_before()).zip(system_time(self.x509.not_after()));
         validity.is_none_or(|(not_before, not_after)| {

@@ -145,7 +145,6 @@ fn write_escaped(out: &mut impl fmt::Write, next: char) -> fmt::Result {
 
 /// Converts the suffix of an environment variable's name to a key. As in Kafka's container images,
 /// names are upper case, with `___` for `-`, `__` for `_`, and `_` for `.`.
-#[must_use]
 pub fn key_of_variable(name: &str) -> String {
     let name = name.to_lowercase().replace("___", "-").replace("__", "\0");
     name.replace('_', ".").replace('\0', "_")

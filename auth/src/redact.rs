@@ -25,7 +25,6 @@ const MARKERS: [&str; 10] = [
 const BASE64_PREFIXES: [&str; 5] = ["MI", "MH", "MC4", "LS0t", "eyJ"];
 
 /// Whether the value of an ordinary setting or flag appears to contain a secret.
-#[must_use]
 pub fn may_contain_secret(value: &str) -> bool {
     let lower = value.to_ascii_lowercase().replace(" =", "=");
     let has_credentials = value.split_once("://").is_some_and(|(_, rest)| rest.contains('@'));
@@ -36,7 +35,6 @@ pub fn may_contain_secret(value: &str) -> bool {
 
 /// Whether an unknown key of a properties file may be displayed. If a line lacks its trailing
 /// backslash, the following lines of a password or a PEM block are parsed as keys.
-#[must_use]
 pub fn may_display_key(key: &str, value: &str) -> bool {
     let is_name = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     let is_word = key.bytes().all(|byte| byte.is_ascii_lowercase());
@@ -46,7 +44,6 @@ pub fn may_display_key(key: &str, value: &str) -> bool {
 }
 
 /// Removes a secret value from a message that may quote it, or elements of it if it is a list.
-#[must_use]
 pub fn scrub(message: &str, value: &str) -> String {
     // Shorter text would match words of the message by chance.
     const MIN_BYTES: usize = 4;

@@ -94,7 +94,6 @@ impl EmbeddedNode {
     }
 
     /// Returns the address for clients, as `host:port`.
-    #[must_use]
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
     }

@@ -40,7 +40,6 @@ pub struct UncleanElection {
 
 impl MetadataCache {
     /// Creates a cache with an initial image.
-    #[must_use]
     pub fn new(image: Arc<MetadataImage>) -> Self {
         Self {
             image: ArcSwap::new(image),
@@ -58,7 +57,6 @@ impl MetadataCache {
     }
 
     /// Returns the current image as an owned reference.
-    #[must_use]
     pub fn image_owned(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
@@ -97,14 +95,12 @@ impl MetadataCache {
     }
 
     /// When a broker last became fenced; none if that has not happened since this node started.
-    #[must_use]
     pub fn fenced_at(&self, broker: NodeId) -> Option<Instant> {
         self.fenced_at.lock().get(&broker).copied()
     }
 
     /// A number that changes after ACLs, credentials, tokens or quotas have. A request that waits
     /// reads it before it is authorized, and is authorized again if it differs after the wait.
-    #[must_use]
     pub fn security_version(&self) -> u64 {
         self.security_version.load(Ordering::Acquire)
     }
@@ -129,7 +125,6 @@ impl MetadataCache {
 
     /// How many elections since the start chose a replica that was neither in sync nor an eligible
     /// leader.
-    #[must_use]
     pub fn unclean_elections(&self) -> u64 {
         self.unclean_elections.load(Ordering::Relaxed)
     }

@@ -80,7 +80,6 @@ impl CliError {
     }
 
     /// Returns whether the reader closed the output, which is not a failure.
-    #[must_use]
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
@@ -112,14 +111,12 @@ impl CliError {
     }
 
     /// Returns whether the error has already been printed.
-    #[must_use]
     pub fn is_reported(&self) -> bool {
         matches!(self, Self::PartialFailure)
     }
 
     /// Returns the exit code: 2 for invalid arguments, as for parse errors, 3 for a conflict,
     /// otherwise 1.
-    #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,

@@ -46,7 +46,6 @@ pub struct ClientOptions {
 
 impl ClientOptions {
     /// Options for brokers given as `HOST:PORT[,HOST:PORT]…`.
-    #[must_use]
     pub fn new(bootstrap: &str) -> Self {
         let bootstrap = bootstrap.split(',').map(str::trim).filter(|part| !part.is_empty());
         Self {
@@ -157,13 +156,11 @@ impl Client {
 
     /// Creates a client that connects on its first request. The addresses are not checked
     /// beforehand.
-    #[must_use]
     pub fn unconnected(options: ClientOptions) -> Self {
         Self::unconnected_over(options, Transport::default())
     }
 
     /// Like [`Client::unconnected`], but secures connections as `transport` specifies.
-    #[must_use]
     pub fn unconnected_over(options: ClientOptions, transport: Transport) -> Self {
         Self(Arc::new(ClientInner {
             options,
@@ -177,7 +174,6 @@ impl Client {
     }
 
     /// Creates a client that opens no socket: `interceptor` handles all its requests.
-    #[must_use]
     pub fn in_process(options: ClientOptions, interceptor: Arc<dyn RequestInterceptor>) -> Self {
         Self(Arc::new(ClientInner {
             options,
@@ -215,19 +211,16 @@ impl Client {
     }
 
     /// Returns the options of this client.
-    #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.0.options
     }
 
     /// Returns the transport settings of this client's connections.
-    #[must_use]
     pub fn transport(&self) -> &Transport {
         &self.0.transport
     }
 
     /// Returns the metadata as of the last update.
-    #[must_use]
     pub fn metadata(&self) -> Arc<Metadata> {
         Arc::clone(&self.0.metadata.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -224,20 +224,17 @@ impl Connection {
     }
 
     /// The server's certificate in DER; `None` without TLS.
-    #[must_use]
     pub fn server_certificate(&self) -> Option<&[u8]> {
         self.certificate.as_deref()
     }
 
     /// Returns the address that was dialled.
-    #[must_use]
     pub fn address(&self) -> &str {
         self.wire.address()
     }
 
     /// Whether the connection is lost, or the broker is about to close it. Further requests need a
     /// new one.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         self.wire.is_lost()
             || self.renew_at.is_some_and(|at| at <= Instant::now())
@@ -246,7 +243,6 @@ impl Connection {
 
     /// Whether the connection uses a client key that has been replaced, and will soon be rejected.
     /// Requests in flight still complete.
-    #[must_use]
     pub fn is_retired(&self) -> bool {
         self.retirement.as_ref().is_some_and(Retirement::is_due)
     }
@@ -258,14 +254,12 @@ impl Connection {
     }
 
     /// Returns the features of the cluster, as this broker reported them.
-    #[must_use]
     pub fn features(&self) -> &[Feature] {
         &self.features
     }
 
     /// Returns the versions of an API that the broker supports; `None` if it does not support the
     /// API.
-    #[must_use]
     pub fn served(&self, key: ApiKey) -> Option<Versions> {
         self.versions.get(&key.number()).copied()
     }

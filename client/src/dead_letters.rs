@@ -50,7 +50,6 @@ pub struct DeadLetter {
 
 impl DeadLetter {
     /// Returns whether the key, the value or the reason contains this text.
-    #[must_use]
     pub fn contains(&self, text: &str) -> bool {
         let has = |bytes: &Option<Bytes>| {
             bytes.as_ref().is_some_and(|bytes| String::from_utf8_lossy(bytes).contains(text))
@@ -63,7 +62,6 @@ impl DeadLetter {
 
     /// Returns whether the dead letter contains the original record. A share group copies the key
     /// and value only if its setting `errors.deadletterqueue.copy.record.enable` is true.
-    #[must_use]
     pub fn has_copy(&self) -> bool {
         let ConsumedRecord { key, value, headers, .. } = &self.record;
         let is_of_share_group = headers.iter().any(|(name, _)| name.starts_with(SHARE_PREFIX));
@@ -71,7 +69,6 @@ impl DeadLetter {
     }
 
     /// The memory that the record's key, value and headers take, in bytes.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let ConsumedRecord { key, value, headers, .. } = &self.record;
@@ -155,7 +152,6 @@ pub struct DeadLetterTopic {
 
 impl DeadLetterTopic {
     /// Creates a handle to the dead-letter topic with this name.
-    #[must_use]
     pub fn new(client: &Client, name: &str) -> Self {
         let (limits, consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
         Self { client: client.clone(), name: name.into(), limits, consumer }
@@ -172,7 +168,6 @@ impl DeadLetterTopic {
     }
 
     /// The transactional id with which the dead letters of a topic are sent back.
-    #[must_use]
     pub fn transactional_id(topic: &str) -> String {
         format!("milena-dead-letters-{topic}")
     }

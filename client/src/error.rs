@@ -120,7 +120,6 @@ pub enum ClientError {
 
 impl ClientError {
     /// Returns whether the same request may succeed later.
-    #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Disconnected { .. } | Self::TimedOut { .. } => true,
@@ -142,7 +141,6 @@ impl ClientError {
     /// Returns whether a commit was rejected because the group rebalanced without this member. The
     /// uncommitted records go to the partition's new owner, and the next poll reports the lost
     /// partitions.
-    #[must_use]
     pub fn is_of_the_past(&self) -> bool {
         matches!(
             self.code(),
@@ -159,7 +157,6 @@ impl ClientError {
 
     /// Returns whether this error is fatal for a transactional producer: another producer has
     /// fenced it, or it is not authorized to write. After other errors it can still abort.
-    #[must_use]
     pub fn ends_producer(&self) -> bool {
         match self {
             Self::Unsupported { .. } => true,
@@ -177,7 +174,6 @@ impl ClientError {
     }
 
     /// Returns the broker's error code, if the broker rejected the request.
-    #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { refused, .. } => Some(refused.code),
@@ -265,7 +261,6 @@ impl Refused {
     }
 
     /// Converts this into the [`ClientError`] of the operation named by `what`.
-    #[must_use]
     pub fn of(self, what: impl Into<String>) -> ClientError {
         ClientError::Refused { what: what.into(), refused: self }
     }

@@ -78,7 +78,6 @@ fn parse_request(url: &HttpsUrl, bytes: &[u8]) -> Option<HttpRequest> {
 }
 
 /// The path of a `file:` URL; `None` for any other URL.
-#[must_use]
 pub fn file_path(url: &str) -> Option<PathBuf> {
     let path = url.strip_prefix("file:")?;
     Some(PathBuf::from(path.strip_prefix("//").unwrap_or(path)))

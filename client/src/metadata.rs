@@ -67,13 +67,11 @@ pub struct Metadata {
 
 impl Metadata {
     /// Looks up a topic by name.
-    #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
     /// Returns the leader of a partition and its epoch, if both are known.
-    #[must_use]
     pub fn leader(&self, topic: &str, partition: PartitionIndex) -> Option<(NodeId, LeaderEpoch)> {
         let index = usize::try_from(partition.0).ok()?;
         let partition = self.topic(topic)?.partitions.get(index)?;
@@ -144,7 +142,6 @@ fn known(node: NodeId) -> Option<NodeId> {
 }
 
 /// Formats an address for dialling, with IPv6 addresses in brackets.
-#[must_use]
 pub fn host_and_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

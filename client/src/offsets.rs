@@ -23,7 +23,6 @@ pub enum Isolation {
 
 impl Isolation {
     /// Returns the wire value of the isolation level.
-    #[must_use]
     pub const fn number(self) -> i8 {
         match self {
             Self::ReadUncommitted => 0,
@@ -51,7 +50,6 @@ pub enum OffsetSpec {
 
 impl OffsetSpec {
     /// Returns the wire value of the timestamp; negative values stand for special positions.
-    #[must_use]
     pub const fn timestamp(self) -> Timestamp {
         match self {
             Self::Latest => Timestamp(-1),

@@ -90,13 +90,11 @@ impl Security {
     }
 
     /// Returns the client's own key and certificate, which can be replaced at runtime.
-    #[must_use]
     pub fn identity(&self) -> Option<&Arc<LiveIdentity>> {
         self.identity.as_ref()
     }
 
     /// The trusted CAs and their revocation lists, which can be replaced or reloaded too.
-    #[must_use]
     pub fn truststore(&self) -> Option<&Arc<LiveTruststore>> {
         self.truststore.as_ref()
     }

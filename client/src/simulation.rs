@@ -12,7 +12,6 @@ pub fn seed(seed: u64) {
 }
 
 /// Returns the next number (SplitMix64); `None` outside of a simulation.
-#[must_use]
 pub fn draw() -> Option<u64> {
     if !turmoil::in_simulation() {
         return None;

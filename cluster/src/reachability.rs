@@ -21,7 +21,6 @@ fn ring(image: &MetadataImage) -> Vec<&BrokerImage> {
 }
 
 /// The brokers that `node` connects to.
-#[must_use]
 pub fn brokers_to_check(image: &MetadataImage, node: NodeId) -> Vec<&BrokerImage> {
     let mut ring = ring(image);
     let Some(position) = ring.iter().position(|broker| broker.id == node) else {
@@ -32,7 +31,6 @@ pub fn brokers_to_check(image: &MetadataImage, node: NodeId) -> Vec<&BrokerImage
 }
 
 /// Whether other brokers connect to `node`.
-#[must_use]
 pub fn is_checked(image: &MetadataImage, node: NodeId) -> bool {
     !brokers_to_check(image, node).is_empty()
 }

@@ -37,12 +37,10 @@ impl<K: PartialEq, V: PartialEq> PartialEq for SortedMap<K, V> {
 }
 
 impl<K, V> SortedMap<K, V> {
-    #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -90,7 +88,6 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     /// The last key.
-    #[must_use]
     pub fn last_key(&self) -> Option<&K> {
         self.leaves.last().and_then(|leaf| leaf.last()).map(|(key, _)| key)
     }

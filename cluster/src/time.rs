@@ -19,7 +19,6 @@ impl MonotonicTime {
     }
 
     /// The duration since an earlier instant; zero if that is later.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

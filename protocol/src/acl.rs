@@ -32,13 +32,11 @@ macro_rules! codes {
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
             /// Returns the code used in messages and records.
-            #[must_use]
             pub const fn code(self) -> i8 {
                 self as i8
             }
 
             /// Returns the value with this code.
-            #[must_use]
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -47,7 +45,6 @@ macro_rules! codes {
             }
 
             /// Returns the name that Kafka's tools print.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*
@@ -56,7 +53,6 @@ macro_rules! codes {
 
             /// Parses a name, ignoring case, `-` and `_`, so `DescribeConfigs` and
             /// `describe-configs` are accepted too.
-            #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|it| is_same_word(it.name(), name))
             }

@@ -107,7 +107,6 @@ impl ElementBudget {
 
 impl Reader {
     /// Creates a reader over a whole frame or message.
-    #[must_use]
     pub fn new(frame: Bytes) -> Self {
         Self::with_factor(frame, MEMORY_FACTOR)
     }
@@ -115,13 +114,11 @@ impl Reader {
     /// Creates a reader for a client request. Decoding fails with [`DecodeError::TooMuchMemory`] if
     /// the request exceeds [`MAX_ARRAY_ELEMENTS`], [`MAX_REQUEST_ELEMENTS`] or
     /// [`MAX_REPEATED_NAME_BYTES`].
-    #[must_use]
     pub fn of_request(frame: Bytes) -> Self {
         Self { elements: ElementBudget::OF_REQUEST, ..Self::new(frame) }
     }
 
     /// Creates a reader for a broker's response.
-    #[must_use]
     pub fn of_answer(frame: Bytes) -> Self {
         Self::with_factor(frame, ANSWER_MEMORY_FACTOR)
     }
@@ -132,13 +129,11 @@ impl Reader {
     }
 
     /// Returns the number of bytes left to read.
-    #[must_use]
     pub fn remaining(&self) -> usize {
         self.frame.len()
     }
 
     /// Returns the remaining bytes as a slice that shares the frame.
-    #[must_use]
     pub fn into_rest(self) -> Bytes {
         self.frame
     }
@@ -294,13 +289,11 @@ pub struct Writer {
 
 impl Writer {
     /// Creates an empty writer.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Creates an empty writer with a capacity of `bytes` bytes.
-    #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { plain: BytesMut::with_capacity(bytes), ..Self::default() }
     }
@@ -316,7 +309,6 @@ impl Writer {
     }
 
     /// Returns the number of bytes written so far, including those added without a copy.
-    #[must_use]
     pub fn written(&self) -> usize {
         self.plain.len() + self.splices.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
     }

@@ -25,25 +25,21 @@ impl std::fmt::Display for ErrorCode {
 
 impl ErrorCode {
     /// Returns whether this is NONE, which means success.
-    #[must_use]
     pub const fn is_none(self) -> bool {
         self.0 == 0
     }
 
     /// Whether the same request may succeed later.
-    #[must_use]
     pub fn is_retriable(self) -> bool {
         TABLE.iter().any(|row| row.0 == self.0 && row.2)
     }
 
     /// Whether a client should refresh its metadata before it retries.
-    #[must_use]
     pub fn refreshes_metadata(self) -> bool {
         TABLE.iter().any(|row| row.0 == self.0 && row.3)
     }
 
     /// Returns the name of the code in Kafka's protocol, or `None` if the code is unknown.
-    #[must_use]
     pub fn name(self) -> Option<&'static str> {
         TABLE.iter().find(|row| row.0 == self.0).map(|row| row.1)
     }

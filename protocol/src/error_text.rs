@@ -5,7 +5,6 @@ use crate::error_code::ErrorCode;
 
 impl ErrorCode {
     /// Returns Kafka's message for this code, or `None` for success and for unknown codes.
-    #[must_use]
     pub fn text(self) -> Option<&'static str> {
         let at = TEXTS.binary_search_by_key(&self, |(code, _)| *code).ok()?;
         TEXTS.get(at).map(|(_, text)| *text)
@@ -13,7 +12,6 @@ impl ErrorCode {
 
     /// Returns Kafka's message followed by the specific reason. Clients display this text instead
     /// of their own message for the code, so it must contain both.
-    #[must_use]
     pub fn explained(self, why: &str) -> String {
         match self.text() {
             Some(text) => format!("{}: {why}", text.trim_end_matches('.')),

@@ -143,13 +143,11 @@ impl Uuid {
     pub const LOST_DIRECTORY: Self = Self::from_u128(2);
 
     /// Converts a number, most significant byte first.
-    #[must_use]
     pub const fn from_u128(value: u128) -> Self {
         Self(value.to_be_bytes())
     }
 
     /// Whether this is one of the hundred ids that Kafka reserves.
-    #[must_use]
     pub const fn is_reserved(&self) -> bool {
         u128::from_be_bytes(self.0) < 100
     }
@@ -157,7 +155,6 @@ impl Uuid {
     /// Creates a version 4 UUID from 16 random bytes. Returns `None` for reserved ids and for those
     /// whose text starts with a dash, which Kafka's tools parse badly: call it again with other
     /// bytes.
-    #[must_use]
     pub fn from_random(mut bytes: [u8; 16]) -> Option<Self> {
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
         bytes[8] = (bytes[8] & 0x3f) | 0x80;
@@ -166,7 +163,6 @@ impl Uuid {
     }
 
     /// Formats the id as Java does: hexadecimal digits in groups of 8, 4, 4, 4 and 12.
-    #[must_use]
     pub fn hyphenated(&self) -> String {
         let digits = format!("{:032x}", u128::from_be_bytes(self.0));
         let (a, rest) = digits.split_at(8);
@@ -180,7 +176,6 @@ impl Uuid {
     ///
     /// # Errors
     /// `None` when the text is not 16 bytes in URL-safe base64.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim_end_matches('=').as_bytes();
         if text.len() != 22 {

@@ -46,7 +46,6 @@ pub trait Message: Wire + Default {
     const SCHEMA: &'static Schema;
 
     /// Returns the top-level `error_code`, or `None` if the message has only nested errors.
-    #[must_use]
     fn error_code(&self) -> Option<ErrorCode>;
 
     /// Returns the `throttle_time_ms` field, or `None` if the message has none.
@@ -54,7 +53,6 @@ pub trait Message: Wire + Default {
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
     /// Whether a version is flexible.
-    #[must_use]
     fn is_flexible(version: i16) -> bool {
         version >= Self::FLEXIBLE_FROM
     }
@@ -125,7 +123,6 @@ pub struct Shape {
 
 impl Shape {
     /// Returns the shape of a message type.
-    #[must_use]
     pub const fn of<M: Message>() -> Self {
         Self {
             versions: M::VERSIONS,
@@ -140,13 +137,11 @@ impl Shape {
     }
 
     /// Returns the name of the message.
-    #[must_use]
     pub const fn name(&self) -> &'static str {
         self.schema.name
     }
 
     /// Whether a version is flexible.
-    #[must_use]
     pub const fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
     }

@@ -15,7 +15,6 @@ pub struct TopicPartition {
 
 impl TopicPartition {
     /// Builds a key. A `&str` is copied; a [`Text`] or `String` is not.
-    #[must_use]
     pub fn new(topic: impl Into<Text>, partition: PartitionIndex) -> Self {
         Self { topic: topic.into(), partition }
     }
@@ -38,7 +37,6 @@ pub struct TopicIdPartition {
 
 impl TopicIdPartition {
     /// Builds a key.
-    #[must_use]
     pub const fn new(topic_id: Uuid, partition: PartitionIndex) -> Self {
         Self { topic_id, partition }
     }

@@ -14,7 +14,6 @@ impl Versions {
     pub const NONE: Self = Self { min: i16::MAX, max: i16::MIN };
 
     /// Returns whether the range contains a version.
-    #[must_use]
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }

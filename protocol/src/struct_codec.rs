@@ -125,7 +125,6 @@ pub fn decode_nullable_struct<T: Wire>(
 
 /// Returns the smallest encoded size of a struct, counting only the fields that every version has.
 /// `min_bytes` has the smallest size of each field.
-#[must_use]
 pub const fn struct_min_bytes(fields: &[Field], min_bytes: &[usize]) -> usize {
     let mut index = 0;
     let mut total = 0;

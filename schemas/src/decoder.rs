@@ -50,7 +50,6 @@ pub struct Decoder {
 
 impl Decoder {
     /// Converts a key or a value to JSON of at most `limit` bytes.
-    #[must_use]
     pub fn decode(&self, encoded: Encoded<'_>, limit: usize) -> Decoded {
         let Encoded { topic, is_key, header, bytes } = encoded;
         let Some(payload) = Payload::of(bytes, header) else { return Decoded::Plain };

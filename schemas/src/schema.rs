@@ -23,7 +23,6 @@ pub enum SchemaType {
 
 impl SchemaType {
     /// Parses a registry's name for a schema type.
-    #[must_use]
     pub fn from_name(name: &str) -> Self {
         match name {
             "AVRO" => Self::Avro,
@@ -34,7 +33,6 @@ impl SchemaType {
     }
 
     /// Returns the display name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "Avro",

@@ -44,7 +44,6 @@ pub struct CurrentTopic(Mutex<([u8; 16], Arc<TopicRegistry>)>);
 
 impl CurrentTopic {
     /// Returns the registry of the topic with this id.
-    #[must_use]
     pub fn registry(&self, topic_id: [u8; 16]) -> Arc<TopicRegistry> {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if current.0 != topic_id {

@@ -91,7 +91,6 @@ pub struct DirectoryOptions {
 
 impl DirectoryOptions {
     /// Returns Kafka-like defaults for a node.
-    #[must_use]
     pub fn new(node_id: NodeId) -> Self {
         let writes = WriteOptions::default();
         Self { cluster_id: None, node_id, descriptor_budget: 1024, runs_threads: true, writes }
@@ -331,25 +330,21 @@ impl LogDirectory {
 
     /// Returns the directory's lock. Once it has no more owners, another process may use the
     /// directory.
-    #[must_use]
     pub fn lock(&self) -> Weak<File> {
         Arc::downgrade(&self.lock)
     }
 
     /// Returns the directory id.
-    #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
     }
 
     /// Returns the id of the cluster it belongs to, if one was ever set.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
     /// Returns the path of the directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.registry.environment.root
     }
@@ -359,13 +354,11 @@ impl LogDirectory {
     }
 
     /// Returns the disk that holds the directory.
-    #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.registry.environment.disk
     }
 
     /// Returns the directory's disk space and health.
-    #[must_use]
     pub fn usage(&self) -> DirectoryUsage {
         let environment = &self.registry.environment;
         DirectoryUsage {
@@ -375,19 +368,16 @@ impl LogDirectory {
     }
 
     /// Whether its disk is full for clients.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.registry.environment.is_full()
     }
 
     /// Returns whether a failed write or sync has taken the directory offline.
-    #[must_use]
     pub fn is_offline(&self) -> bool {
         self.registry.environment.health.is_offline()
     }
 
     /// Returns why the directory is offline or, if it is online, why some of its logs are.
-    #[must_use]
     pub fn failures(&self) -> Vec<StorageFailure> {
         self.registry.environment.health.failures()
     }
@@ -420,7 +410,6 @@ impl LogDirectory {
 
     /// The topic ids and partitions of the logs in which damage was found or suspected since the
     /// last call. [`inspect_damage`](crate::inspect_damage) gives the details.
-    #[must_use]
     pub fn take_suspected_logs(&self) -> Vec<TopicIdPartition> {
         self.registry.environment.suspected_logs.take().into_iter().collect()
     }
@@ -462,27 +451,23 @@ impl LogDirectory {
     }
 
     /// Returns the number of bytes of the write buffer that logs use.
-    #[must_use]
     pub fn buffered_bytes(&self) -> usize {
         self.registry.environment.write_buffer.used_bytes()
     }
 
     /// Returns the number of bytes of the sync journal that logs use.
-    #[must_use]
     pub fn journaled_bytes(&self) -> u64 {
         self.registry.environment.sync_journal.used_bytes()
     }
 
     /// Returns whether the previous process's sync journal was missing or damaged. No record
     /// is lost by that if [`Self::is_same_kernel`] holds.
-    #[must_use]
     pub fn has_damaged_journal(&self) -> bool {
         self.has_damaged_journal
     }
 
     /// Returns whether the previous process's write buffer was missing or damaged. The restart then
     /// counts as one after a power loss.
-    #[must_use]
     pub fn has_lost_buffer(&self) -> bool {
         self.has_lost_buffer
     }
@@ -493,7 +478,6 @@ impl LogDirectory {
     }
 
     /// Returns the number of descriptors that logs currently hold open.
-    #[must_use]
     pub fn open_descriptors(&self) -> usize {
         self.registry.environment.descriptors.count()
     }

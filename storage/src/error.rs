@@ -40,14 +40,12 @@ pub enum StorageError {
 impl StorageError {
     /// Whether the same call may succeed later, without the help of an operator. Nothing was
     /// changed then.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Full | Self::Exhausted { .. })
     }
 
     /// Returns whether the log or its directory is offline. The cause was reported to the listener
     /// of [`LogDirectory::on_failure`](crate::LogDirectory::on_failure) when it went offline.
-    #[must_use]
     pub fn is_offline(&self) -> bool {
         matches!(self, Self::Offline { .. })
     }
@@ -166,7 +164,6 @@ pub enum ReadError {
 
 impl ReadError {
     /// See [`StorageError::is_offline`].
-    #[must_use]
     pub fn is_offline(&self) -> bool {
         matches!(self, Self::Storage(error) if error.is_offline())
     }

@@ -26,7 +26,6 @@ pub struct TimeIndexEntry {
 }
 
 /// Decodes an offset index file.
-#[must_use]
 pub fn offset_index(bytes: &[u8]) -> Vec<OffsetIndexEntry> {
     let entries = OffsetIndex::entries(bytes);
     let displayed = entries.map(|entry| OffsetIndexEntry {
@@ -37,7 +36,6 @@ pub fn offset_index(bytes: &[u8]) -> Vec<OffsetIndexEntry> {
 }
 
 /// Decodes a time index file.
-#[must_use]
 pub fn time_index(bytes: &[u8]) -> Vec<TimeIndexEntry> {
     let entries = TimeIndex::entries(bytes);
     let displayed = entries.map(|entry| TimeIndexEntry {
@@ -48,13 +46,11 @@ pub fn time_index(bytes: &[u8]) -> Vec<TimeIndexEntry> {
 }
 
 /// Decodes a transaction index file, up to the first invalid entry.
-#[must_use]
 pub fn transaction_index(bytes: &[u8]) -> Vec<AbortedTransaction> {
     TransactionIndex::decode(bytes, Offset(i64::MAX)).into_entries()
 }
 
 /// Decodes a producer snapshot file. Returns `None` if it is damaged.
-#[must_use]
 pub fn producer_snapshot(bytes: &[u8]) -> Option<Vec<ActiveProducer>> {
     ProducerStateManager::decode(bytes).map(|producers| producers.active())
 }

@@ -71,25 +71,21 @@ impl TierError {
     }
 
     /// Whether an object does not exist. If the current manifest lists it, its records are lost.
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Store(error) if error.kind == StoreErrorKind::NotFound)
     }
 
     /// Whether an object is missing or damaged, so that a retry will not help.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         self.is_not_found() || matches!(self, Self::Damaged { .. })
     }
 
     /// Whether the store has denied the request.
-    #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(self, Self::Store(error) if error.kind == StoreErrorKind::Denied)
     }
 
     /// Whether another writer has claimed the manifest.
-    #[must_use]
     pub fn is_fenced(&self) -> bool {
         matches!(self, Self::Rejected(ChangeError::Fenced(_)))
     }

@@ -51,7 +51,6 @@ impl GroupKind {
     pub const ALL: [Self; 2] = [Self::Consumer, Self::Share];
 
     /// Stands for a coordinator's object of this kind in its checkpoint.
-    #[must_use]
     pub fn bit(self) -> u8 {
         match self {
             Self::Consumer => 1,
@@ -80,25 +79,21 @@ pub(crate) fn token_key(owner: BucketOwner, node: NodeId) -> String {
 }
 
 /// The folder of a topic.
-#[must_use]
 pub fn topic_folder(topic_id: Uuid) -> String {
     format!("{TOPICS}/{topic_id}")
 }
 
 /// The folder of a partition.
-#[must_use]
 pub fn partition_folder(partition: TierPartition) -> String {
     format!("{TOPICS}/{}/{}", partition.topic_id, partition.index)
 }
 
 /// The key of a partition's manifest.
-#[must_use]
 pub fn manifest_key(partition: TierPartition) -> String {
     format!("{}/{MANIFEST}", partition_folder(partition))
 }
 
 /// The key of a copy of a manifest that keeps its objects from being deleted until a time.
-#[must_use]
 pub fn kept_manifest_key(partition: TierPartition, until: Timestamp) -> String {
     format!("{}/{KEPT_MANIFEST}{}", partition_folder(partition), until.0)
 }
@@ -119,13 +114,11 @@ pub(crate) fn parse_outdated_name(name: &str) -> Option<u64> {
 }
 
 /// The key of an object with records, or of a page.
-#[must_use]
 pub fn object_key(partition: TierPartition, id: ObjectId) -> String {
     format!("{}/{:08}-{:016x}", partition_folder(partition), id.generation, id.nonce)
 }
 
 /// Parses the last part of an [`object_key`].
-#[must_use]
 pub fn parse_object_name(name: &str) -> Option<ObjectId> {
     let (generation, nonce) = name.split_once('-')?;
     Some(ObjectId {

@@ -110,7 +110,6 @@ impl TierWriter {
     }
 
     /// The newest manifest that is known to be stored. It can change in a call that fails.
-    #[must_use]
     pub fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
     }
@@ -195,7 +194,6 @@ impl TierWriter {
     }
 
     /// Whether a failed upload, an earlier writer or a cut may have left objects to delete.
-    #[must_use]
     pub fn needs_sweep(&self, now: Timestamp) -> bool {
         let kept_until = self.kept.as_ref().and_then(|kept| kept.until);
         self.has_predecessor

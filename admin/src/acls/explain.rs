@@ -94,14 +94,12 @@ impl AccessRules {
     }
 
     /// The ACLs that apply to the resource.
-    #[must_use]
     pub fn acls(&self) -> &[Acl] {
         &self.acls
     }
 
     /// Decides whether a principal, such as `User:alice`, may perform an operation. Without a
     /// `host`, ACLs for specific addresses are ignored.
-    #[must_use]
     pub fn explain(
         &self,
         principal: &str,

@@ -6,7 +6,6 @@ use milena_protocol::acl::WILDCARD;
 use super::syntax::parse_host;
 
 /// Explains why an ACL cannot match, or matches only a name that looks like a list or a pattern.
-#[must_use]
 pub fn find_mistake(acl: &Acl) -> Option<String> {
     let is_prefixed = acl.pattern == AclPatternType::Prefixed;
     let name = acl.resource_name.as_str();

@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 
 /// Escapes control characters as `\u{1b}`, except those in `kept`.
-#[must_use]
 pub fn escape_controls<'a>(text: &'a str, kept: &str) -> Cow<'a, str> {
     let is_written_out = |letter: char| letter.is_control() && !kept.contains(letter);
     if !text.contains(is_written_out) {

@@ -1,7 +1,6 @@
 //! Formats numbers with thousands separators and correctly pluralised nouns.
 
 /// Formats an integer with commas as thousands separators.
-#[must_use]
 pub fn format_count(count: i64) -> String {
     let digits = count.unsigned_abs().to_string();
     let mut out = String::from(if count < 0 { "-" } else { "" });
@@ -15,7 +14,6 @@ pub fn format_count(count: i64) -> String {
 }
 
 /// Formats a count with its noun, such as `1 broker` or `2 brokers`. `noun` is the singular.
-#[must_use]
 pub fn counted(count: usize, noun: &str) -> String {
     let shown = format_count(i64::try_from(count).unwrap_or(i64::MAX));
     let plural = if count == 1 { "" } else { "s" };

@@ -5,7 +5,6 @@ use std::time::Duration;
 use milena_protocol::ids::Timestamp;
 
 /// Parses a duration such as `15m` or `1h30m`, or in ISO 8601, such as `PT1H30M`.
-#[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     match text.strip_prefix('P') {
         Some(iso) => {
@@ -43,7 +42,6 @@ fn sum_of_parts(mut text: &str) -> Option<Duration> {
 
 /// Formats a duration in its two largest units, rounded down: `12 ms`, `1.2 s`, `45 s`, `3 min`,
 /// `3 h 12 min` or `5 d 3 h`.
-#[must_use]
 pub fn format_duration(duration: Duration) -> String {
     let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
     let two_units = |large, large_unit, small, small_unit| match small {
@@ -61,14 +59,12 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// Formats a duration in whole seconds, as [`format_duration`] does.
-#[must_use]
 pub fn format_seconds(seconds: u64) -> String {
     format_duration(Duration::from_secs(seconds))
 }
 
 /// Formats the time from `then` until `now`, or a dash if `then` is unknown. A time in the future,
 /// as clock skew can produce, counts as now.
-#[must_use]
 pub fn format_age(then: Timestamp, now: Timestamp) -> String {
     if then.0 < 0 {
         return "–".to_owned();

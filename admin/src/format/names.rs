@@ -31,7 +31,6 @@ impl NameKind {
         [Self::Topic, Self::Group, Self::Client, Self::Host, Self::Path, Self::Value];
 
     /// The word for this kind.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Topic => "topic",
@@ -61,7 +60,6 @@ impl fmt::Display for Name<'_> {
 }
 
 /// Replaces each marked name in a text.
-#[must_use]
 pub fn rewrite_names(text: &str, mut new_name: impl FnMut(NameKind, &str) -> String) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -78,7 +76,6 @@ pub fn rewrite_names(text: &str, mut new_name: impl FnMut(NameKind, &str) -> Str
 }
 
 /// Removes the marks from a text, keeping the names.
-#[must_use]
 pub fn with_names(text: &str) -> String {
     rewrite_names(text, |_, name| name.to_owned())
 }

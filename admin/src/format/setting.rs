@@ -62,13 +62,11 @@ fn parse(text: &str, units: Units) -> Option<i64> {
 }
 
 /// Parses a size such as `50MB` or `1.5 GiB`, or a plain number of bytes.
-#[must_use]
 pub fn parse_size(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| parse(text, SIZE_UNITS))
 }
 
 /// Parses the value of a quota. A byte rate may have a unit, as in `10MiB` or `10 MiB/s`.
-#[must_use]
 pub fn parse_quota(limit: &str, text: &str) -> Option<f64> {
     let size = || parse_size(text.trim_end_matches("/s")).filter(|_| limit.ends_with("_byte_rate"));
     text.parse().ok().or_else(|| size().map(|bytes| bytes as f64))
@@ -100,7 +98,6 @@ pub fn remove_unit(name: &str, value: &str) -> Result<String, String> {
 
 /// Writes a setting's number in the largest unit that represents it exactly, such as `7d`. Returns
 /// `None` if the setting has no unit or the value is not positive.
-#[must_use]
 pub fn with_unit(name: &str, value: &str) -> Option<String> {
     let number = value.parse::<i64>().ok().filter(|number| *number > 0)?;
     let mut units = units_of(name)?.iter().filter(|(names, _)| names[0] != "w");
@@ -110,7 +107,6 @@ pub fn with_unit(name: &str, value: &str) -> Option<String> {
 
 /// Returns a sentence that states the unit, if a value has none and is so small that the user
 /// probably meant another one, as in `retention.ms=7` or its default on brokers.
-#[must_use]
 pub fn implausible_amount(name: &str, value: &str) -> Option<String> {
     let topic_name = name.strip_prefix("log.").unwrap_or(name);
     let (_, smallest) = PLAUSIBLE.iter().find(|(known, _)| *known == topic_name)?;
@@ -120,7 +116,6 @@ pub fn implausible_amount(name: &str, value: &str) -> Option<String> {
 }
 
 /// Like [`implausible_amount`], with advice for tools that accept units.
-#[must_use]
 pub fn missing_unit_warning(name: &str, value: &str) -> Option<String> {
     let (meaning, number) = (implausible_amount(name, value)?, value.trim());
     let (likely, example) =

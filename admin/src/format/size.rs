@@ -2,7 +2,6 @@
 
 /// Formats a size in binary units, such as `1.5 KiB`. A negative size is unknown, as in Kafka's
 /// responses, and becomes a dash.
-#[must_use]
 pub fn format_bytes(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {

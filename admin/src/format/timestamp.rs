@@ -8,7 +8,6 @@ use time::format_description::well_known::Rfc3339;
 const NANOS: i128 = 1_000_000;
 
 /// Reads a timestamp to the millisecond. None if it is before 1970, or the text has another form.
-#[must_use]
 pub fn read(text: &str) -> Option<Timestamp> {
     let instant = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     let milliseconds = instant.unix_timestamp_nanos().div_euclid(NANOS);
@@ -17,7 +16,6 @@ pub fn read(text: &str) -> Option<Timestamp> {
 }
 
 /// Writes a timestamp. None if a record has no timestamp, or one that RFC 3339 cannot express.
-#[must_use]
 pub fn write(timestamp: Timestamp) -> Option<String> {
     if timestamp == Timestamp::NONE {
         return None;
@@ -28,7 +26,6 @@ pub fn write(timestamp: Timestamp) -> Option<String> {
 
 /// Returns the time that a number stands for, if it looks like seconds, milliseconds, microseconds
 /// or nanoseconds since 1970 for a time from 2001 to 2096.
-#[must_use]
 pub fn resembled_by(number: i64) -> Option<String> {
     let in_units = [number.saturating_mul(1_000), number, number / 1_000, number / 1_000_000];
     let recent = 1_000_000_000_000..4_000_000_000_000;

@@ -17,7 +17,6 @@ pub const SHARE: &str = "share";
 pub const STREAMS: &str = "streams";
 
 /// Whether a group of this kind and protocol type reads topics, unlike Kafka Connect's workers.
-#[must_use]
 pub fn reads_topics(kind: &str, protocol_type: &str) -> bool {
     matches!(kind, CONSUMER | SHARE | STREAMS) || matches!(protocol_type, "" | CONSUMER)
 }

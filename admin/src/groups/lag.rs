@@ -43,7 +43,6 @@ pub struct PartitionLag {
 
 impl PartitionLag {
     /// The progress in a partition whose log has not been looked at.
-    #[must_use]
     pub fn new(partition: TopicPartition, committed: Option<Offset>) -> Self {
         Self {
             partition,
@@ -57,13 +56,11 @@ impl PartitionLag {
 
     /// Returns the next offset that the group will read. Without a committed offset the consumer
     /// decides that.
-    #[must_use]
     pub fn next(&self) -> Option<Offset> {
         Some(self.committed?.max(self.range?.first))
     }
 
     /// Returns the lag in offsets, which is never negative.
-    #[must_use]
     pub fn offsets(&self) -> Option<i64> {
         let unread = self.range.zip(self.next()).map(|(range, next)| (range.end.0 - next.0).max(0));
         let unread = unread.map(|unread| if self.is_caught_up { 0 } else { unread });
@@ -73,13 +70,11 @@ impl PartitionLag {
 
     /// Returns whether the log has not been read, and the lag is small enough to be nothing but
     /// transaction markers.
-    #[must_use]
     pub fn may_be_only_markers(&self) -> bool {
         self.age.is_none() && self.offsets().is_some_and(|lag| lag <= MAX_MARKER_LAG)
     }
 
     /// Returns the age of the oldest unread record in seconds.
-    #[must_use]
     pub fn seconds(&self) -> Option<f64> {
         self.age.map(|age| age.as_secs_f64())
     }
@@ -107,14 +102,12 @@ impl PartitionLag {
 
 /// Returns the sum of the lags. It is `None` without committed offsets, and if the lag from one of
 /// them is unknown, because the sum of the others could pass for no lag.
-#[must_use]
 pub fn total(lags: &[PartitionLag]) -> Option<i64> {
     let lags = lags.iter().filter(|lag| lag.committed.is_some()).map(PartitionLag::offsets);
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
 /// Returns the highest known age.
-#[must_use]
 pub fn oldest(lags: &[PartitionLag]) -> Option<Duration> {
     lags.iter().filter_map(|lag| lag.age).max()
 }

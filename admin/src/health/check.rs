@@ -19,7 +19,6 @@ pub struct ClusterHealthCheck<'a> {
 
 impl<'a> ClusterHealthCheck<'a> {
     /// Starts a check of a cluster with these brokers.
-    #[must_use]
     pub fn new(survey: &'a BrokerSurvey) -> Self {
         Self { survey, partitions: PartitionCheck::default() }
     }
@@ -42,7 +41,6 @@ impl<'a> ClusterHealthCheck<'a> {
 
     /// Completes the check, from reports that the brokers have filtered for the caller. `quorum` is
     /// `None` if no leader responds.
-    #[must_use]
     pub fn diagnose(mut self, quorum: Option<&QuorumStatus>) -> Diagnosis {
         let survey = self.survey;
         survey.for_each_hidden_partition(|partition| {
@@ -53,7 +51,6 @@ impl<'a> ClusterHealthCheck<'a> {
 
     /// Completes the check, from unfiltered reports. Items that fail `may_see` are counted but not
     /// named, and `redact` hides names in free text such as error messages.
-    #[must_use]
     pub fn diagnose_for(
         self,
         quorum: Option<&QuorumStatus>,

@@ -30,13 +30,11 @@ pub struct DamageReport {
 
 impl DamageReport {
     /// Whether another replica may still have the records.
-    #[must_use]
     pub fn is_repairable(&self) -> bool {
         !self.has_no_copy || !self.unavailable_replicas.is_empty()
     }
 
     /// Returns the command that skips the damaged records.
-    #[must_use]
     pub fn skip_command(&self) -> String {
         format!("milena topic skip-damaged {} --partition {}", self.topic, self.partition)
     }

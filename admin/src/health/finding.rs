@@ -41,7 +41,6 @@ impl Finding {
     }
 
     /// Returns the first `limit` affected items, followed by the number of the others.
-    #[must_use]
     pub fn examples(&self, limit: usize) -> Vec<String> {
         let mut examples: Vec<String> = self.which.iter().take(limit).cloned().collect();
         let others = self.count.saturating_sub(examples.len());

@@ -22,7 +22,6 @@ impl HiddenPartition {
     pub const LIMIT: usize = 10_000;
 
     /// Returns `None` if the partition has a leader and all its replicas are in sync.
-    #[must_use]
     pub fn if_degraded(partition: &PartitionImage) -> Option<Self> {
         let health = PartitionHealth::of(partition, 1);
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();

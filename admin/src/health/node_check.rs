@@ -206,7 +206,6 @@ impl NodeCheck {
 }
 
 /// Returns the finding about a node's full disks, if it has any.
-#[must_use]
 pub fn full_disks(node: NodeId, directories: &[DirectoryReport]) -> Option<Finding> {
     let full = describe_full_disks(node, directories);
     (!full.is_empty()).then(|| Finding::new(&FULL_DISKS, full))

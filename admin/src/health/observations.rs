@@ -84,7 +84,6 @@ impl SlowFollower {
     }
 
     /// Describes a follower's lag behind a leader.
-    #[must_use]
     pub fn describe(&self, follower: NodeId, leader: NodeId) -> String {
         let records = counted(usize::try_from(self.records).unwrap_or(0), "record");
         let partitions = counted(self.partitions, "partition");

@@ -24,7 +24,6 @@ pub struct PartitionHealth {
 
 impl PartitionHealth {
     /// The health of a partition in the metadata.
-    #[must_use]
     pub fn of(partition: &PartitionImage, min_in_sync: usize) -> Self {
         Self {
             has_leader: partition.leader != NodeId::NONE,
@@ -37,25 +36,21 @@ impl PartitionHealth {
     }
 
     /// The number of replicas that should be in sync.
-    #[must_use]
     pub fn expected_in_sync(&self) -> usize {
         self.replicas.saturating_sub(self.adding)
     }
 
     /// Whether fewer replicas are in sync than should be.
-    #[must_use]
     pub fn is_under_replicated(&self) -> bool {
         self.in_sync < self.expected_in_sync()
     }
 
     /// Whether writes with acks=all are rejected.
-    #[must_use]
     pub fn is_under_min_isr(&self) -> bool {
         self.in_sync < self.required_in_sync()
     }
 
     /// Whether writes with acks=all would be rejected after the loss of one more replica.
-    #[must_use]
     pub fn is_at_min_isr(&self) -> bool {
         self.in_sync == self.required_in_sync()
     }

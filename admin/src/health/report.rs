@@ -144,7 +144,6 @@ impl BrokerReport {
 
 impl DirectoryReport {
     /// Whether the volume is so full that the broker rejects writes.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         let space = self.total_bytes.zip(self.free_bytes).filter(|_| !self.is_offline);
         space.is_some_and(|(total_bytes, usable_bytes)| {
@@ -167,7 +166,6 @@ impl From<&DescribeLogDirsResult> for DirectoryReport {
 }
 
 /// Builds the request for the transactions that have been open for minutes.
-#[must_use]
 pub fn long_transactions_request() -> ListTransactionsRequest {
     ListTransactionsRequest {
         state_filters: TransactionState::OPEN.map(|state| state.name().into()).to_vec(),

@@ -65,7 +65,6 @@ pub struct StopCheck<'a> {
 }
 
 impl<'a> StopCheck<'a> {
-    #[must_use]
     pub fn new(node: NodeId, survey: &'a BrokerSurvey) -> Self {
         let (waiting, dependent) = Default::default();
         Self { node, survey, waiting, dependent }
@@ -104,7 +103,6 @@ impl<'a> StopCheck<'a> {
 
     /// Completes the check. `quorum` is `None` if no leader has responded. Returns `None` if the
     /// node is neither a registered broker nor known to the quorum.
-    #[must_use]
     pub fn verdict(self, is_broker: bool, quorum: Option<&QuorumStatus>) -> Option<StopVerdict> {
         let node = self.node;
         let mut verdict =

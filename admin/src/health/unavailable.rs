@@ -51,7 +51,6 @@ pub struct UnavailableBrokers {
 
 impl UnavailableBrokers {
     /// Whether a broker is fenced or silent.
-    #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.fenced.iter().chain(&self.silent).any(|broker| broker.node_id == node)
     }

@@ -68,19 +68,16 @@ impl Metric {
         [Self::RecordsIn, Self::BytesIn, Self::RecordsOut, Self::BytesOut, Self::Size];
 
     /// Returns the stable name in JSON.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.description().0
     }
 
     /// Returns the display name.
-    #[must_use]
     pub fn title(self) -> &'static str {
         self.description().1
     }
 
     /// Returns the unit of the values.
-    #[must_use]
     pub fn unit(self) -> Unit {
         self.description().2
     }

@@ -26,7 +26,6 @@ pub struct Samples {
 
 impl Samples {
     /// Creates samples without values. `age` is the time since the latest sample.
-    #[must_use]
     pub fn new(interval: Duration, age: Duration) -> Self {
         let (interval_ms, age_ms) = (interval.as_millis() as u64, age.as_millis() as u64);
         Self { interval_ms, age_ms, columns: BTreeMap::new(), topics: Vec::new() }
@@ -39,7 +38,6 @@ impl Samples {
     }
 
     /// Returns the values of a metric, oldest first.
-    #[must_use]
     pub fn values(&self, metric: Metric) -> &[Option<f64>] {
         self.columns.get(metric.name()).map_or(&[], Vec::as_slice)
     }

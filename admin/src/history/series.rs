@@ -34,7 +34,6 @@ pub struct Series {
 impl TimeSeries {
     /// Combines the samples of brokers; `None` stands for a broker whose samples are missing.
     /// Brokers sample at different moments, so their latest samples count as simultaneous.
-    #[must_use]
     pub fn combine(
         metrics: &[Metric],
         brokers: &[(NodeId, Option<&Samples>)],
@@ -60,7 +59,6 @@ impl TimeSeries {
     }
 
     /// Returns the timestamps and values of a metric for a chart, with NaN for unknown values.
-    #[must_use]
     pub fn points(&self, metric: Metric) -> Vec<(i64, f64)> {
         let series = self.series.iter().find(|series| series.name == metric.name());
         let values = series.into_iter().flat_map(|series| &series.values);

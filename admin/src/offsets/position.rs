@@ -47,7 +47,6 @@ pub(crate) enum ShorterPartitions {
 
 impl Position {
     /// The first record that is not older than `age`.
-    #[must_use]
     pub fn ago(age: Duration, now: Timestamp) -> Self {
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         Self::Timestamp(Timestamp(now.0.saturating_sub(age_ms)))
@@ -74,7 +73,6 @@ impl Position {
 
 impl Positions {
     /// A position in one partition, or in all with `None`.
-    #[must_use]
     pub fn new(partition: Option<PartitionIndex>, position: Position) -> Self {
         partition.map_or(Self::All(position), |index| Self::Each([(index, position)].into()))
     }

@@ -17,7 +17,6 @@ use crate::format::counts::counted;
 use crate::format::node_ids::join_ids;
 
 /// Builds a snapshot from described brokers and topics, and the reassignments in progress.
-#[must_use]
 pub fn build_snapshot(
     brokers: &[DescribedBroker],
     topics: &[Arc<Topic>],
@@ -79,7 +78,6 @@ pub fn move_goal(
 }
 
 /// The reassignment of a partition in the metadata.
-#[must_use]
 pub fn reassignment(topic: &str, index: PartitionIndex, one: &PartitionImage) -> Reassignment {
     Reassignment {
         topic: topic.to_owned(),

@@ -69,7 +69,6 @@ pub struct CredentialShape {
 
 impl CredentialShape {
     /// The shape of a credential with this salt and iteration count.
-    #[must_use]
     pub fn of(salt: &[u8], iterations: u32) -> Self {
         Self { salt: SaltFormat::of(salt), iterations }
     }
@@ -118,13 +117,11 @@ impl fmt::Debug for DecoyKey {
 
 impl DecoyKey {
     /// Nodes with the same secret derive the same decoys.
-    #[must_use]
     pub fn new(secret: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, secret))
     }
 
     /// Selects the shape of an unknown user's credential.
-    #[must_use]
     pub fn shape(
         &self,
         mechanism: ScramMechanism,
@@ -140,7 +137,6 @@ impl DecoyKey {
     }
 
     /// A credential that no password matches.
-    #[must_use]
     pub fn credential(
         &self,
         mechanism: ScramMechanism,

@@ -35,7 +35,6 @@ pub enum SaslError {
 impl SaslError {
     /// Returns the message for the client, in Kafka's wording. It does not reveal whether the user
     /// exists.
-    #[must_use]
     pub fn for_client(&self, mechanism: &str) -> String {
         match self {
             Self::OtherIdentity => "Authentication failed: Client requested an authorization id \

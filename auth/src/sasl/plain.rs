@@ -61,7 +61,6 @@ impl<'a> PlainLogin<'a> {
 }
 
 /// Builds the client's message.
-#[must_use]
 pub fn login(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }

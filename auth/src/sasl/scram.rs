@@ -34,7 +34,6 @@ impl ScramMechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// Returns the SASL mechanism name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -43,7 +42,6 @@ impl ScramMechanism {
     }
 
     /// Returns the number used in Kafka's messages and records.
-    #[must_use]
     pub fn id(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -52,13 +50,11 @@ impl ScramMechanism {
     }
 
     /// Looks up a mechanism by its number.
-    #[must_use]
     pub fn of_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.id() == id)
     }
 
     /// Looks up a mechanism by its case-sensitive name.
-    #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
@@ -83,7 +79,6 @@ impl ScramMechanism {
     }
 
     /// Computes the salted password (`Hi` in RFC 5802).
-    #[must_use]
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -120,7 +115,6 @@ impl fmt::Debug for ScramCredential {
 impl ScramCredential {
     /// Derives the credential from a salted password, the form in which AlterUserScramCredentials
     /// sends passwords.
-    #[must_use]
     pub fn of_salted_password(
         mechanism: ScramMechanism,
         salted_password: &[u8],
@@ -232,7 +226,6 @@ pub struct ScramServer {
 impl ScramServer {
     /// Responds to the first message with the salt and the iteration count. For an unknown user,
     /// `credential` is a [decoy](super::decoy). `nonce` is a new [`nonce`](super::nonce).
-    #[must_use]
     pub fn challenge(
         mechanism: ScramMechanism,
         first: &ClientFirst,
@@ -303,7 +296,6 @@ impl fmt::Debug for ScramClient {
 impl ScramClient {
     /// Starts an exchange. Returns the client's state and its first message. `nonce` is a new
     /// [`nonce`](super::nonce).
-    #[must_use]
     pub fn begin(
         mechanism: ScramMechanism,
         user: &str,
@@ -315,7 +307,6 @@ impl ScramClient {
 
     /// Like [`ScramClient::begin`], with a delegation token: its id is the user, and its
     /// base64-encoded secret is the password.
-    #[must_use]
     pub fn begin_by_token(
         mechanism: ScramMechanism,
         id: &str,

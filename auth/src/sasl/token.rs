@@ -19,26 +19,22 @@ pub struct TokenKey(hmac::Key);
 
 impl TokenKey {
     /// Creates the key from the value of `delegation.token.secret.key`.
-    #[must_use]
     pub fn new(key: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()))
     }
 
     /// Computes the secret of a token.
-    #[must_use]
     pub fn secret_of(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }
 
     /// Returns whether this is the secret of a token, in constant time.
-    #[must_use]
     pub fn is_secret_of(&self, secret: &[u8], token_id: &str) -> bool {
         hmac::verify(&self.0, token_id.as_bytes(), secret).is_ok()
     }
 
     /// Derives the SCRAM credential of a token. This is as expensive as verifying a password, so
     /// call it only for tokens that exist.
-    #[must_use]
     pub fn credential(&self, mechanism: ScramMechanism, token_id: &str) -> ScramCredential {
         // A salt that changed with each attempt would reveal that the token exists.
         let decoys = DecoyKey::new(&self.secret_of(token_id));

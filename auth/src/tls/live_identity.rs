@@ -87,13 +87,11 @@ impl LiveIdentity {
     }
 
     /// The file of the keystore; `None` if the settings have key and certificate themselves.
-    #[must_use]
     pub fn file(&self) -> Option<&Path> {
         self.file.as_ref().map(|file| &*file.path)
     }
 
     /// Returns the validity period of the current certificate; `None` if it is malformed.
-    #[must_use]
     pub fn validity(&self) -> Option<Validity> {
         Validity::of_chain(&self.current.load().identity.chain)
     }
@@ -105,7 +103,6 @@ impl LiveIdentity {
     }
 
     /// When [`Self::retire_connections`] was last called.
-    #[must_use]
     pub fn retired_at(&self) -> Option<Instant> {
         self.retired_at.load().as_deref().copied()
     }

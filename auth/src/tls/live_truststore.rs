@@ -124,26 +124,22 @@ impl LiveTruststore {
     }
 
     /// The truststore in use.
-    #[must_use]
     pub fn current(&self) -> Arc<Truststore> {
         self.current.load_full()
     }
 
     /// The number of changes so far. It grows after [`Self::current`] has changed.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
     /// The files from which it is reloaded.
-    #[must_use]
     pub fn files(&self) -> &TruststoreFiles {
         &self.files
     }
 
     /// Whether a CA has announced a newer revocation list for before `now`. The old one stays in
     /// force.
-    #[must_use]
     pub fn has_stale_crl(&self, now: SystemTime) -> bool {
         self.current.load().revocations.next_update().is_some_and(|due| due < now)
     }
@@ -194,7 +190,6 @@ impl LiveTruststore {
     /// Whether the chain of an open client connection is still trusted and not revoked. This is
     /// cheap if the same chain has been accepted since the last change. Use `Validity` to follow
     /// its expiry.
-    #[must_use]
     pub fn still_accepts_client(&self, chain: &[CertificateDer<'_>], now: SystemTime) -> bool {
         let Some((leaf, intermediates)) = chain.split_first() else { return false };
         let key = (self.generation(), chain_hash(leaf, intermediates));

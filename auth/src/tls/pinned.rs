@@ -67,7 +67,6 @@ pub fn pinned_server_config(identity: Arc<LiveIdentity>) -> Result<ServerConfig,
 
 /// Turns session resumption off. A resumed session keeps the certificate that its client had when
 /// the session began.
-#[must_use]
 pub fn without_resumption(mut config: ServerConfig) -> ServerConfig {
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

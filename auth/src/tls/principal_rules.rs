@@ -90,7 +90,6 @@ impl PrincipalRules {
 
     /// The user name for a subject. `None` if no rule matches, matching exceeds its limits, or the
     /// name is reserved; the connection must then be rejected.
-    #[must_use]
     pub fn name(&self, subject: &str) -> Option<String> {
         self.map(subject).ok()?.filter(|name| !(self.is_reserved)(name))
     }

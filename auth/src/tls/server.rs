@@ -43,7 +43,6 @@ impl Default for TlsVersions {
 impl TlsVersions {
     /// Parses the names in `ssl.enabled.protocols`. Older versions are never supported and are
     /// ignored; returns `None` if no other is listed.
-    #[must_use]
     pub fn of_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut versions = Self { tls12: false, tls13: false };
         for name in names {

@@ -30,13 +30,11 @@ const TEXT_TAGS: [Tag; 6] = [
 ];
 
 /// Returns the subject of a DER certificate; `None` if the certificate is malformed.
-#[must_use]
 pub fn subject(certificate: &[u8]) -> Option<String> {
     distinguished_name(&certificate::parse_cached(certificate)?.subject_name().to_der().ok()?)
 }
 
 /// Formats an X.500 name in DER as Java does; `None` if it is malformed.
-#[must_use]
 pub fn distinguished_name(name: &[u8]) -> Option<String> {
     let name = Asn1::parse(name).filter(|name| name.tag() == Tag::SEQUENCE)?;
     let parts: Option<Vec<String>> = name.fields().iter().rev().map(relative_name).collect();

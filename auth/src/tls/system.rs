@@ -17,7 +17,6 @@ const BUNDLES: [&str; 4] = [
 
 /// The CAs that this system trusts; `None` if it has none. If `SSL_CERT_FILE` or `SSL_CERT_DIR`
 /// (directories, separated by colons) is set, only their certificates are trusted.
-#[must_use]
 pub fn system_authorities() -> Option<CertificateStore> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     match (variable("SSL_CERT_FILE"), variable("SSL_CERT_DIR")) {

@@ -73,7 +73,6 @@ impl Truststore {
     }
 
     /// The trusted certificates.
-    #[must_use]
     pub fn certificates(&self) -> &CertificateStore {
         &self.certificates
     }

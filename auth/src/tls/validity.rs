@@ -36,7 +36,6 @@ pub enum ValidityProblem {
 impl Validity {
     /// When a certificate is valid together with those of its intermediate CAs. `None` if
     /// there is none, or it is malformed.
-    #[must_use]
     pub fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let (certificate, authorities) = chain.split_first()?;
         let own = Self::read(&*parse_cached(certificate)?)?;
@@ -55,7 +54,6 @@ impl Validity {
     }
 
     /// Returns why the certificate must be replaced; `None` if it is fine.
-    #[must_use]
     pub fn problem(&self, now: SystemTime) -> Option<ValidityProblem> {
         if now < self.begins_at {
             return Some(ValidityProblem::Early);

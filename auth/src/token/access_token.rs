@@ -31,7 +31,6 @@ impl fmt::Debug for AccessToken {
 impl AccessToken {
     /// A token that was obtained at `now_ms` and expires as its claim `exp` says. A token without
     /// one is used only once. Surrounding whitespace is removed.
-    #[must_use]
     pub fn new(text: &str, now_ms: i64) -> Self {
         let claims = text.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
         let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok());
@@ -73,19 +72,16 @@ impl AccessToken {
     }
 
     /// Returns the encoded token.
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
     /// When a client should request a new token, in milliseconds since 1970.
-    #[must_use]
     pub fn renew_at_ms(&self) -> i64 {
         self.renew_at_ms
     }
 
     /// When the token expires, in milliseconds since 1970.
-    #[must_use]
     pub fn expires_at_ms(&self) -> i64 {
         self.expires_at_ms
     }
@@ -141,7 +137,6 @@ impl fmt::Debug for ClientCredentials {
 
 impl ClientCredentials {
     /// The `Authorization` header of a token request. It is a secret.
-    #[must_use]
     pub fn authorization(&self) -> String {
         let [id, secret] = [&self.client_id, &self.client_secret]
             .map(|part| if self.is_url_encoded { form_encode(part) } else { part.clone() });
@@ -149,7 +144,6 @@ impl ClientCredentials {
     }
 
     /// The body of a token request, as `application/x-www-form-urlencoded`.
-    #[must_use]
     pub fn form(&self) -> String {
         match &self.scope {
             Some(scope) => format!("grant_type=client_credentials&scope={}", form_encode(scope)),

@@ -69,13 +69,11 @@ impl KeySet {
     }
 
     /// Whether the set has no usable key.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
     /// Whether the set has this key.
-    #[must_use]
     pub fn contains(&self, id: &SigningKeyId) -> bool {
         self.keys.iter().any(|key| key.id == *id)
     }

@@ -38,7 +38,6 @@ fn pause_ms(duration: Duration) -> i64 {
 impl KeySetSchedule {
     /// Creates a schedule from `sasl.oauthbearer.jwks.endpoint.refresh.ms`, `…retry.backoff.ms` and
     /// `…retry.backoff.max.ms`.
-    #[must_use]
     pub fn new(interval: Duration, min_backoff: Duration, max_backoff: Duration) -> Self {
         Self {
             interval_ms: pause_ms(interval),
@@ -61,7 +60,6 @@ impl KeySetSchedule {
     }
 
     /// Returns when the next fetch is due.
-    #[must_use]
     pub fn due_at_ms(&self) -> i64 {
         if !self.is_demanded {
             return self.regular_due_at_ms;

@@ -66,7 +66,6 @@ pub enum TokenError {
 
 impl TokenRules {
     /// Creates rules with Kafka's defaults: 30 s clock skew, and the claims `sub` and `scope`.
-    #[must_use]
     pub fn new(issuer: String, audiences: Vec<String>) -> Self {
         Self {
             issuer: Some(issuer),

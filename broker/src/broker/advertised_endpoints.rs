@@ -34,13 +34,11 @@ pub struct AdvertisedEndpoints {
 
 impl AdvertisedEndpoints {
     /// Creates a resolver from a node's configured advertised listeners.
-    #[must_use]
     pub fn new(node_id: NodeId, advertised: BTreeMap<String, HostPort>) -> Self {
         Self { node_id, advertised }
     }
 
     /// Returns the unfenced brokers with their addresses for a client.
-    #[must_use]
     pub fn live_brokers(
         &self,
         image: &MetadataImage,
@@ -55,7 +53,6 @@ impl AdvertisedEndpoints {
 
     /// Returns a broker's address for a client, or `None` if the broker lacks the client's
     /// listener.
-    #[must_use]
     pub fn of_broker(
         &self,
         broker: &milena_cluster::metadata::image::BrokerImage,

@@ -80,7 +80,6 @@ pub async fn describe<G: DescribedGroup>(
 
 /// Returns the group, or an authorization error if it names a topic that the client may not
 /// describe.
-#[must_use]
 pub fn checked_topics<G: DescribedGroup>(
     broker: &Broker,
     context: &RequestContext,

@@ -14,7 +14,6 @@ use crate::security::{AclOperation, AclResource, AclResourceType};
 use crate::system::entropy::new_uuid;
 
 /// Returns the client details that the coordinator needs.
-#[must_use]
 pub fn caller(context: &RequestContext) -> GroupRequestContext {
     GroupRequestContext {
         client_id: context.client_id.clone(),
@@ -27,7 +26,6 @@ pub fn caller(context: &RequestContext) -> GroupRequestContext {
 
 /// Returns a filter for the topics that the client may describe, which the coordinator keeps and
 /// evaluates later.
-#[must_use]
 pub fn visible_topics(broker: &Arc<Broker>, context: &RequestContext) -> TopicFilter {
     // A weak reference avoids a cycle: the broker owns the coordinators, which keep this filter.
     let (broker, requester) = (Arc::downgrade(broker), context.peer.requester.clone());
@@ -163,7 +161,6 @@ pub async fn change_group<T: TryFrom<Reply, Error = Reply>>(
 }
 
 /// Whether a coordinator can return this error after it has appended a change.
-#[must_use]
 pub fn is_unconfirmed(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::COORDINATOR_NOT_AVAILABLE | ErrorCode::NOT_COORDINATOR)
 }

@@ -18,7 +18,6 @@ pub struct LeaderHints<'a> {
 
 impl<'a> LeaderHints<'a> {
     /// Creates an empty set of hints.
-    #[must_use]
     pub fn new(broker: &'a Broker, peer: &'a ConnectionPeer) -> Self {
         Self { broker, peer, named: BTreeSet::new() }
     }

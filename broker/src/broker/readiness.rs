@@ -42,7 +42,6 @@ impl Readiness {
     }
 
     /// Whether clients are served.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         *self.serves_clients.borrow()
     }
@@ -71,7 +70,6 @@ impl Readiness {
     }
 
     /// Whether the node has been seen in all its ISRs since its start.
-    #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up.load(Ordering::Relaxed)
     }
@@ -83,7 +81,6 @@ impl Readiness {
 
     /// Whether the node has been without a leader of the metadata quorum for too long. It may have
     /// been fenced without knowing it.
-    #[must_use]
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Ordering::Relaxed)
     }

@@ -22,7 +22,6 @@ pub enum TopicKey<'a> {
 
 impl<'a> TopicKey<'a> {
     /// The key in a request that has a name or an id, depending on its version.
-    #[must_use]
     pub fn new(by_id: bool, name: &'a Text, id: Uuid) -> Self {
         if by_id { Self::Id(id) } else { Self::Name(name) }
     }
@@ -80,7 +79,6 @@ pub fn existing_topic(broker: &Broker, key: TopicKey<'_>) -> Result<ResolvedTopi
 }
 
 /// Whether the client may see a topic in a list that leaves out the others.
-#[must_use]
 pub fn is_visible(broker: &Broker, context: &RequestContext, topic: &str) -> bool {
     let resource = AclResource::Topic(topic);
     broker.security.authorizer.sees(&context.peer.requester, AclOperation::Describe, resource)

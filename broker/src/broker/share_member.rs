@@ -43,7 +43,6 @@ pub fn check(
 }
 
 /// Returns the id of the request's connection. The share session ends when that connection closes.
-#[must_use]
 pub fn connection(broker: &Broker, context: &RequestContext) -> u64 {
     *context.peer.share_sessions.get_or_init(|| broker.share.sessions.connection())
 }
@@ -63,7 +62,6 @@ pub fn partition(
 }
 
 /// Builds the key of a share partition.
-#[must_use]
 pub fn key(
     member: &ShareMember,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,
@@ -79,7 +77,6 @@ pub struct PendingAcknowledgements(
 
 impl PendingAcknowledgements {
     /// Applies a member's acknowledgements for several partitions.
-    #[must_use]
     pub fn begin(
         broker: &Broker,
         context: &RequestContext,

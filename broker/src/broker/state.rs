@@ -89,13 +89,11 @@ pub struct Subsystems {
 
 impl Broker {
     /// Creates a broker from its subsystems.
-    #[must_use]
     pub fn new(subsystems: Subsystems) -> Arc<Self> {
         Arc::new(Self(Box::new(subsystems)))
     }
 
     /// Returns a resolver for the dynamic configurations in an image.
-    #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node_id, static_values: self.config.static_values(), image }
     }
@@ -108,14 +106,12 @@ impl Broker {
     }
 
     /// What a requester may see of the data that this node collects.
-    #[must_use]
     pub fn visibility<'a>(&'a self, requester: &'a Requester) -> Visibility<'a> {
         Visibility::new(&self.security.authorizer, requester, self.metadata.image_owned())
     }
 
     /// Whether clients can be sent to a leader: the controller has not fenced it, and this broker
     /// has not just lost its connection to it.
-    #[must_use]
     pub fn is_leader_available(&self, image: &MetadataImage, leader: NodeId) -> bool {
         let has_controller = || self.controllers.local.knows_leader();
         image.is_live(leader) && !self.replicas.shared().absent().contains(leader, has_controller)

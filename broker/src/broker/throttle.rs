@@ -30,26 +30,22 @@ const COSTLY_FROM_BYTES: usize = 32 * 1024;
 
 impl HandlingTime {
     /// Starts measuring, if a quota requires it.
-    #[must_use]
     pub fn new(broker: &Broker) -> Self {
         let is_needed = broker.limits.quotas().are_limited(QuotaKind::Request);
         Self { spent: is_needed.then_some(Duration::ZERO), is_costly: false }
     }
 
     /// As [`Self::new`], and keeps a large request from stalling other connections.
-    #[must_use]
     pub fn of_request(broker: &Broker, context: &RequestContext) -> Self {
         Self { is_costly: context.frame_bytes >= COSTLY_FROM_BYTES, ..Self::new(broker) }
     }
 
     /// Measures nothing: the request costs no time.
-    #[must_use]
     pub fn free() -> Self {
         Self { spent: None, is_costly: false }
     }
 
     /// The time so far in the unit of `request_percentage`: one second is 100.
-    #[must_use]
     pub fn percent_seconds(&self) -> f64 {
         self.spent.unwrap_or_default().as_secs_f64() * 100.0
     }
@@ -103,7 +99,6 @@ pub fn settle<R: Request>(
 
 /// Charges the bytes of a produce, and mutes the client's connection if it is throttled. Returns
 /// the throttle time for the response.
-#[must_use]
 pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
     let quota = broker.limits.quotas().find(QuotaKind::Produce, context);
     let Some(quota) = quota else { return 0 };
@@ -115,7 +110,6 @@ pub fn charge_produce(broker: &Broker, context: &RequestContext) -> i32 {
 }
 
 /// Converts a throttle time to the milliseconds used in responses.
-#[must_use]
 pub fn millis(wait: Duration) -> i32 {
     i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)
 }

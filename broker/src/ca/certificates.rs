@@ -109,7 +109,6 @@ fn unfit_certificates(config: &Config, now: SystemTime) -> Vec<UnfitCertificate>
 
 /// Returns the validity period, by file, of this node's certificates that peers reject or will soon
 /// reject.
-#[must_use]
 pub fn expiring_certificates(config: &Config, now: SystemTime) -> BTreeMap<String, String> {
     let unfit = unfit_certificates(config, now).into_iter();
     unfit.map(|one| (one.place, one.validity.to_string())).collect()

@@ -57,7 +57,6 @@ pub async fn handle(broker: &Broker, caller: &CaCaller, request: CaRequest) -> C
 }
 
 /// Handles a request in the join protocol of release 48073fed. Returns the encoded response.
-#[must_use]
 pub fn handle_shared_join(broker: &Broker, address: IpAddr, request: &[u8]) -> Vec<u8> {
     let secret = JoinSecret::from_bytes(request);
     let outcome = match (&broker.config.secure, &secret) {

@@ -31,7 +31,6 @@ pub struct CaStatus {
 
 impl CaStatus {
     /// The state in a node's view.
-    #[must_use]
     pub fn of(view: &TrustView) -> Self {
         let registry = &view.registry;
         Self {
@@ -42,14 +41,12 @@ impl CaStatus {
     }
 
     /// Whether this node may have the key of a CA that is trusted.
-    #[must_use]
     pub fn may_have_ca_key(&self, node: i32) -> bool {
         let Some(ca) = &self.ca else { return true };
         self.nodes.get(&node).is_some_and(|it| it.granted_generation >= ca.oldest().generation)
     }
 
     /// What an operator has to do, in sentences.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let Some(ca) = &self.ca else {
             return vec![

@@ -22,7 +22,6 @@ pub enum ClientCa {
 
 impl Config {
     /// The CA of the SASL listener of a secure node. Reads its keystore.
-    #[must_use]
     pub fn client_ca(&self) -> ClientCa {
         if !self.has_own_keystore(CLIENT_LISTENER) {
             return ClientCa::Cluster;
@@ -31,7 +30,6 @@ impl Config {
     }
 
     /// Whether HTTP on a secure node presents the operator's certificate, not the cluster's.
-    #[must_use]
     pub fn has_http_keystore(&self) -> bool {
         self.has_own_keystore(HTTP)
     }

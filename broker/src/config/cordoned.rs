@@ -6,13 +6,11 @@ use std::path::Path;
 const ALL: &str = "*";
 
 /// Whether `cordoned.log.dirs` names a directory.
-#[must_use]
 pub fn is_cordoned(cordoned: &[String], directory: &Path) -> bool {
     cordoned.iter().any(|name| name == ALL || Path::new(name) == directory)
 }
 
 /// Returns the entries of `cordoned.log.dirs` that are not data directories of the broker.
-#[must_use]
 pub fn unknown_cordoned_dirs(
     cordoned: &[String],
     is_directory: impl Fn(&Path) -> bool,

@@ -43,7 +43,6 @@ const NOT_SETTINGS_PREFIXES: &[&str] =
     &["KAFKA_SERVICE_", "KAFKA_PORT_", "KAFKA_DEBUG_", "KAFKA_JMX_", "KAFKA_REST_"];
 
 /// Returns the key, value and variable name of each setting, in increasing order of precedence.
-#[must_use]
 pub fn settings_of(variables: &[(String, String)]) -> Vec<(String, String, String)> {
     let mut found: Vec<_> = variables
         .iter()
@@ -77,7 +76,6 @@ fn key_of(name: &str) -> Option<(u8, String)> {
 
 /// Derives `listeners` for a container that sets only `advertised.listeners`: the same ports on all
 /// interfaces.
-#[must_use]
 pub fn listeners_of(advertised: &str) -> String {
     let listener = |element: &str| {
         let (name, endpoint) = element.split_once("://")?;

@@ -224,7 +224,6 @@ pub enum ConfigWarning {
 impl ConfigWarning {
     /// Returns a warning about the keys that have no effect, or `None` if there are none. `kind` is
     /// the config resource type.
-    #[must_use]
     pub fn without_effect<'a>(kind: i8, keys: impl Iterator<Item = &'a str>) -> Option<Self> {
         let declared = match kind {
             ConfigResource::TOPIC => configs::topic,

@@ -14,7 +14,6 @@ const GROUPS_PER_SEGMENT: usize = 4;
 
 impl Config {
     /// Returns the group coordinator settings for a node.
-    #[must_use]
     pub fn group_settings(&self, node: NodeId) -> group::GroupSettings {
         let segment_bytes = self.get(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES) as usize;
         let max_group_bytes = segment_bytes / GROUPS_PER_SEGMENT;

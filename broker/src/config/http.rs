@@ -42,7 +42,6 @@ impl Config {
 
     /// Returns the PLAIN users that may authenticate over HTTP: those configured for HTTP, or else
     /// those of all client listeners.
-    #[must_use]
     pub fn http_users(&self) -> Vec<Arc<SaslSettings>> {
         match &self.http_security.sasl {
             Some(own) => vec![own.clone()],
@@ -51,7 +50,6 @@ impl Config {
     }
 
     /// Returns the token verifiers for HTTP, which are those of the client listeners.
-    #[must_use]
     pub fn http_tokens(&self) -> Vec<Arc<TokenVerifier>> {
         self.client_logins().filter_map(|settings| settings.tokens.clone()).collect()
     }

@@ -62,13 +62,11 @@ struct ListenerReader<'r, 'a> {
 
 impl ListenerSecurity {
     /// Whether the listener uses neither TLS nor SASL.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.tls.is_none() && self.sasl.is_none()
     }
 
     /// The credential of a client whose certificate chain this listener has accepted.
-    #[must_use]
     pub fn certificate_credential(&self, chain: &[CertificateDer<'static>]) -> Credential {
         let (truststore, presented) = (self.truststore.clone(), chain.to_vec());
         let is_accepted = move || {

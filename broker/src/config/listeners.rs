@@ -14,7 +14,6 @@ use milena_protocol::ids::NodeId;
 pub const LISTENER_PREFIX: &str = "listener.name.";
 
 /// Returns the prefix of this listener's keys.
-#[must_use]
 pub fn listener_prefix(listener: &str) -> String {
     format!("{LISTENER_PREFIX}{}.", listener.to_lowercase())
 }
@@ -34,7 +33,6 @@ pub enum SecurityProtocol {
 
 impl SecurityProtocol {
     /// Parses Kafka's name for a protocol.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => Some(Self::Plaintext),
@@ -46,19 +44,16 @@ impl SecurityProtocol {
     }
 
     /// Whether it is encrypted.
-    #[must_use]
     pub fn is_encrypted(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
     /// Whether clients authenticate with SASL.
-    #[must_use]
     pub fn has_login(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
     /// The protocol's number in metadata records.
-    #[must_use]
     pub fn id(self) -> i16 {
         match self {
             Self::Plaintext => 0,
@@ -69,7 +64,6 @@ impl SecurityProtocol {
     }
 
     /// The protocol's name in Kafka.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -91,7 +85,6 @@ pub struct HostPort {
 
 impl HostPort {
     /// Parses `host:port`. The host may be empty, and an IPv6 address must be in brackets.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let port = port.parse().ok()?;
@@ -108,7 +101,6 @@ impl HostPort {
     }
 
     /// Whether only this machine can connect to it.
-    #[must_use]
     pub fn is_loopback(&self) -> bool {
         match self.host.parse::<IpAddr>() {
             Ok(address) => address.to_canonical().is_loopback(),
@@ -160,7 +152,6 @@ pub struct ListenerConfig {
 }
 
 impl ListenerConfig {
-    #[must_use]
     pub fn endpoint(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.port }
     }
@@ -185,7 +176,6 @@ pub struct HttpListener {
 
 impl HttpListener {
     /// `http` or `https`.
-    #[must_use]
     pub fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }
     }
@@ -236,7 +226,6 @@ pub fn named_endpoints(value: &str) -> Result<Vec<(String, HostPort)>, String> {
 }
 
 /// Whether only this machine can connect to the endpoints in `NAME://host:port,…`.
-#[must_use]
 pub fn are_loopback(value: &str) -> bool {
     let named = named_endpoints(value).unwrap_or_default();
     named.iter().all(|(_, endpoint)| endpoint.is_loopback())

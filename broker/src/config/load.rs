@@ -59,7 +59,6 @@ impl Config {
     }
 
     /// As [`Self::secure_files`], without checking the settings.
-    #[must_use]
     pub fn locate_secure_files(sources: &ConfigSources) -> SecureFiles {
         let mut gathered = ConfigLoader::default();
         gathered.read_sources(sources);
@@ -86,7 +85,6 @@ impl Config {
     }
 
     /// `node.id` or `broker.id`, if the sources set a valid one.
-    #[must_use]
     pub fn configured_node_id(sources: &ConfigSources) -> Option<i32> {
         let mut gathered = ConfigLoader::default();
         gathered.read_sources(sources);
@@ -384,7 +382,6 @@ fn unknown(key: &str, source: &SettingSource) -> ConfigWarning {
 }
 
 /// Returns the declared key most similar to this one, if any is close enough.
-#[must_use]
 pub fn nearest(key: &str) -> Option<&'static str> {
     let bound = 2 + key.len() / 10;
     let names = configs::of_brokers().iter().map(|declaration| declaration.name);

@@ -54,7 +54,6 @@ SASL settings, `max.connections` and `max.connection.creation.rate`, and has no 
 ";
 
 /// Renders the configuration reference as Markdown.
-#[must_use]
 pub fn markdown() -> String {
     let mut page = HEAD.to_owned();
     page.push_str("\n## Brokers and controllers\n\n");

@@ -57,55 +57,46 @@ pub struct SecureFiles {
 
 impl SecureFiles {
     /// Refers to the files in a directory, whether or not they exist.
-    #[must_use]
     pub fn of(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }
     }
 
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// The path of the cluster's CA certificate, which is public.
-    #[must_use]
     pub fn authority_certificate(&self) -> PathBuf {
         self.directory.join("authority.pem")
     }
 
     /// The private keys of the trusted CAs. From level 2 of `milena.version` only voters have it.
-    #[must_use]
     pub fn authority_key(&self) -> PathBuf {
         self.directory.join("authority.key")
     }
 
     /// The trusted CAs and the progress of their rotation, from level 2 of `milena.version`.
-    #[must_use]
     pub fn ca_state(&self) -> PathBuf {
         self.directory.join("authority-state.json")
     }
 
     /// The default of `delegation.token.secret.key`, from level 2 of `milena.version`.
-    #[must_use]
     pub fn token_secret_file(&self) -> PathBuf {
         self.directory.join("delegation-token.key")
     }
 
     /// The key for which this node is requesting a certificate.
-    #[must_use]
     pub fn next_node_key(&self) -> PathBuf {
         self.directory.join("next-node.key")
     }
 
     /// Exists once the cluster has rejected this node's certificate.
-    #[must_use]
     pub fn revocation_notice(&self) -> PathBuf {
         self.directory.join("revoked")
     }
 
     /// The default of `delegation.token.secret.key`. Empty, which turns delegation tokens off, if
     /// the node has neither that file nor the CA's key.
-    #[must_use]
     pub fn token_secret(&self) -> String {
         let derived = || {
             let key = milena_auth::text::read(self.authority_key()).ok();
@@ -118,37 +109,31 @@ impl SecureFiles {
     }
 
     /// The path of this node's private key and certificate.
-    #[must_use]
     pub fn node_certificate(&self) -> PathBuf {
         self.directory.join("node.pem")
     }
 
     /// A copy of [`Self::node_certificate`], from level 2 of `milena.version`.
-    #[must_use]
     pub fn node_backup(&self) -> PathBuf {
         self.directory.join("node.backup")
     }
 
     /// The fingerprint of the key with which this node admits a node that has lost its own.
-    #[must_use]
     pub fn admission(&self, node: i32) -> PathBuf {
         self.directory.join(format!("admitted-node-{node}"))
     }
 
     /// The path of the administrator's client properties. Only the first node has this file.
-    #[must_use]
     pub fn administrator(&self) -> PathBuf {
         self.directory.join("admin.properties")
     }
 
     /// The path of the client properties with which local commands connect to this node.
-    #[must_use]
     pub fn local_client(&self) -> PathBuf {
         self.directory.join("local.properties")
     }
 
     /// Whether this node uses the built-in CA.
-    #[must_use]
     pub fn exist(&self) -> bool {
         self.authority_key().exists()
             || self.ca_state().exists()
@@ -158,7 +143,6 @@ impl SecureFiles {
 
     /// Whether the node's certificate names it, as from level 2 of `milena.version`. Unlike
     /// [`Self::ca_state`], its key cannot be restored from the metadata.
-    #[must_use]
     pub fn has_own_identity(&self) -> bool {
         let pem = milena_auth::text::read(self.node_certificate()).ok();
         pem.and_then(|pem| NodeCertificate::from_pem(&pem)).is_some_and(|it| it.node_id.is_some())
@@ -166,7 +150,6 @@ impl SecureFiles {
 
     /// Whether the node was secure until an operator removed the CA's key in order to replace the
     /// CA.
-    #[must_use]
     pub fn await_another_authority(&self) -> bool {
         !self.exist() && self.authority_certificate().exists()
     }

@@ -34,7 +34,6 @@ pub enum SettingSource {
 
 impl SettingSource {
     /// The name of the kind of source.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Default => "default",
@@ -71,7 +70,6 @@ pub enum SettingValue {
 
 impl SettingValue {
     /// Returns the value for display, with secrets masked.
-    #[must_use]
     pub fn display(&self) -> &str {
         match self {
             Self::Plain(text) => text,
@@ -88,7 +86,6 @@ impl SettingValue {
     }
 
     /// Returns the actual value, which the caller must not log or display.
-    #[must_use]
     pub fn reveal(&self) -> &str {
         match self {
             Self::Plain(text) => text,

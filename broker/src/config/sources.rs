@@ -17,7 +17,6 @@ pub struct ConfigSources {
 
 impl ConfigSources {
     /// Combines this process's environment with its command-line arguments.
-    #[must_use]
     pub fn of_process(file: Option<PathBuf>, set: Vec<String>) -> Self {
         // Settings are text, so variables that are not valid Unicode are ignored.
         let environment = std::env::vars_os()

@@ -127,20 +127,17 @@ pub struct Config {
 
 impl Config {
     /// Returns a key's value at startup.
-    #[must_use]
     pub fn get<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
         value_in(&self.settings, key)
     }
 
     /// Returns a key's value if it is set, or `None` if the default applies.
-    #[must_use]
     pub fn explicit<T: ConfigValue>(&self, key: ConfigKey<T>) -> Option<T> {
         self.settings.contains_key(key.name()).then(|| self.get(key))
     }
 
     /// Returns the authorizer selected by `authorizer.class.name`, or `None` if authorization is
     /// disabled.
-    #[must_use]
     pub fn authorizer_rules(&self) -> Option<StandardAuthorizer> {
         self.get(broker_keys::AUTHORIZER_CLASS_NAME)?;
         let super_users = self.get(broker_keys::SUPER_USERS).unwrap_or_default();
@@ -152,20 +149,17 @@ impl Config {
 
     /// Returns the configured size of a socket buffer. With `None`, the kernel tunes the size
     /// automatically.
-    #[must_use]
     pub fn socket_buffer_bytes(&self, key: ConfigKey<i32>) -> Option<usize> {
         let bytes = self.explicit(key).and_then(|bytes| usize::try_from(bytes).ok());
         bytes.filter(|bytes| *bytes > 0)
     }
 
     /// The explicit settings, each with its source.
-    #[must_use]
     pub fn settings(&self) -> &ExplicitSettings {
         &self.settings
     }
 
     /// The explicit settings as text. Passwords and values of unknown keys are `[hidden]`.
-    #[must_use]
     pub fn static_values(&self) -> &StaticValues {
         &self.static_values
     }
@@ -195,19 +189,16 @@ impl Config {
     }
 
     /// The warnings about this configuration, to be logged once logging is set up.
-    #[must_use]
     pub fn warnings(&self) -> &[ConfigWarning] {
         &self.warnings
     }
 
     /// The explicit setting of a key, if there is one.
-    #[must_use]
     pub fn setting(&self, key: &str) -> Option<&Setting> {
         self.settings.get(key)
     }
 
     /// Returns a key's value at startup, in a form that is safe to display, and its source.
-    #[must_use]
     pub fn effective(&self, key: &str) -> (Option<String>, SettingSource) {
         if let Some(setting) = self.settings.get(key) {
             return (Some(setting.value.display().to_owned()), setting.source.clone());

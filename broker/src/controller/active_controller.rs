@@ -39,7 +39,6 @@ pub struct ActiveController {
 impl ActiveController {
     /// Creates a client that connects on first use. `listener` is the controllers' listener for
     /// brokers.
-    #[must_use]
     pub fn new(local: ControllerHandle, listener: &str, config: &Config) -> Self {
         Self {
             local,
@@ -60,7 +59,6 @@ impl ActiveController {
     }
 
     /// The controller on this node.
-    #[must_use]
     pub fn local(&self) -> &ControllerHandle {
         &self.local
     }
@@ -163,7 +161,6 @@ impl ActiveController {
 
 /// Returns the `HOST:PORT` of a controller's listener with this name, or else of its first
 /// listener.
-#[must_use]
 pub fn listener_address(endpoints: &[QuorumEndpoint], listener: &str) -> Option<String> {
     let named = |endpoint: &&QuorumEndpoint| endpoint.name.eq_ignore_ascii_case(listener);
     let endpoint = endpoints.iter().find(named).or(endpoints.first())?;

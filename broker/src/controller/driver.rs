@@ -108,31 +108,26 @@ impl ControllerDriver {
     }
 
     /// The image as of the last commit.
-    #[must_use]
     pub fn image(&self) -> &Arc<MetadataImage> {
         self.quorum.store.image()
     }
 
     /// The controller, with all appended records replayed.
-    #[must_use]
     pub fn controller(&self) -> &Controller {
         self.quorum.store.controller()
     }
 
     /// Whether this node leads the quorum, which makes its controller the active one.
-    #[must_use]
     pub fn is_leading(&self) -> bool {
         self.quorum.is_leading()
     }
 
     /// The state of the quorum.
-    #[must_use]
     pub fn quorum(&self) -> QuorumView {
         self.quorum.view()
     }
 
     /// Returns a sender that delivers messages to this driver once its thread runs.
-    #[must_use]
     pub fn inbox(&self) -> ControllerInbox {
         self.inbox.clone()
     }

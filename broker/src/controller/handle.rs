@@ -132,7 +132,6 @@ impl QuorumView {
     }
 
     /// Returns the view of a node that knows of no quorum.
-    #[must_use]
     pub fn unknown() -> Self {
         Self {
             epoch: LeaderEpoch(0),
@@ -203,7 +202,6 @@ impl ControllerHandle {
     }
 
     /// The metadata log of this node.
-    #[must_use]
     pub fn metadata_log(&self) -> Option<&LogReader> {
         self.log.as_deref()
     }
@@ -215,7 +213,6 @@ impl ControllerHandle {
         let _ = self.inbox.0.send(ControllerEvent::ReplaceDamagedMetadata);
     }
 
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -313,7 +310,6 @@ impl ControllerHandle {
     }
 
     /// The failure detector, which knows when each member of the quorum was last in contact.
-    #[must_use]
     pub fn detector(&self) -> &SharedDetector {
         &self.detector
     }
@@ -351,31 +347,26 @@ impl ControllerHandle {
         let _ = self.inbox.0.send(ControllerEvent::Located(voter, endpoints));
     }
 
-    #[must_use]
     pub fn kraft_version(&self) -> i16 {
         self.view.borrow().kraft_version
     }
 
     /// The state of the quorum.
-    #[must_use]
     pub fn quorum(&self) -> QuorumView {
         self.view.borrow().clone()
     }
 
     /// The rates and latencies of the quorum that this node measures.
-    #[must_use]
     pub fn pace(&self) -> QuorumPerformance {
         self.meter.pace()
     }
 
     /// Whether this node knows an active controller.
-    #[must_use]
     pub fn knows_leader(&self) -> bool {
         self.view.borrow().leader != NodeId::NONE
     }
 
     /// Whether this node's controller is the active one.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         self.view.borrow().is_leading
     }
@@ -407,7 +398,6 @@ impl ControllerHandle {
     }
 
     /// Subscribes to the state of the quorum.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<QuorumView> {
         self.view.clone()
     }

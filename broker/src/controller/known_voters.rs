@@ -16,7 +16,6 @@ const LOGGER: &str = "milena_broker::drivers::controller::known_voters";
 const NAME: &str = "quorum-voters";
 
 /// Whether the file in a directory that is not open yet names more than one voter.
-#[must_use]
 pub fn has_several_voters(directory: &Path) -> bool {
     std::fs::read(directory.join(NAME)).is_ok_and(|ids| ids.contains(&b','))
 }

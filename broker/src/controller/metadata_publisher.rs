@@ -51,7 +51,6 @@ pub struct MetadataPublisher {
 impl MetadataPublisher {
     /// Creates a publisher for this run of a broker; `incarnation_id` is `None` on a
     /// controller-only node. The names of deleted topics are sent to `deleted_topics`.
-    #[must_use]
     pub fn new(
         node: NodeId,
         incarnation_id: Option<Uuid>,

@@ -44,7 +44,6 @@ impl Default for QuorumMeter {
 
 impl QuorumMeter {
     /// Returns the current metrics.
-    #[must_use]
     pub fn pace(&self) -> QuorumPerformance {
         self.gauges.lock().pace(self.started_at.elapsed())
     }

@@ -78,13 +78,11 @@ impl OfflineMetadata {
     }
 
     /// The metadata image with the whole log applied.
-    #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
     /// The end of the readable log.
-    #[must_use]
     pub fn end_offset(&self) -> Offset {
         let readable =
             self.damage.as_ref().map(|(it, snapshot_end)| it.offsets.start.max(*snapshot_end));
@@ -92,14 +90,12 @@ impl OfflineMetadata {
     }
 
     /// The number of offsets that damage makes unusable, and that a recovery gives up.
-    #[must_use]
     pub fn unusable_offsets(&self) -> i64 {
         self.log.log_end_offset().0 - self.end_offset().0
     }
 
     /// The epoch of the last record. Of two logs, the one with the higher epoch has the committed
     /// records, even if the other is longer: a partitioned old leader may have kept appending.
-    #[must_use]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.last_epoch
     }

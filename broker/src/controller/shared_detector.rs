@@ -22,7 +22,6 @@ impl SharedDetector {
     }
 
     /// Steps the detector, and returns its outputs.
-    #[must_use]
     pub fn step(&self, input: DetectorInput) -> Vec<DetectorOutput> {
         let mut outputs = Vec::new();
         self.machine.lock().step(self.clock.now(), input, &mut outputs);
@@ -30,7 +29,6 @@ impl SharedDetector {
     }
 
     /// When the next tick is due; none while no peer is watched.
-    #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.machine.lock().deadline().map(|at| self.clock.at(at))
     }

@@ -15,7 +15,6 @@ use crate::config::Config;
 
 /// Creates this broker's group coordinators, without loading any. `change_states` passes state
 /// changes to the share coordinators and must not block.
-#[must_use]
 pub fn group_coordinators(
     config: &Config,
     resources: CoordinatorResources,

@@ -32,7 +32,6 @@ pub struct InternalTopic {
 
 impl InternalTopic {
     /// Returns the topic's partition count, or `None` if it does not exist.
-    #[must_use]
     pub fn count(&self, resources: &CoordinatorResources) -> Option<usize> {
         let image = resources.metadata.image();
         image.topic(self.name).map(|topic| topic.partitions().len())
@@ -40,7 +39,6 @@ impl InternalTopic {
 
     /// Whether a broker can get a replica: it is not fenced, and not all its directories are
     /// cordoned.
-    #[must_use]
     pub fn may_be_on(broker: &BrokerImage) -> bool {
         let has_room = broker.log_dirs.is_empty() || broker.open_directories().next().is_some();
         !broker.fenced && has_room

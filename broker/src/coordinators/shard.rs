@@ -114,20 +114,17 @@ impl<M: CoordinatorMachine> CoordinatorShard<M> {
     }
 
     /// The partition that holds its records.
-    #[must_use]
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
 
     /// Whether this broker still leads the partition in the epoch in which it was replayed.
     /// Otherwise another leader may have written records that this coordinator does not know.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         self.partition.is_leading() && self.partition.leader_epoch() == self.epoch
     }
 
     /// Whether it has stopped accepting requests.
-    #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.state.lock().is_stopped
     }

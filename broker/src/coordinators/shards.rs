@@ -73,7 +73,6 @@ pub struct LoadedShards<M: CoordinatorMachine> {
 
 impl<M: CoordinatorMachine> CoordinatorShards<M> {
     /// Creates the set, without loading any coordinator.
-    #[must_use]
     pub fn new(
         topic: InternalTopic,
         resources: CoordinatorResources,
@@ -98,7 +97,6 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     }
 
     /// The name of the topic that they write.
-    #[must_use]
     pub fn topic(&self) -> &'static str {
         self.topic.name
     }
@@ -113,13 +111,11 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
 
     /// The broker that coordinates a group or a transactional id: [`NodeId::NONE`] while the
     /// partition has no leader, none if there is no topic yet.
-    #[must_use]
     pub fn leader_of(&self, key: &str) -> Option<NodeId> {
         self.leader_in(&self.resources.metadata.image(), key)
     }
 
     /// As [`CoordinatorShards::leader_of`], in a given image.
-    #[must_use]
     pub fn leader_in(&self, image: &MetadataImage, key: &str) -> Option<NodeId> {
         let topic = image.topic(self.topic.name)?;
         let index = self.placement_in(image).partition(key, topic.partitions().len());
@@ -127,14 +123,12 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     }
 
     /// The partition that holds a group or a transactional id, if the topic has `count` partitions.
-    #[must_use]
     pub fn partition_of(&self, key: &str, count: usize) -> PartitionIndex {
         self.placement().partition(key, count)
     }
 
     /// The partition that the other placement selects for a key, if it differs and may have been in
     /// use.
-    #[must_use]
     pub fn other_partition_of(&self, key: &str, known: PartitionIndex) -> Option<PartitionIndex> {
         let image = self.resources.metadata.image();
         let topic = image.topic(self.topic.name).filter(|it| may_have_legacy_keys(it.id()))?;
@@ -207,7 +201,6 @@ impl<M: CoordinatorMachine> CoordinatorShards<M> {
     }
 
     /// The coordinators that are loaded now.
-    #[must_use]
     pub fn loaded(&self) -> Vec<Arc<CoordinatorShard<M>>> {
         let loaded: Vec<_> =
             self.slots.lock().values().filter_map(|(_, slot)| slot.get().cloned()).collect();

@@ -23,7 +23,6 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Creates this broker's transaction coordinators, without loading any. `write_markers` writes the
 /// markers of an ended transaction and must not block.
-#[must_use]
 pub fn transaction_coordinators(
     config: &Config,
     resources: CoordinatorResources,

@@ -53,7 +53,6 @@ impl ClientRegistry {
     }
 
     /// The clients that are connected, with what they report about themselves.
-    #[must_use]
     pub fn with_metrics(&self, measured: Vec<ClientSummary>) -> Vec<ClientSummary> {
         let connected = self.connected().into_iter().map(|(program, connections)| ClientSummary {
             client_id: program.client_id,
@@ -67,7 +66,6 @@ impl ClientRegistry {
     }
 
     /// Returns the connected applications and the number of connections of each.
-    #[must_use]
     pub fn connected(&self) -> BTreeMap<ClientProgram, usize> {
         let mut programs = BTreeMap::new();
         let mut connections = self.connections.lock();

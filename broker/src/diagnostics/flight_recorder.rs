@@ -165,7 +165,6 @@ impl Default for FlightRecorder {
 
 impl FlightRecorder {
     /// Watches a new connection, until the result is dropped.
-    #[must_use]
     pub fn connected(&self) -> Arc<ConnectionActivity> {
         let activity = Arc::default();
         let mut connections = self.connections.lock();
@@ -201,7 +200,6 @@ impl FlightRecorder {
     }
 
     /// The last requests, the latest first.
-    #[must_use]
     pub fn last(&self) -> Vec<RecordedRequest> {
         let now = self.began.elapsed();
         let mut all: Vec<RecordedRequest> =
@@ -212,14 +210,12 @@ impl FlightRecorder {
     }
 
     /// The last requests that failed or took longer than a second, the latest first.
-    #[must_use]
     pub fn notable(&self) -> Vec<RecordedRequest> {
         self.notable.read(self.began.elapsed())
     }
 
     /// Returns the in-flight requests, the oldest first. A connection with several is represented
     /// by the oldest waiting one, or by the running one.
-    #[must_use]
     pub fn open(&self) -> Vec<OpenRequest> {
         let Some(connections) = self.connections.try_lock_for(TIMEOUT) else { return Vec::new() };
         let now_ms = self.began.elapsed().as_millis() as u64;

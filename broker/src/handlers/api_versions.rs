@@ -23,7 +23,6 @@ use crate::peers::PeerPurpose;
 use crate::request::{ClientSoftware, ListenerScope, RequestContext, api_table};
 
 /// Builds the response to an unknown version, to be encoded as version 0.
-#[must_use]
 pub fn unsupported_version() -> ApiVersionsResponse {
     let versions = ApiVersionsRequest::VERSIONS;
     ApiVersionsResponse {
@@ -38,7 +37,6 @@ pub fn unsupported_version() -> ApiVersionsResponse {
 }
 
 /// Lists the APIs that are served and the features that are in use.
-#[must_use]
 pub fn handle(
     broker: &Broker,
     context: &RequestContext,
@@ -68,7 +66,6 @@ pub fn handle(
 }
 
 /// The APIs of a listener and the features of the cluster, for a response in this version.
-#[must_use]
 pub fn advertised(broker: &Broker, scope: ListenerScope, version: i16) -> ApiVersionsResponse {
     let api_keys = api_table::served()
         .filter(|api| api.is_served_on(scope))

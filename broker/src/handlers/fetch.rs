@@ -50,7 +50,6 @@ const DEBUGGING_REPLICA: i32 = -2;
 const FEW_PARTITIONS: usize = 1_000;
 
 /// The error of the first partition that failed, or NONE.
-#[must_use]
 pub fn first_error(response: &FetchResponse) -> ErrorCode {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let mut errors = partitions.map(|partition| partition.error_code);
@@ -58,7 +57,6 @@ pub fn first_error(response: &FetchResponse) -> ErrorCode {
 }
 
 /// Whether a request comes from a follower, or reads the metadata for the quorum.
-#[must_use]
 pub fn is_for_node(request: &FetchRequest, version: i16) -> bool {
     replica_id(request, version).0 >= 0 || quorum::is_of_the_quorum(request)
 }

@@ -23,7 +23,6 @@ const CODECS: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
 /// Returns a client's subscription, and assigns it an instance id if it has none.
-#[must_use]
 pub fn handle(
     broker: &Broker,
     context: &RequestContext,

@@ -15,7 +15,6 @@ use crate::security::{AclOperation, AclResource};
 
 /// Responds with the largest epoch up to the requested one, and its end offset: the start of the
 /// next epoch, or the end of the log. Both are −1 if there is none.
-#[must_use]
 pub fn handle(
     broker: &Broker,
     context: &RequestContext,

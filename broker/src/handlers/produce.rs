@@ -116,7 +116,6 @@ struct BatchInRequest {
 
 /// Appends all batches, unless the transaction must be verified first. The response is ready unless
 /// an append still awaits acknowledgement.
-#[must_use]
 pub fn begin(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -192,7 +191,6 @@ fn append(
 }
 
 /// The error of the first partition that failed, or NONE.
-#[must_use]
 pub fn first_error(response: &ProduceResponse) -> ErrorCode {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let mut errors = partitions.map(|partition| partition.error_code);

@@ -21,7 +21,6 @@ use crate::telemetry::client_metrics::PushedMetrics;
 const GROWTH: usize = 4;
 
 /// Accepts the metrics, or returns an error that directs the client's next step.
-#[must_use]
 pub fn handle(
     broker: &Broker,
     context: &RequestContext,

@@ -93,7 +93,6 @@ pub async fn relay<M: WireMessage>(
 }
 
 /// Whether a fetch is for the metadata log.
-#[must_use]
 pub fn is_of_the_quorum(request: &FetchRequest) -> bool {
     request.topics.iter().any(|topic| topic.topic_id == TOPIC_ID)
 }

@@ -10,7 +10,6 @@ use crate::broker::Broker;
 use crate::request::RequestContext;
 
 /// Rejects SaslHandshake.
-#[must_use]
 pub fn reject_handshake(
     _: &Broker,
     _: &RequestContext,
@@ -20,7 +19,6 @@ pub fn reject_handshake(
 }
 
 /// Rejects SaslAuthenticate.
-#[must_use]
 pub fn reject_authenticate(
     _: &Broker,
     _: &RequestContext,

@@ -42,7 +42,6 @@ pub enum Reach {
 
 /// Creates a client that runs each request as `caller`, under a client id for quotas and logs. It
 /// costs no I/O to create.
-#[must_use]
 pub fn client(
     broker: &Arc<Broker>,
     caller: Arc<ConnectionPeer>,
@@ -57,7 +56,6 @@ pub fn client(
 
 /// Returns a copy of a client with sockets whose requests to the active controller run as `caller`.
 /// All its other requests keep the identity of `client`.
-#[must_use]
 pub fn with_caller(client: &Client, broker: &Arc<Broker>, caller: Arc<ConnectionPeer>) -> Client {
     client.intercepted(Arc::new(Transport { broker: broker.clone(), caller, reach: None }))
 }

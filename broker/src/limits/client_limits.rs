@@ -35,7 +35,6 @@ pub struct ClientLimits {
 
 impl ClientLimits {
     /// Creates the startup limits. `listeners` holds the listener names.
-    #[must_use]
     pub fn new(
         max_request_bytes: usize,
         request_budget_bytes: usize,
@@ -88,49 +87,41 @@ impl ClientLimits {
     }
 
     /// The largest frame that this client may send.
-    #[must_use]
     pub fn request_max_bytes(&self, _: &ConnectionPeer) -> usize {
         self.max_request_bytes
     }
 
     /// How long a connection may be idle.
-    #[must_use]
     pub fn idle_timeout(&self) -> Duration {
         self.idle_timeout
     }
 
     /// The connections that are open.
-    #[must_use]
     pub fn connections(&self) -> &Arc<ConnectionQuotas> {
         &self.connections
     }
 
     /// The throttle for wrong passwords.
-    #[must_use]
     pub fn passwords(&self) -> &PasswordThrottle {
         &self.passwords
     }
 
     /// The memory budget for requests, shared by all connections.
-    #[must_use]
     pub fn requests(&self) -> &MemoryBudget {
         &self.requests
     }
 
     /// The memory for responses that clients have not read.
-    #[must_use]
     pub fn responses(&self) -> &Arc<ResponseBudget> {
         &self.responses
     }
 
     /// The memory for responses that other nodes have not read.
-    #[must_use]
     pub fn node_responses(&self) -> &Arc<ResponseBudget> {
         &self.node_responses
     }
 
     /// The quotas of clients.
-    #[must_use]
     pub fn quotas(&self) -> &Arc<QuotaMeters> {
         &self.quotas
     }

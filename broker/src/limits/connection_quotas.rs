@@ -144,7 +144,6 @@ struct WaitingClient<'a> {
 
 impl ConnectionQuotas {
     /// Creates the quotas with no open connections.
-    #[must_use]
     pub fn new(allowed: ConnectionLimits) -> Arc<Self> {
         let state = ConnectionQuotaState {
             allowed,
@@ -345,7 +344,6 @@ impl IdleGuard<'_> {
 
     /// Whether the connection was evicted. It must then close even if a request arrives at the same
     /// moment.
-    #[must_use]
     pub fn is_notified(&self) -> bool {
         self.permit.closer.is_notified.load(Ordering::Acquire)
     }

@@ -21,19 +21,16 @@ pub struct MemoryBudget {
 
 impl MemoryBudget {
     /// Creates a budget of `limit_bytes`.
-    #[must_use]
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, held_bytes: AtomicUsize::new(0), freed: Notify::new() }
     }
 
     /// Bytes held now.
-    #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether more than half is held, so that connections should not keep buffers for later.
-    #[must_use]
     pub fn is_scarce(&self) -> bool {
         self.held_bytes() > self.limit_bytes / 2
     }
@@ -65,7 +62,6 @@ pub struct MemoryReservation<'a> {
 
 impl<'a> MemoryReservation<'a> {
     /// Creates an empty reservation.
-    #[must_use]
     pub fn new(budget: &'a MemoryBudget) -> Self {
         Self { budget, bytes: 0 }
     }

@@ -91,7 +91,6 @@ pub struct ClientMutations {
 
 impl QuotaMeters {
     /// Creates the meters with no quotas set.
-    #[must_use]
     pub fn new(resolver: &ConfigResolver<'_>) -> Self {
         let windows = |count, size| QuotaWindows {
             count: resolver.broker(count),
@@ -127,13 +126,11 @@ impl QuotaMeters {
     }
 
     /// Whether any client has a quota of this kind.
-    #[must_use]
     pub fn are_limited(&self, kind: QuotaKind) -> bool {
         self.kinds_in_use.load(Ordering::Acquire) & bit(kind) != 0
     }
 
     /// The quota that applies to the client of a request. None if its client is not limited.
-    #[must_use]
     pub fn find(
         self: &Arc<Self>,
         kind: QuotaKind,
@@ -161,7 +158,6 @@ impl QuotaMeters {
 
     /// Returns a request's quota for creating and deleting partitions. Changes beyond a strict
     /// quota are rejected; otherwise they are made, and the client is throttled afterwards.
-    #[must_use]
     pub fn mutations(
         self: &Arc<Self>,
         context: &RequestContext,
@@ -182,7 +178,6 @@ impl QuotaMeters {
     }
 
     /// Returns the throttling totals since startup, by kind.
-    #[must_use]
     pub fn totals(&self) -> Vec<ThrottleTotals> {
         let totals = |(kind, counts): (QuotaKind, &ThrottleCounts)| ThrottleTotals {
             kind,
@@ -193,7 +188,6 @@ impl QuotaMeters {
     }
 
     /// Returns up to 100 clients that were throttled in the last minute, the longest waits first.
-    #[must_use]
     pub fn throttled(&self) -> Vec<ThrottledClient> {
         let now = self.clock.now();
         let mut throttled: Vec<ThrottledClient> =
@@ -246,7 +240,6 @@ impl MeterTable {
 
 impl ClientQuota {
     /// Charges an amount and returns the client's throttle time.
-    #[must_use]
     pub fn charge(&self, amount: f64) -> Duration {
         let now = self.meters.clock.now();
         self.noted(self.meter.used.charge(now, amount, &self.rule), now)
@@ -258,14 +251,12 @@ impl ClientQuota {
     }
 
     /// Returns the throttle time for the client's earlier usage.
-    #[must_use]
     pub fn wait(&self) -> Duration {
         let now = self.meters.clock.now();
         self.noted(self.meter.used.load().wait(now, &self.rule), now)
     }
 
     /// The amount that the client may use at once.
-    #[must_use]
     pub fn allowance(&self) -> f64 {
         self.meter.used.load().allowance(self.meters.clock.now(), &self.rule)
     }

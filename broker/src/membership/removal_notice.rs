@@ -24,7 +24,6 @@ pub struct RemovalNotice {
 
 impl RemovalNotice {
     /// The notice in a directory, if there is one.
-    #[must_use]
     pub fn find(directory: &Path) -> Option<Self> {
         let place = directory.join(NAME);
         place.exists().then_some(Self { place })

@@ -47,7 +47,6 @@ pub struct VoterLocator {
 
 impl VoterLocator {
     /// Creates a locator for the node `me`, which need not be a voter.
-    #[must_use]
     pub fn new(
         me: Voter,
         link: WireContext,

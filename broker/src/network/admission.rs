@@ -130,7 +130,6 @@ impl AdmissionError {
 }
 
 /// Whether a TLS handshake failed only because the client went away.
-#[must_use]
 pub fn is_disconnect(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }
@@ -376,7 +375,6 @@ pub struct UnauthenticatedConnection<'a> {
 
 impl<'a> UnauthenticatedConnection<'a> {
     /// Continues with an admitted connection.
-    #[must_use]
     pub fn new(stream: ClientStream, buffer: FrameBuffer, budget: &'a MemoryBudget) -> Self {
         Self { stream, buffer, memory: MemoryReservation::new(budget) }
     }

@@ -10,7 +10,6 @@ use crate::network::listener::BoundListener;
 const UNROUTABLE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
 /// The address at which other nodes and clients reach a listener of this node.
-#[must_use]
 pub fn advertised_address(config: &Config, bound: &BoundListener) -> HostPort {
     let configured = config.advertised_listeners.get(&*bound.name);
     let host = configured.map(|it| it.host.clone()).filter(|host| !host.is_empty());
@@ -37,7 +36,6 @@ fn reachable(config: &Config, ip: IpAddr) -> IpAddr {
 }
 
 /// The address of this machine from which it reaches another one. Nothing is sent.
-#[must_use]
 pub fn local_address(towards: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = match towards.ip() {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -49,7 +47,6 @@ pub fn local_address(towards: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Whether an address belongs to this machine.
-#[must_use]
 pub fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }

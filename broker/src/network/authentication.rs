@@ -69,13 +69,11 @@ pub struct SaslLogin {
 
 impl SaslLogin {
     /// Creates an attempt that has not started.
-    #[must_use]
     pub fn new(settings: Arc<SaslSettings>) -> Self {
         Self { settings, exchange: None, is_bare: false, claimed_user: None, client: None }
     }
 
     /// Whether the next frame is a message without a header.
-    #[must_use]
     pub fn expects_bare(&self) -> bool {
         self.is_bare
     }
@@ -220,20 +218,17 @@ pub struct SaslSession {
 
 impl SaslSession {
     /// Starts a session now.
-    #[must_use]
     pub fn new(settings: Arc<SaslSettings>, user: AuthenticatedUser) -> Self {
         Self { settings, user, logged_in_at: Instant::now(), renewal: None }
     }
 
     /// Whether the client must re-authenticate before it may send other requests.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.user.lifetime.is_some_and(|lifetime| self.logged_in_at.elapsed() >= lifetime)
     }
 
     /// Whether the client may re-authenticate now: the session has a limited lifetime, and the last
     /// authentication is not too recent.
-    #[must_use]
     pub fn is_renewable(&self) -> bool {
         self.user.lifetime.is_some()
             && (self.renewal.is_some() || self.logged_in_at.elapsed() >= MIN_RENEWAL_INTERVAL)

@@ -26,7 +26,6 @@ pub enum BadFrame {
 
 impl BadFrame {
     /// Whether the bytes are the beginning of a TLS handshake.
-    #[must_use]
     pub fn is_tls(self) -> bool {
         matches!(self, Self::TooLarge(length) if length >> 16 == 0x1603)
     }
@@ -81,7 +80,6 @@ impl FrameBuffer {
     }
 
     /// The bytes of the current frame that have not arrived; 0 if its length is not known.
-    #[must_use]
     pub fn missing_bytes(&self, max_bytes: usize) -> usize {
         let announced = self.announced(max_bytes).ok().flatten();
         announced.map_or(0, |length| (length + 4).saturating_sub(self.bytes.len()))
@@ -100,7 +98,6 @@ impl FrameBuffer {
     }
 
     /// The capacity that the buffer may have after [`Self::prepare_read`].
-    #[must_use]
     pub fn wanted_capacity(&self, max_bytes: usize) -> usize {
         self.needed_bytes(max_bytes).max(self.capacity())
     }
@@ -126,19 +123,16 @@ impl FrameBuffer {
     }
 
     /// Received bytes that are not part of a returned frame.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
     /// Whether there are no such bytes.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
     /// The size of the buffer.
-    #[must_use]
     pub fn capacity(&self) -> usize {
         self.allocated.max(self.bytes.capacity())
     }

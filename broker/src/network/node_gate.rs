@@ -55,7 +55,6 @@ impl NodeGate {
     }
 
     /// The TLS configuration for a client.
-    #[must_use]
     pub fn tls_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
         let offers = |protocol: &[u8]| hello.alpn().is_some_and(|mut it| it.any(|p| p == protocol));
         let offers_shared_join = offers(SHARED_JOIN_PROTOCOL);

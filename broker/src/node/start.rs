@@ -189,7 +189,6 @@ impl Node {
     }
 
     /// The broker, which serves requests once [`Node::serve_until`] is running.
-    #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }

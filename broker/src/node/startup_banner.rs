@@ -137,7 +137,6 @@ impl StartupBanner {
 
     /// The lines with which Kafka reports its start on standard output, with KRaft and with
     /// ZooKeeper. Testcontainers for Rust and for Python wait for them.
-    #[must_use]
     pub fn kafka_start_lines(&self) -> String {
         let id = self.node_id;
         format!(

@@ -51,7 +51,6 @@ pub struct BatchingClient<J: BatchedRequest> {
 
 impl<J: BatchedRequest> BatchingClient<J> {
     /// Creates a client that connects to each broker on first use.
-    #[must_use]
     pub fn new(network: BrokerConnector) -> Self {
         Self { network: Arc::new(network), by_broker: Mutex::default() }
     }

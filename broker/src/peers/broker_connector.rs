@@ -39,7 +39,6 @@ pub enum BrokerUnreachable {
 
 impl BrokerConnector {
     /// Connects to the listener that brokers use among themselves.
-    #[must_use]
     pub fn new(purpose: PeerPurpose, config: &Config, metadata: Arc<MetadataCache>) -> Self {
         let listener = config.inter_broker_listener_name.as_str().into();
         Self { metadata, listener, dialer: NodeDialer::new(purpose, config) }

@@ -23,7 +23,6 @@ pub struct InterBrokerClients {
 
 impl InterBrokerClients {
     /// Creates clients that connect on first use.
-    #[must_use]
     pub fn new(config: &Config, metadata: &Arc<MetadataCache>) -> Self {
         let to_brokers = |purpose| BrokerConnector::new(purpose, config, Arc::clone(metadata));
         Self {

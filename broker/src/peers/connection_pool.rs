@@ -21,7 +21,6 @@ pub struct BrokerConnectionPool {
 
 impl BrokerConnectionPool {
     /// Creates a pool that connects to each broker on first use.
-    #[must_use]
     pub fn new(network: BrokerConnector) -> Self {
         Self { network, by_broker: Arc::default() }
     }

@@ -34,7 +34,6 @@ pub struct NodeDialer {
 
 impl NodeDialer {
     /// Creates a dialer from a node's configuration.
-    #[must_use]
     pub fn new(purpose: PeerPurpose, config: &Config) -> Self {
         Self {
             options: purpose.connection_options(config),
@@ -47,7 +46,6 @@ impl NodeDialer {
     }
 
     /// The request timeout, which also bounds connecting.
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         self.options.request_timeout
     }

@@ -78,13 +78,11 @@ impl PeerPurpose {
     pub const REACHABILITY_CLIENT_ID: &str = "milena-reachability";
 
     /// The client id of a node's own requests to the active controller.
-    #[must_use]
     pub fn controller_client_id(node: NodeId) -> String {
         format!("milena-broker-{node}")
     }
 
     /// Whether a client id is one with which a broker connects to another one.
-    #[must_use]
     pub fn is_broker_client_id(client_id: &str) -> bool {
         let node = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
         node.is_some_and(|(node, _)| node.parse::<i32>().is_ok())

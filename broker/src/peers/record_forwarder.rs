@@ -35,7 +35,6 @@ pub struct RecordForwarder {
 
 impl RecordForwarder {
     /// Creates a forwarder that connects on first use.
-    #[must_use]
     pub fn new(network: BrokerConnector, metadata: Arc<MetadataCache>) -> Self {
         Self { network, metadata, producer: Mutex::default() }
     }

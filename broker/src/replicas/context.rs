@@ -66,7 +66,6 @@ pub struct IsrChanges {
 impl ReplicaContext {
     /// Creates the context for a broker that is not registered yet. Throttled rates are measured
     /// over `windows`.
-    #[must_use]
     pub fn new(node: NodeId, windows: QuotaWindows) -> Self {
         Self {
             node,
@@ -88,13 +87,11 @@ impl ReplicaContext {
         }
     }
 
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
     /// The clock of leaders and followers.
-    #[must_use]
     pub fn clock(&self) -> SteadyClock {
         self.clock
     }
@@ -188,7 +185,6 @@ impl ReplicaContext {
     }
 
     /// Subscribes to changes of this broker's partition leadership.
-    #[must_use]
     pub fn leadership(&self) -> watch::Receiver<u64> {
         self.leadership.subscribe()
     }
@@ -203,31 +199,26 @@ impl ReplicaContext {
     }
 
     /// The leaders that are unreachable.
-    #[must_use]
     pub fn absent(&self) -> &UnreachableLeaders {
         &self.absent
     }
 
     /// Events of partitions for the log.
-    #[must_use]
     pub fn digest(&self) -> &PartitionEventDigest {
         &self.digest
     }
 
     /// The partitions whose tiering tasks have something to do.
-    #[must_use]
     pub fn tier_changes(&self) -> &TierChanges {
         &self.tier_changes
     }
 
     /// The quotas of throttled replicas.
-    #[must_use]
     pub fn throttles(&self) -> &ReplicationQuotas {
         &self.throttles
     }
 
     /// How often ISRs have changed.
-    #[must_use]
     pub fn isr_changes(&self) -> &IsrChanges {
         &self.isr_changes
     }

@@ -18,7 +18,6 @@ pub struct AppendFault {
 
 impl AppendFault {
     /// Rejects a whole batch with an explanation.
-    #[must_use]
     pub fn explained(code: ErrorCode, why: &str) -> Self {
         Self { code, message: Some(code.explained(why)), records: Vec::new() }
     }
@@ -31,7 +30,6 @@ impl From<ErrorCode> for AppendFault {
 }
 
 /// Maps a log's append error to its response.
-#[must_use]
 pub fn append_fault(error: &AppendError) -> AppendFault {
     let code = match error {
         AppendError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
@@ -72,7 +70,6 @@ fn fault_message(code: ErrorCode, error: &AppendError) -> String {
 }
 
 /// Returns the code for an append that the partition or its log rejected.
-#[must_use]
 pub fn produce_code(error: &ProduceError) -> ErrorCode {
     match error {
         ProduceError::Refused(code) => *code,
@@ -81,7 +78,6 @@ pub fn produce_code(error: &ProduceError) -> ErrorCode {
 }
 
 /// Returns the code for a failed read.
-#[must_use]
 pub fn read_code(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
@@ -93,7 +89,6 @@ pub fn read_code(error: &ReadError) -> ErrorCode {
 
 /// Returns the code for a disk error. All of these are retriable: space may be freed, and another
 /// replica may take over after a disk failure.
-#[must_use]
 pub fn storage_code(error: &StorageError) -> ErrorCode {
     match error {
         StorageError::Full | StorageError::Exhausted { .. } | StorageError::Offline { .. } => {

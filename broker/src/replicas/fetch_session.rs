@@ -48,7 +48,6 @@ impl IdlePartitions {
     }
 
     /// Returns those that have changed by now, including those whose report was deferred.
-    #[must_use]
     pub fn take_all_changed(&self) -> Vec<WantedPartition> {
         self.activate(Duration::ZERO)
     }
@@ -144,13 +143,11 @@ struct CachedFetchSession {
 
 impl FetchSessionCache {
     /// Creates a cache for up to `slots` sessions.
-    #[must_use]
     pub fn new(slots: usize) -> Self {
         Self { slots, usage: Mutex::default(), shards: Box::default() }
     }
 
     /// How many sessions there are.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.usage.lock().sessions
     }
@@ -176,7 +173,6 @@ impl FetchSessionCache {
     }
 
     /// Returns the guard for a fetch in a session; id 0 stands for none.
-    #[must_use]
     pub fn begin_fetch(&self, id: i32) -> UnansweredFetch<'_> {
         UnansweredFetch { cache: self, id }
     }

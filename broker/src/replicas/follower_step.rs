@@ -33,7 +33,6 @@ pub struct FetchFollowUp {
 }
 
 /// Whether applying a response may take long: truncating a log rewrites files.
-#[must_use]
 pub fn is_costly(responded: &FetchPartitionResponse) -> bool {
     !responded.error_code.is_none() || responded.diverging_epoch.end_offset != Offset::NONE
 }

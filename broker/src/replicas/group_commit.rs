@@ -56,7 +56,6 @@ pub struct GroupCommit {
 
 impl GroupCommit {
     /// Creates the sync state for a log.
-    #[must_use]
     pub fn new(log: &Log, shared: Arc<SharedSyncs>) -> Self {
         Self {
             flush: log.flush_handle(),
@@ -69,7 +68,6 @@ impl GroupCommit {
     }
 
     /// Whether a record must be on stable storage before it is acknowledged.
-    #[must_use]
     pub fn is_required(&self) -> bool {
         self.is_required.load(Ordering::Acquire)
     }
@@ -82,7 +80,6 @@ impl GroupCommit {
     }
 
     /// Everything below this offset is on stable storage.
-    #[must_use]
     pub fn flushed_offset(&self) -> Offset {
         self.flush.flushed_offset()
     }

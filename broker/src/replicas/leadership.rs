@@ -32,32 +32,27 @@ impl Default for Leadership {
 
 impl Leadership {
     /// The leader; −1 where there is none.
-    #[must_use]
     pub fn leader(&self) -> NodeId {
         NodeId(self.leader.load(Ordering::Acquire))
     }
 
     /// The leader's epoch.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.load(Ordering::Acquire))
     }
 
     /// Whether this broker leads.
-    #[must_use]
     pub fn is_own(&self) -> bool {
         self.is_own.load(Ordering::Acquire)
     }
 
     /// The first leader epoch of this broker's current, unbroken leadership; −1 if it does not
     /// lead. Offsets that it has assigned since then still hold the same records.
-    #[must_use]
     pub fn own_since(&self) -> LeaderEpoch {
         LeaderEpoch(self.own_since.load(Ordering::Acquire))
     }
 
     /// Where the log ended when this broker's epoch as the leader began.
-    #[must_use]
     pub fn epoch_start(&self) -> Offset {
         Offset(self.epoch_start.load(Ordering::Acquire))
     }

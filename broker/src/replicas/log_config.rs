@@ -49,7 +49,6 @@ pub struct TopicConfigs {
 
 impl TopicConfigs {
     /// Creates a resolver; `static_values` holds the broker's own configuration.
-    #[must_use]
     pub fn new(
         node: NodeId,
         static_values: StaticValues,
@@ -60,13 +59,11 @@ impl TopicConfigs {
     }
 
     /// Returns a resolver for a metadata image.
-    #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }
 
     /// A topic's configuration as of an image of the metadata.
-    #[must_use]
     pub fn topic(&self, image: &MetadataImage, topic: &str) -> TopicConfig {
         let resolver = self.resolver(image);
         resolve(&resolver, topic, self.record_validation, &self.throttled_replicas)

@@ -100,7 +100,6 @@ pub struct Partition {
 
 impl Partition {
     /// Takes a log into service. The partition has no leader until one is set.
-    #[must_use]
     pub fn host(identity: PartitionIdentity, log: Log, context: Arc<ReplicaContext>) -> Self {
         let reader = log.reader();
         let commit = Arc::new(GroupCommit::new(&log, Arc::clone(&context.syncs)));
@@ -161,36 +160,30 @@ impl Partition {
         self.context.digest().note(event, self);
     }
 
-    #[must_use]
     pub fn topic(&self) -> &Text {
         &self.identity.topic
     }
 
-    #[must_use]
     pub fn topic_id(&self) -> Uuid {
         self.identity.topic_id
     }
 
-    #[must_use]
     pub fn index(&self) -> PartitionIndex {
         self.identity.index
     }
 
     /// The topic id and index, as a key for maps of partitions.
-    #[must_use]
     pub fn key(&self) -> TopicIdPartition {
         TopicIdPartition::new(self.identity.topic_id, self.identity.index)
     }
 
     /// The directory that holds its log.
-    #[must_use]
     pub fn directory_id(&self) -> Uuid {
         self.place.read().directory
     }
 
     /// The directory to report to the controller. When a move is about to complete, this is the new
     /// one.
-    #[must_use]
     pub fn announced_directory(&self) -> Uuid {
         self.place.read().announced
     }
@@ -201,25 +194,21 @@ impl Partition {
     }
 
     /// The node that leads it; −1 where there is none.
-    #[must_use]
     pub fn leader(&self) -> NodeId {
         self.leadership.leader()
     }
 
     /// Whether this broker leads it.
-    #[must_use]
     pub fn is_leading(&self) -> bool {
         self.leadership.is_own()
     }
 
     /// The first leader epoch of this broker's unbroken leadership; −1 if it does not lead.
-    #[must_use]
     pub fn leading_since(&self) -> LeaderEpoch {
         self.leadership.own_since()
     }
 
     /// The epoch of its leader.
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leadership.epoch()
     }
@@ -234,75 +223,63 @@ impl Partition {
 
     /// Whether this broker leads and does not know yet what was acknowledged before its epoch: the
     /// latest acknowledged offset may be above the high watermark (KIP-207).
-    #[must_use]
     pub fn is_catching_up(&self) -> bool {
         let high_watermark = || self.reader.offsets().high_watermark;
         self.is_leading() && high_watermark() < self.leadership.epoch_start()
     }
 
     /// Returns the counters of its topic.
-    #[must_use]
     pub fn counters(&self, metrics: &Metrics) -> &TopicCounters {
         self.counters.get_or_init(|| metrics.topic(self.topic()))
     }
 
     /// The replication throttle of this partition.
-    #[must_use]
     pub fn throttle(&self) -> &PartitionThrottle {
         &self.throttle
     }
 
     /// The log, for reading.
-    #[must_use]
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
 
     /// The log, for compacting it.
-    #[must_use]
     pub fn compaction(&self) -> CompactionHandle {
         self.state.lock(Work::Describe).log.compaction()
     }
 
     /// The number of its lock, as threads name it in
     /// `thread_work`.
-    #[must_use]
     pub fn lock_number(&self) -> u32 {
         self.state.number()
     }
 
     /// The producers that the log remembers.
-    #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.state.lock(Work::Describe).log.producers()
     }
 
     /// Below this offset every transaction has ended.
-    #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         self.undecided.last_stable_offset(self.reader.offsets().high_watermark)
     }
 
     /// Whether every record must be on stable storage before it is acknowledged.
-    #[must_use]
     pub fn is_durable(&self) -> bool {
         self.commit.is_required()
     }
 
     /// Whether it was taken out of service.
-    #[must_use]
     pub fn is_retired(&self) -> bool {
         self.is_retired.load(Ordering::Acquire)
     }
 
     /// The requests that wait for the high watermark, the log's start or another leader.
-    #[must_use]
     pub fn progress(&self) -> &PartitionWaiters {
         &self.progress
     }
 
     /// The requests that wait for the log's end.
-    #[must_use]
     pub fn log_end_waiters(&self) -> &PartitionWaiters {
         &self.log_end_waiters
     }

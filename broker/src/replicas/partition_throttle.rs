@@ -42,7 +42,6 @@ pub struct PartitionThrottle {
 
 impl PartitionThrottle {
     /// Creates an unthrottled state.
-    #[must_use]
     pub fn new(context: Arc<ReplicaContext>) -> Self {
         Self {
             context,
@@ -70,7 +69,6 @@ impl PartitionThrottle {
     }
 
     /// Whether the balancer is adding this replica, and it is not in the ISR yet.
-    #[must_use]
     pub fn is_copying(&self) -> bool {
         self.is_paced.load(Ordering::Acquire) && !self.is_in_sync.load(Ordering::Acquire)
     }
@@ -81,13 +79,11 @@ impl PartitionThrottle {
     }
 
     /// Whether out-of-sync followers are limited by the leader quota.
-    #[must_use]
     pub fn is_leader_throttled(&self) -> bool {
         self.as_leader.load(Ordering::Acquire)
     }
 
     /// Whether this replica is limited by a quota while it is out of sync.
-    #[must_use]
     pub fn is_follower_throttled(&self) -> bool {
         self.as_follower.load(Ordering::Acquire) || self.is_paced.load(Ordering::Acquire)
     }
@@ -122,7 +118,6 @@ impl PartitionThrottle {
 
     /// Returns until when this follower must not fetch. `lag` is its lag behind the leader's
     /// acknowledged offsets, if known.
-    #[must_use]
     pub fn withheld_until(&self, now: MonotonicTime, lag: Option<i64>) -> Option<MonotonicTime> {
         if !self.is_follower_throttled() || self.is_in_sync.load(Ordering::Acquire) {
             return None;

@@ -96,7 +96,6 @@ pub struct WaiterRegistration<'a> {
 
 impl<'a> WaiterRegistration<'a> {
     /// Registers a waiter with all these partitions.
-    #[must_use]
     pub fn on(progresses: impl Iterator<Item = &'a PartitionWaiters>) -> Self {
         let waiter = Arc::new(Notify::new());
         let joined: Vec<_> = progresses.collect();

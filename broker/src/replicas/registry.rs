@@ -42,20 +42,17 @@ pub struct PartitionRegistry {
 
 impl PartitionRegistry {
     /// A partition whose log this broker keeps.
-    #[must_use]
     pub fn find(&self, topic_id: &Uuid, index: PartitionIndex) -> Option<Arc<Partition>> {
         self.topics.load().get(topic_id)?.by_index.get(usize::try_from(index.0).ok()?)?.clone()
     }
 
     /// Every partition, topic by topic.
-    #[must_use]
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
         topics.values().flat_map(|hosted| hosted.all()).collect()
     }
 
     /// How many partitions there are.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.topics.load().values().map(|hosted| hosted.count).sum()
     }
@@ -91,7 +88,6 @@ impl PartitionRegistry {
     }
 
     /// The partitions of one topic.
-    #[must_use]
     pub fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<Partition>> {
         let topics = self.topics.load();
         topics.get(&topic_id).map(|hosted| hosted.all().collect()).unwrap_or_default()

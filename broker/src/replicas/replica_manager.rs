@@ -89,7 +89,6 @@ fn throttled_rates(resolver: &ConfigResolver<'_>) -> ThrottleRates {
 
 impl ReplicaManager {
     /// Creates a manager without partitions.
-    #[must_use]
     pub fn new(
         node: NodeId,
         static_values: StaticValues,
@@ -123,7 +122,6 @@ impl ReplicaManager {
     }
 
     /// The data directories.
-    #[must_use]
     pub fn directories(&self) -> &[Arc<LogDirectory>] {
         self.directories.all()
     }
@@ -155,7 +153,6 @@ impl ReplicaManager {
     }
 
     /// A partition whose log is open.
-    #[must_use]
     pub fn find(&self, key: TopicIdPartition) -> Option<Arc<Partition>> {
         self.registry.find(&key.topic_id, key.partition)
     }
@@ -187,37 +184,31 @@ impl ReplicaManager {
     }
 
     /// The state shared by all partitions.
-    #[must_use]
     pub fn shared(&self) -> &Arc<ReplicaContext> {
         &self.shared
     }
 
     /// `replica.lag.time.max.ms`.
-    #[must_use]
     pub fn max_lag(&self) -> Duration {
         self.max_lag
     }
 
     /// The lanes in which this broker fetches from its leaders.
-    #[must_use]
     pub fn lanes(&self) -> &Arc<FetcherManager> {
         &self.lanes
     }
 
     /// The metadata that was applied last.
-    #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }
 
     /// Every partition.
-    #[must_use]
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.registry.all()
     }
 
     /// The followers that do not keep up with the partitions that this broker leads, by their ids.
-    #[must_use]
     pub fn slow_followers(&self) -> BTreeMap<i32, SlowFollower> {
         let mut found = BTreeMap::<i32, SlowFollower>::new();
         for partition in self.all() {
@@ -230,13 +221,11 @@ impl ReplicaManager {
     }
 
     /// How many partitions have an open log.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.registry.count()
     }
 
     /// How many partitions wait until their logs are opened.
-    #[must_use]
     pub fn waiting_count(&self) -> usize {
         self.unopened.waiting_count()
     }

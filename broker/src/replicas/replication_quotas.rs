@@ -20,7 +20,6 @@ impl ReplicationQuota {
     }
 
     /// Returns how much may be sent or requested now.
-    #[must_use]
     pub fn allowance(&self, now: MonotonicTime) -> QuotaAllowance {
         self.0.lock().allowance(now)
     }
@@ -31,7 +30,6 @@ impl ReplicationQuota {
     }
 
     /// Returns the rate over the latest windows, in bytes per second.
-    #[must_use]
     pub fn rate(&self, now: MonotonicTime) -> f64 {
         self.0.lock().rate(now)
     }
@@ -66,7 +64,6 @@ pub struct ThrottleRates {
 
 impl ReplicationQuotas {
     /// Creates quotas without limits.
-    #[must_use]
     pub fn new(windows: QuotaWindows) -> Self {
         let quota = || ReplicationQuota::new(windows);
         Self { leader: quota(), follower: quota(), balancer: quota() }
@@ -97,7 +94,6 @@ pub struct ThrottledReplicaCache(
 impl ThrottledReplicaCache {
     /// Returns the partitions that a topic's list under this key names for `node`, which must be
     /// the same in every call. `text` is the list's current value.
-    #[must_use]
     pub fn read(
         &self,
         node: NodeId,

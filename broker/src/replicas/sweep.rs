@@ -10,7 +10,6 @@ const STEP: Duration = Duration::from_millis(100);
 
 /// Returns the duration of a sweep over this many partitions. Visiting one takes some
 /// microseconds, so sweeps use less than a percent of a core.
-#[must_use]
 pub fn sweep_interval(partitions: usize) -> Duration {
     Duration::from_millis((10 * partitions as u64).clamp(500, 10_000))
 }
@@ -18,7 +17,6 @@ pub fn sweep_interval(partitions: usize) -> Duration {
 /// Returns the longest sweep for a follower whose fetches wait for `max_wait`. An idle partition's
 /// follower counts as caught up as of its last visit, which must therefore be well within `max_lag`
 /// when a record arrives.
-#[must_use]
 pub fn max_follower_sweep_interval(max_lag: Duration, max_wait: Duration) -> Duration {
     max_lag.saturating_sub(max_wait) / 4
 }
@@ -32,7 +30,6 @@ pub struct Sweep {
 
 impl Sweep {
     /// Starts a sweep over a list whose entries have just been visited.
-    #[must_use]
     pub fn new(now: Instant) -> Self {
         Self { stepped_at: now, next: 0 }
     }

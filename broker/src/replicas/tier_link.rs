@@ -60,7 +60,6 @@ impl Default for TierLink {
 
 impl TierLink {
     /// Whether the topic is tiered, or may have objects that must be deleted.
-    #[must_use]
     pub fn is_managed(&self) -> bool {
         self.is_managed.load(Ordering::Acquire)
     }
@@ -102,7 +101,6 @@ impl TierLink {
     }
 
     /// The epoch in which this replica leads once it has compared its log with the bucket.
-    #[must_use]
     pub fn awaited_epoch(&self) -> Option<LeaderEpoch> {
         Some(LeaderEpoch(self.awaited_epoch.load(Ordering::Acquire))).filter(|epoch| epoch.0 >= 0)
     }
@@ -117,7 +115,6 @@ impl TierLink {
     }
 
     /// Whether the bucket may have records that this process has uploaded in this epoch.
-    #[must_use]
     pub fn is_reconciled(&self, epoch: LeaderEpoch) -> bool {
         self.reconciled_epoch.load(Ordering::Acquire) == epoch.0
     }

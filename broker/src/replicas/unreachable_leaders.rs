@@ -70,7 +70,6 @@ impl UnreachableLeaders {
 
     /// Whether this broker considers a leader gone. After a while it defers to the controller, if
     /// there is one: a broker that cannot reach a leader must not hide it while others can.
-    #[must_use]
     pub fn contains(&self, leader: NodeId, has_controller: impl FnOnce() -> bool) -> bool {
         let loss = self.lost.read().get(&leader).copied();
         loss.is_some_and(|loss| {
@@ -79,7 +78,6 @@ impl UnreachableLeaders {
     }
 
     /// Whether any of these was lost a moment ago.
-    #[must_use]
     pub fn any(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
         self.lost.read().iter().any(|(leader, loss)| is_fresh(loss.first_at) && is_meant(*leader))
     }

@@ -13,7 +13,6 @@ pub struct ResponseAccounting {
 
 impl ResponseAccounting {
     /// Describes a response with views of these sizes. Encoding copies the small ones.
-    #[must_use]
     pub fn of_views(sizes: impl Iterator<Item = usize>, is_for_node: bool) -> Self {
         Self { mapped_bytes: sizes.filter(|bytes| *bytes >= SPLICE_MIN_BYTES).sum(), is_for_node }
     }

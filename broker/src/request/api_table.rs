@@ -286,7 +286,6 @@ pub enum RespondingNode {
 
 impl ServedApi {
     /// Whether the API is served on listeners of this scope.
-    #[must_use]
     pub fn is_served_on(&self, scope: ListenerScope) -> bool {
         match scope {
             ListenerScope::All => true,
@@ -303,7 +302,6 @@ macro_rules! find {
             [$($operation:ident $resource:ident),*] => $start:ident $(($($handler:tt)*))?;
     )*} not_served { $($other:ident),* $(,)? }) => {
         /// The row of an API; none if it is not served.
-        #[must_use]
         pub const fn find(key: ApiKey) -> Option<&'static ServedApi> {
             match key {
                 $(<api::$module::$request as Request>::KEY => Some(const {
@@ -349,7 +347,6 @@ pub const ZOOKEEPER_RELAY: &ServedApi = &ServedApi {
 };
 
 /// The row of the API with this key on the wire; none if it is not served.
-#[must_use]
 pub fn find_by_number(number: i16) -> Option<&'static ServedApi> {
     if number == NODE_STATUS.number {
         return Some(NODE_STATUS);

@@ -7,7 +7,6 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 
 /// The first occurrence of each name, in order.
-#[must_use]
 pub fn distinct(mut names: Vec<Text>) -> Vec<Text> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));

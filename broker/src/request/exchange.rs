@@ -64,7 +64,6 @@ pub struct ClientSoftware {
 
 impl ClientSoftware {
     /// Whether it is librdkafka, or one of its bindings that reports a name of its own.
-    #[must_use]
     pub fn is_librdkafka(&self) -> bool {
         self.name.contains("rdkafka")
             || self.name.starts_with("confluent-kafka")
@@ -98,7 +97,6 @@ pub enum ListenerScope {
 
 impl ConnectionPeer {
     /// Creates an unauthenticated peer.
-    #[must_use]
     pub fn anonymous(
         listener: Arc<str>,
         scope: ListenerScope,
@@ -125,14 +123,12 @@ impl ConnectionPeer {
 
     /// Whether the client may send requests in the name of this node: a node's certificate is
     /// valid only for that node.
-    #[must_use]
     pub fn may_act_as(&self, node: NodeId) -> bool {
         self.node.is_none_or(|own| own == node)
     }
 
     /// The client's library; its name and version are `unknown` if it has not named it, as in
     /// Apache Kafka.
-    #[must_use]
     pub fn software(&self) -> &ClientSoftware {
         self.named_software.get().unwrap_or(&UNKNOWN_SOFTWARE)
     }
@@ -148,7 +144,6 @@ impl Mute {
     }
 
     /// When the connection may be read again; none if it may be read now.
-    #[must_use]
     pub fn until(&self) -> Option<Instant> {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
@@ -209,13 +204,11 @@ pub struct IncomingRequest {
 impl IncomingRequest {
     /// Whether it may start while earlier requests await acknowledgement: a produce, or another
     /// broker's write of share group state.
-    #[must_use]
     pub fn may_overlap(&self) -> bool {
         matches!(self.key, ApiKey::Produce | ApiKey::WriteShareGroupState)
     }
 
     /// Whether it can revoke its own sender's credential. The sender still gets the response.
-    #[must_use]
     pub fn may_revoke_sender(&self) -> bool {
         matches!(
             self.key,
@@ -312,7 +305,6 @@ pub enum StartedRequest {
 
 impl RequestContext {
     /// Returns the requester and the API.
-    #[must_use]
     pub fn origin(&self) -> RequestOrigin<'_> {
         RequestOrigin { requester: &self.peer.requester, api: self.api.into() }
     }
@@ -329,13 +321,11 @@ impl RequestContext {
     }
 
     /// Frames a response in the request's version.
-    #[must_use]
     pub fn respond<R: Request>(&self, response: &R::Response) -> ResponseAction {
         self.frame(R::KEY, response, self.version, response_header_version::<R>(self.version))
     }
 
     /// Frames a response in a given version.
-    #[must_use]
     pub fn frame<M: Message>(
         &self,
         key: ApiKey,

@@ -53,7 +53,6 @@ pub struct BatchSequences {
 
 impl BatchSequences {
     /// The sequences of a batch; none if its producer is not idempotent.
-    #[must_use]
     pub fn of(batch: &Batch<'_>) -> Option<Self> {
         let (id, first) = (batch.producer_id(), batch.base_sequence());
         let end = first.plus(batch.last_offset_delta()).plus(1);
@@ -82,7 +81,6 @@ impl RejectedBatches {
     }
 
     /// Takes the error with which the previous batch was rejected. It is returned only once.
-    #[must_use]
     pub fn take_error_before(
         &self,
         partition: NamedPartition<'_>,

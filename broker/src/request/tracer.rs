@@ -46,7 +46,6 @@ pub struct FetchTimes {
 
 impl FetchTimes {
     /// Starts the times of a fetch whose partitions have just been resolved.
-    #[must_use]
     pub fn resolved() -> Self {
         let now = Instant::now();
         Self { resolved_at: now, first_read_at: None, resumed_at: now }
@@ -65,7 +64,6 @@ impl FetchTimes {
 
 impl Tracer {
     /// A tracer whose spans [`Tracer::export`] sends to `exporter`.
-    #[must_use]
     pub fn new(exporter: Arc<OtlpExporter>, sampling: Sampling) -> Self {
         let (queue, finished) = mpsc::channel(MAX_WAITING);
         let finished = Mutex::new(Some(finished));

@@ -60,13 +60,11 @@ struct AuditQueue {
 
 impl AuditLog {
     /// A log without a topic.
-    #[must_use]
     pub fn new(metrics: Metrics) -> Self {
         Self(Arc::new(AuditJournal { metrics: Some(metrics), ..Default::default() }))
     }
 
     /// A log whose events are also kept for [`AuditLog::take_events`].
-    #[must_use]
     pub fn with_queue(metrics: Metrics) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_WAITING);
         let queue = Some(AuditQueue { sender, receiver: Mutex::new(Some(receiver)) });
@@ -75,7 +73,6 @@ impl AuditLog {
 
     /// Takes the receiver of the events for the topic. Returns `None` if there is no topic, or it
     /// was already taken.
-    #[must_use]
     pub fn take_events(&self) -> Option<mpsc::Receiver<AuditEvent>> {
         self.0.queue.as_ref()?.receiver.lock().take()
     }

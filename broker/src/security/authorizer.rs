@@ -42,7 +42,6 @@ pub enum AclResource<'a> {
 
 impl<'a> AclResource<'a> {
     /// The type of the resource.
-    #[must_use]
     pub fn resource_type(&self) -> AclResourceType {
         match self {
             Self::Cluster => AclResourceType::Cluster,
@@ -55,7 +54,6 @@ impl<'a> AclResource<'a> {
     }
 
     /// The resource's name in ACLs.
-    #[must_use]
     pub fn name(&self) -> &'a str {
         match self {
             Self::Cluster => CLUSTER_NAME,
@@ -85,7 +83,6 @@ struct EnforcedRules {
 impl Authorizer {
     /// Creates an authorizer that enforces these rules and the ACLs in the metadata, and reports
     /// its decisions to `audit`. Without rules everything is allowed.
-    #[must_use]
     pub fn new(
         rules: Option<StandardAuthorizer>,
         metadata: &Arc<MetadataCache>,
@@ -97,7 +94,6 @@ impl Authorizer {
     }
 
     /// Whether ACLs are enforced.
-    #[must_use]
     pub fn is_enforced(&self) -> bool {
         self.enforced.is_some()
     }
@@ -113,7 +109,6 @@ impl Authorizer {
     }
 
     /// Whether the requester may do the operation to the resource.
-    #[must_use]
     pub fn allows(
         &self,
         origin: RequestOrigin<'_>,
@@ -134,7 +129,6 @@ impl Authorizer {
 
     /// As [`Authorizer::allows`], for filtering a list. Being filtered is not a forbidden attempt,
     /// so it is not audited.
-    #[must_use]
     pub fn sees(
         &self,
         requester: &Requester,
@@ -159,7 +153,6 @@ impl Authorizer {
     }
 
     /// Whether the requester may write to some topic, which lets it use an idempotent producer.
-    #[must_use]
     pub fn allows_write_to_some_topic(&self, requester: &Requester) -> bool {
         let Some(enforced) = &self.enforced else { return true };
         let subject = requester.as_subject();
@@ -171,20 +164,17 @@ impl Authorizer {
 
     /// Returns the requester's operations on a topic, as the bits of `authorizedOperations`
     /// (KIP-430).
-    #[must_use]
     pub fn topic_operations(&self, requester: &Requester, topic: &str) -> i32 {
         self.operations(requester, AclResource::Topic(topic))
     }
 
     /// Returns the requester's operations on a group, as a bit field.
-    #[must_use]
     pub fn group_operations(&self, requester: &Requester, group: &str) -> i32 {
         self.operations(requester, AclResource::Group(group))
     }
 
     /// Returns the requester's operations on the cluster, as a bit field; 0 if it may not describe
     /// the cluster.
-    #[must_use]
     pub fn cluster_operations(&self, requester: &Requester) -> i32 {
         let operations = self.operations(requester, AclResource::Cluster);
         let describes = operations & 1 << AclOperation::Describe.code() != 0;
@@ -256,7 +246,6 @@ fn question<'a>(
 
 impl Requester {
     /// Returns the requester as an ACL subject.
-    #[must_use]
     pub fn as_subject(&self) -> AclSubject<'_> {
         AclSubject { kind: &self.principal.kind, name: &self.principal.name, address: self.address }
     }

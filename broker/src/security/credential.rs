@@ -96,13 +96,11 @@ impl fmt::Display for CredentialKind {
 
 impl Credential {
     /// The password that matched this stored key of a SCRAM credential.
-    #[must_use]
     pub fn password(user: &str, stored_key: &[u8]) -> Self {
         Self::Password { user: user.into(), stored_keys: vec![stored_key.to_vec().into()] }
     }
 
     /// A certificate chain, leaf first, that is valid until it expires or `check` rejects it.
-    #[must_use]
     pub fn certificate(chain: &[CertificateDer<'_>], check: CredentialCheck) -> Self {
         let expires_at = Validity::of_chain(chain).map(|validity| {
             let since_epoch = validity.ends_at.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -112,7 +110,6 @@ impl Credential {
     }
 
     /// Its kind.
-    #[must_use]
     pub fn kind(&self) -> CredentialKind {
         match self {
             Self::Password { .. } => CredentialKind::Password,

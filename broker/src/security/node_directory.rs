@@ -73,13 +73,11 @@ impl NodeDirectory {
     }
 
     /// The current view.
-    #[must_use]
     pub fn view(&self) -> Arc<TrustView> {
         self.view.borrow().clone()
     }
 
     /// The view, with every change of it.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<TrustView>> {
         self.view.subscribe()
     }
@@ -92,7 +90,6 @@ impl NodeDirectory {
 
 impl TrustView {
     /// What the registry says about a certificate.
-    #[must_use]
     pub fn standing(&self, certificate: &NodeCertificate) -> NodeStanding {
         self.registry.standing(certificate.node_id, &certificate.key.to_hex())
     }

@@ -119,7 +119,6 @@ pub struct PasswordPermit<'a> {
 
 impl PasswordThrottle {
     /// `delay` is `connection.failed.authentication.delay.ms`; zero allows every attempt.
-    #[must_use]
     pub fn new(delay: Duration) -> Self {
         Self { delay, hasher: RandomState::new(), tables: Mutex::default() }
     }

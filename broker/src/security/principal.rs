@@ -39,25 +39,21 @@ impl Eq for Principal {}
 
 impl Principal {
     /// Creates a principal of any type.
-    #[must_use]
     pub fn new(kind: &str, name: &str) -> Self {
         Self { kind: kind.into(), name: name.into(), is_by_token: false }
     }
 
     /// The principal of a connection that did not authenticate.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::user(ANONYMOUS)
     }
 
     /// The user with this name.
-    #[must_use]
     pub fn user(name: &str) -> Self {
         Self::new(USER, name)
     }
 
     /// The principal in a text such as `User:alice`; none if it names no type.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         text.split_once(':').map(|(kind, name)| Self::new(kind, name))
     }
@@ -70,21 +66,18 @@ impl Principal {
 
     /// Whether it may request and change delegation tokens. The client must be authenticated, and
     /// not by a token: a stolen one could be renewed for ever.
-    #[must_use]
     pub fn may_use_tokens(&self) -> bool {
         !self.is_by_token && &*self.name != ANONYMOUS
     }
 
     /// Whether it is the node principal of a secure cluster, which has all permissions. Only node
     /// certificates may authenticate as it.
-    #[must_use]
     pub fn is_of_nodes(&self) -> bool {
         NODE_PRINCIPAL.split_once(':') == Some((&*self.kind, &*self.name))
     }
 
     /// Encodes the principal as nodes exchange it: a two-byte version, then the structure of that
     /// version.
-    #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let data = DefaultPrincipalData {
             principal_type: (&*self.kind).into(),
@@ -100,7 +93,6 @@ impl Principal {
     }
 
     /// Decodes a principal, or returns `None` if the bytes are malformed.
-    #[must_use]
     pub fn from_bytes(bytes: &Bytes) -> Option<Self> {
         let mut bytes = bytes.clone();
         if bytes.len() < 2 || bytes.get_i16() != PRINCIPAL_VERSION {
@@ -133,7 +125,6 @@ pub struct Requester {
 
 impl Requester {
     /// A client that did not authenticate.
-    #[must_use]
     pub fn anonymous(address: IpAddr) -> Self {
         Self { principal: Principal::anonymous(), address }
     }

@@ -61,7 +61,6 @@ impl SaslMechanism {
     ];
 
     /// The name in SASL, which is case-sensitive.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -112,20 +111,17 @@ enum ExchangeStage {
 
 impl SaslExchange {
     /// Starts an exchange with the named mechanism; `None` if it is not enabled.
-    #[must_use]
     pub fn begin(settings: &Arc<SaslSettings>, mechanism: &str) -> Option<Self> {
         let mut enabled = settings.mechanisms.iter();
         let served = *enabled.find(|served| served.mechanism.name() == mechanism)?;
         Some(Self { settings: settings.clone(), served, stage: ExchangeStage::Begun })
     }
 
-    #[must_use]
     pub fn mechanism(&self) -> SaslMechanism {
         self.served.mechanism
     }
 
     /// Why the client's bearer token was rejected, until the client has acknowledged that.
-    #[must_use]
     pub fn rejected_token(&self) -> Option<&TokenError> {
         match &self.stage {
             ExchangeStage::TokenRejected(error) => Some(error),
@@ -239,7 +235,6 @@ fn succeed(user: AuthenticatedUser, message: Vec<u8>) -> Result<SaslReply, SaslE
 }
 
 /// The stored credential of a user.
-#[must_use]
 pub fn scram_credential(
     image: &MetadataImage,
     mechanism: ScramMechanism,

@@ -22,7 +22,6 @@ pub enum SessionEnd {
 impl SessionEnd {
     /// Whether the connection has to close. A client whose bearer token has expired may still
     /// re-authenticate with a new one (KIP-368), and can do nothing else.
-    #[must_use]
     pub fn is_final(self) -> bool {
         self != Self::Expired(CredentialKind::BearerToken)
     }
@@ -85,7 +84,6 @@ impl SessionWatch {
     }
 
     /// Why the session has ended; `None` while it is valid. Costs one atomic load.
-    #[must_use]
     pub fn end(&self) -> Option<SessionEnd> {
         self.state.as_ref()?.end()
     }

@@ -83,7 +83,6 @@ impl fmt::Debug for Sessions {
 impl Sessions {
     /// Opens a session that lasts while all of these credentials are valid; `None` without any. If
     /// one was revoked since it was verified, the session has already ended.
-    #[must_use]
     pub fn open(
         self: &Arc<Self>,
         credentials: impl IntoIterator<Item = Credential>,
@@ -222,14 +221,12 @@ impl Registry {
 
 impl Session {
     /// Why the session has ended; `None` while it is valid.
-    #[must_use]
     pub fn end(&self) -> Option<SessionEnd> {
         self.state.end()
     }
 
     /// A watch for the one task that serves the session. It is woken only while the session is
     /// kept open.
-    #[must_use]
     pub fn watch(&self) -> SessionWatch {
         SessionWatch::new(self.state.clone())
     }

@@ -53,7 +53,6 @@ impl fmt::Debug for TokenVerifier {
 impl TokenVerifier {
     /// A verifier without keys. It rejects all tokens until [`TokenVerifier::keep_keys_current`]
     /// runs.
-    #[must_use]
     pub fn new(rules: TokenRules, source: KeySetSource, schedule: KeySetSchedule) -> Self {
         let schedule = match source {
             KeySetSource::File(_) => schedule.with_max_interval(FILE_INTERVAL),
@@ -131,7 +130,6 @@ impl TokenVerifier {
 
     /// The credential of a session that has authenticated with the token of `owner`. It is valid
     /// while the key set has the key that signed the token.
-    #[must_use]
     pub fn credential(&self, owner: &TokenOwner) -> Credential {
         let (keys, signing_key) = (self.keys.subscribe(), owner.signing_key);
         Credential::BearerToken {

@@ -13,7 +13,6 @@ use super::principal::Principal;
 
 /// The key in `delegation.token.secret.key`; unset if there are no tokens. A secure node that has
 /// lost the key sets it once it has recovered it.
-#[must_use]
 pub fn token_key(setting: Option<Secret<String>>) -> OnceLock<TokenKey> {
     let key = setting.filter(|key| !key.reveal().is_empty());
     key.map(|key| OnceLock::from(TokenKey::new(key.reveal()))).unwrap_or_default()
@@ -32,7 +31,6 @@ pub struct TokenLogin {
 
 /// Finds the token that a client names in a SCRAM exchange with `tokenauth=true`. Returns `None` if
 /// there is no such token or it has expired.
-#[must_use]
 pub fn token_login(
     image: &MetadataImage,
     key: &TokenKey,

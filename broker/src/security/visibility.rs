@@ -22,7 +22,6 @@ pub struct Visibility<'a> {
 
 impl<'a> Visibility<'a> {
     /// The view of a requester on the topics in `image`.
-    #[must_use]
     pub fn new(
         authorizer: &'a Authorizer,
         requester: &'a Requester,
@@ -35,13 +34,11 @@ impl<'a> Visibility<'a> {
     }
 
     /// Whether nothing needs to be hidden.
-    #[must_use]
     pub fn sees_all(&self) -> bool {
         self.sees_all
     }
 
     /// Whether the requester may describe a resource.
-    #[must_use]
     pub fn sees(&self, resource: AclResource<'_>) -> bool {
         self.sees_all || self.authorizer.sees(self.requester, AclOperation::Describe, resource)
     }
@@ -53,7 +50,6 @@ impl<'a> Visibility<'a> {
     }
 
     /// Whether the requester may see a metric with this label.
-    #[must_use]
     pub fn sees_label(&self, name: &str, value: &str) -> bool {
         match name.strip_prefix("redpanda_").unwrap_or(name) {
             "topic" => self.sees(AclResource::Topic(value)),

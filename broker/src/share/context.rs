@@ -34,13 +34,11 @@ pub struct ShareContext {
 
 impl ShareContext {
     /// Resolves configurations in an image.
-    #[must_use]
     pub fn resolver<'a>(&'a self, image: &'a MetadataImage) -> ConfigResolver<'a> {
         ConfigResolver { node: self.node, static_values: &self.static_values, image }
     }
 
     /// The current settings of a group.
-    #[must_use]
     pub fn settings(&self, group: &str) -> ShareSettings {
         ShareSettings::of(&self.resolver(&self.metadata.image()), group)
     }

@@ -17,7 +17,6 @@ const LOGGER: &str = "milena_broker::drivers::coordinator::share_states";
 const LOAD_LOGGER: &str = "milena_broker::background::coordinators";
 
 /// Creates this broker's share coordinators, without loading any.
-#[must_use]
 pub fn share_coordinators(
     config: &Config,
     resources: CoordinatorResources,

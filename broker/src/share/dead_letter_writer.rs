@@ -48,13 +48,11 @@ pub(super) struct DeadLetterAddress<'a> {
 
 impl DeadLetterWriter {
     /// Creates a writer that connects on first use.
-    #[must_use]
     pub fn new(controller: Arc<ActiveController>, network: BrokerConnector) -> Self {
         Self { controller, network, producer: Mutex::default(), counts: Default::default() }
     }
 
     /// The counts of each group since the start.
-    #[must_use]
     pub fn counts(&self) -> Vec<(String, DeadLetterCounts)> {
         let counts = self.counts.lock();
         counts.iter().map(|(group, counts)| (group.to_string(), *counts)).collect()

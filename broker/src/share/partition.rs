@@ -119,7 +119,6 @@ impl LiveSharePartition {
         }
     }
 
-    #[must_use]
     pub fn key(&self) -> &SharePartitionKey {
         &self.key
     }
@@ -130,7 +129,6 @@ impl LiveSharePartition {
 
     /// Whether this broker still leads the topic partition in the epoch in which the state was
     /// read, and nobody has changed the state since.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         self.check().is_ok()
     }
@@ -206,7 +204,6 @@ impl LiveSharePartition {
     }
 
     /// Starts applying a member's acknowledgements. The result arrives once they are stored.
-    #[must_use]
     pub fn acknowledge(
         self: &Arc<Self>,
         member: &Text,
@@ -261,14 +258,12 @@ impl LiveSharePartition {
     }
 
     /// Whether there is something to deliver.
-    #[must_use]
     pub fn has_records(&self) -> bool {
         let is_loading = |offset| self.context.tiering.is_loading(&self.partition, offset);
         self.next_offset(self.upper()).is_some_and(|offset| !is_loading(offset))
     }
 
     /// The size of the log from the first deliverable record on.
-    #[must_use]
     pub fn available_bytes(&self) -> u64 {
         let upper = self.upper();
         let from = self.next_offset(upper);

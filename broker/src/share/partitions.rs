@@ -58,13 +58,11 @@ impl ShareEntry {
 
 impl SharePartitions {
     /// Creates an empty set.
-    #[must_use]
     pub fn new(context: ShareContext) -> Self {
         Self { context: Arc::new(context), table: Mutex::default(), settled: Notify::new() }
     }
 
     /// The state shared by the share partitions.
-    #[must_use]
     pub fn context(&self) -> &ShareContext {
         &self.context
     }
@@ -76,7 +74,6 @@ impl SharePartitions {
     }
 
     /// A share partition that is served, if it is.
-    #[must_use]
     pub fn find(&self, key: &SharePartitionKey) -> Option<Arc<LiveSharePartition>> {
         match self.table.lock().entries.get(key) {
             Some(ShareEntry::Live(live)) if live.is_current() => Some(Arc::clone(live)),

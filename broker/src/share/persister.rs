@@ -42,7 +42,6 @@ pub struct SharePersister {
 
 impl SharePersister {
     /// Creates a persister for the coordinators that the metadata names.
-    #[must_use]
     pub fn new(
         node: NodeId,
         config: &Config,

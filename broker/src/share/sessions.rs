@@ -80,19 +80,16 @@ pub struct SessionPartitions {
 impl ShareSessions {
     /// Creates a table for up to `slots` sessions, whose members hold records of these share
     /// partitions.
-    #[must_use]
     pub fn new(slots: usize, partitions: Arc<SharePartitions>) -> Self {
         Self { slots, partitions, table: Mutex::default() }
     }
 
     /// How many sessions there are.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.table.lock().sessions.len()
     }
 
     /// Allocates an id for a new connection.
-    #[must_use]
     pub fn connection(&self) -> u64 {
         let mut table = self.table.lock();
         table.last_connection += 1;
@@ -144,7 +141,6 @@ impl ShareSessions {
     }
 
     /// Whether the group has other members here.
-    #[must_use]
     pub fn has_others(&self, member: &ShareMember) -> bool {
         let table = self.table.lock();
         let mut of_group = table.of_group(&member.group);

@@ -35,7 +35,6 @@ pub struct ShareGroups {
 
 impl ShareGroups {
     /// Creates the state, without loading any coordinator or partition.
-    #[must_use]
     pub fn new(
         node: NodeId,
         config: &Config,

@@ -63,7 +63,6 @@ pub struct ShareStateClients {
 
 impl ShareStateClients {
     /// Creates clients that connect on first use.
-    #[must_use]
     pub fn new(config: &Config, metadata: &Arc<MetadataCache>) -> Self {
         let network =
             || BrokerConnector::new(PeerPurpose::ShareStates, config, Arc::clone(metadata));

@@ -28,7 +28,6 @@ impl GroupOffset {
     /// Returns the local partition, if this broker leads or follows it. A follower learns the end
     /// offset slightly later. Returns `None` if the topic was deleted, even if it was recreated
     /// under the same name.
-    #[must_use]
     pub fn find(&self, broker: &Broker) -> Option<Arc<Partition>> {
         let image = broker.metadata.image();
         let topic_id = image.topic(&self.topic)?.id();
@@ -38,7 +37,6 @@ impl GroupOffset {
 
     /// Returns whether the partition exists and belongs to the topic for which the offset was
     /// committed.
-    #[must_use]
     pub fn is_there(&self, image: &MetadataImage) -> bool {
         image.topic(&self.topic).is_some_and(|topic| {
             let is_of_it = self.topic_id == Uuid::ZERO || self.topic_id == topic.id();
@@ -48,7 +46,6 @@ impl GroupOffset {
 }
 
 /// Returns the offsets that can be read in a local replica.
-#[must_use]
 pub fn local_range(partition: &Partition, isolation: Isolation) -> OffsetRange {
     let offsets = partition.reader().offsets();
     let end = match isolation {

@@ -61,7 +61,6 @@ pub(super) fn observations(broker: &Broker) -> NodeObservations {
 }
 
 /// Describes this node's data directories, including those that could not be opened.
-#[must_use]
 pub fn directories(broker: &Broker) -> Vec<DirectoryReport> {
     let image = broker.metadata.image_owned();
     let registered = image.broker(broker.node_id);

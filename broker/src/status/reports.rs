@@ -24,7 +24,6 @@ pub async fn report(broker: &Broker, kind: StatusKind, name: &str) -> Option<Str
 }
 
 /// As [`report`], for the reports that need no waiting.
-#[must_use]
 pub fn immediate_report(broker: &Broker, kind: StatusKind, name: &str) -> Option<String> {
     let observed = &broker.metrics.observed;
     let json = match kind {

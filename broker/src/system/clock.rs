@@ -11,7 +11,6 @@ pub struct WallClock;
 
 impl WallClock {
     /// Returns the milliseconds since the Unix epoch.
-    #[must_use]
     pub fn now(self) -> Timestamp {
         #[cfg(feature = "simulation")]
         if let Some(since) = turmoil::since_epoch() {
@@ -36,13 +35,11 @@ impl Default for SteadyClock {
 
 impl SteadyClock {
     /// Returns the current time for the state machines.
-    #[must_use]
     pub fn now(self) -> MonotonicTime {
         MonotonicTime::default().plus(self.began.elapsed())
     }
 
     /// Converts a state machine's time to an instant for a timer.
-    #[must_use]
     pub fn at(self, instant: MonotonicTime) -> tokio::time::Instant {
         self.began + std::time::Duration::from_millis(instant.0)
     }

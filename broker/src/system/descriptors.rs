@@ -32,7 +32,6 @@ pub struct DescriptorAllocation {
 
 impl DescriptorAllocation {
     /// The allocation on a node with this many logs.
-    #[must_use]
     pub fn with_logs(logs: usize) -> Self {
         Self::of(limit(), logs)
     }
@@ -56,7 +55,6 @@ pub fn raise_limit() {
 }
 
 /// Whether an operation failed because no descriptor is left.
-#[must_use]
 pub fn are_exhausted(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }

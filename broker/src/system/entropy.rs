@@ -8,7 +8,6 @@ use milena_protocol::ids::Uuid;
 use rustix::rand::{GetRandomFlags, getrandom};
 
 /// Derives an id from a text: its 128-bit FNV-1a hash as a version 8 UUID (RFC 9562).
-#[must_use]
 pub fn uuid_of(text: &str) -> Uuid {
     const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
@@ -21,7 +20,6 @@ pub fn uuid_of(text: &str) -> Uuid {
 ///
 /// # Panics
 /// When the system has no entropy, which can only be before it has booted.
-#[must_use]
 pub fn new_uuid() -> Uuid {
     loop {
         let mut bytes = [0; 16];
@@ -33,7 +31,6 @@ pub fn new_uuid() -> Uuid {
 }
 
 /// Generates 64 random bits.
-#[must_use]
 pub fn random_u64() -> u64 {
     // The fixed bits of a UUID are at different positions in its two halves.
     let bits = u128::from_be_bytes(new_uuid().0);

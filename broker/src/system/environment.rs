@@ -39,7 +39,6 @@ impl fmt::Debug for NodeEnvironment {
 
 impl NodeEnvironment {
     /// Returns the real operating system environment.
-    #[must_use]
     pub fn real() -> Self {
         Self {
             disk: Arc::new(WatchedDisk(RealDisk)),

@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Returns the host name and all addresses except link-local ones.
-#[must_use]
 pub fn local_hosts() -> Vec<String> {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let always = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);

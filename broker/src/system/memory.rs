@@ -3,7 +3,6 @@
 use std::path::Path;
 
 /// Returns the machine's memory or the lowest limit of the process's cgroups, in bytes.
-#[must_use]
 pub fn usable_bytes() -> usize {
     let machine = rustix::system::sysinfo();
     let total = (machine.totalram as usize).saturating_mul(machine.mem_unit as usize);

@@ -78,7 +78,6 @@ impl TaskBoard {
     }
 
     /// All tasks, in the order in which they began.
-    #[must_use]
     pub fn states(&self) -> Vec<TaskState> {
         let state = |task: &Arc<NamedTask>| TaskState {
             name: task.name,

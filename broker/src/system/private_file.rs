@@ -35,7 +35,6 @@ pub fn replace_bytes(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Whether every user of this machine can open files in a directory whose names they know.
-#[must_use]
 pub fn is_open_to_all(directory: &Path) -> bool {
     let may_pass = |path: &Path| {
         fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)

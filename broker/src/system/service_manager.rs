@@ -26,7 +26,6 @@ pub fn notify_alive() {
 }
 
 /// Returns the service manager's watchdog timeout, or `None` if it does not watch this process.
-#[must_use]
 pub fn watchdog_interval() -> Option<Duration> {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     // The watchdog may be meant for a parent process.

@@ -19,7 +19,6 @@ macro_rules! works {
             const ALL: &[Self] = &[$(Self::$name),*];
 
             /// Returns a description, such as `append`.
-            #[must_use]
             pub fn words(self) -> &'static str {
                 match self { $(Self::$name => $words,)* }
             }
@@ -122,7 +121,6 @@ fn read_thread_id() -> Option<u32> {
 }
 
 /// Returns this thread's kernel id, or 0 if it is unavailable.
-#[must_use]
 pub fn current_thread() -> u32 {
     OWN.try_with(|own| own.thread).unwrap_or(0)
 }
@@ -158,7 +156,6 @@ pub fn end(kind: WorkKind) {
 }
 
 /// Samples the current work of all threads.
-#[must_use]
 pub fn now() -> Vec<ThreadWork> {
     let threads = THREADS.lock();
     let mut found = Vec::new();

@@ -45,7 +45,6 @@ impl ThreadState {
 }
 
 /// The threads of a process, or of this one; none if there is no such process.
-#[must_use]
 pub fn threads_of(process: Option<u32>) -> Vec<ThreadState> {
     let process = process.map_or_else(|| "self".to_owned(), |id| id.to_string());
     ids(&process).filter_map(|id| ThreadState::read(&process, id)).collect()
@@ -53,14 +52,12 @@ pub fn threads_of(process: Option<u32>) -> Vec<ThreadState> {
 
 /// The threads of this process that wait for a device. Costs a tenth of [`threads_of`] if there are
 /// none.
-#[must_use]
 pub fn waiting_for_devices() -> Vec<ThreadState> {
     let waiting = ids("self").filter(|id| waits_for_device(*id));
     waiting.filter_map(|id| ThreadState::read("self", id)).collect()
 }
 
 /// Whether a thread of this process waits for a device.
-#[must_use]
 pub fn waits_for_device(id: u32) -> bool {
     let stat = fs::read(format!("/proc/self/task/{id}/stat")).unwrap_or_default();
     let name_end = stat.iter().rposition(|byte| *byte == b')').unwrap_or(0);

@@ -40,7 +40,6 @@ impl<T> WatchedLock<T> {
     }
 
     /// The lock's number, unique within this process.
-    #[must_use]
     pub fn number(&self) -> u32 {
         self.number
     }

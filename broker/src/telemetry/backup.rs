@@ -17,7 +17,6 @@ pub enum BackupTask {
 
 impl BackupTask {
     /// What it does, as its failure says.
-    #[must_use]
     pub fn work(self) -> &'static str {
         match self {
             Self::Metadata => "save the cluster's metadata in the bucket",
@@ -54,7 +53,6 @@ impl BackupBoard {
     }
 
     /// What a task cannot do and why, if it is failing.
-    #[must_use]
     pub fn failure(&self, task: BackupTask) -> Option<String> {
         self.0.lock().get(&task).cloned()
     }

@@ -30,19 +30,16 @@ pub struct DamageBoard {
 
 impl DamageBoard {
     /// A number that grows whenever damage is repaired or skipped.
-    #[must_use]
     pub fn changes(&self) -> u64 {
         self.repairs.load(Ordering::Relaxed) + self.skipped_offsets.load(Ordering::Relaxed)
     }
 
     /// All damaged ranges.
-    #[must_use]
     pub fn reports(&self) -> Vec<DamageReport> {
         self.reports.lock().values().flatten().cloned().collect()
     }
 
     /// The damaged ranges of one log.
-    #[must_use]
     pub fn reports_of(&self, log: TopicIdPartition) -> Vec<DamageReport> {
         self.reports.lock().get(&log).cloned().unwrap_or_default()
     }
@@ -63,7 +60,6 @@ impl DamageBoard {
     }
 
     /// Takes the requests of [`request_skip`](Self::request_skip).
-    #[must_use]
     pub fn take_skips(&self) -> BTreeMap<TopicIdPartition, Range<Offset>> {
         std::mem::take(&mut self.skips.lock())
     }

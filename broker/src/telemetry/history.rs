@@ -141,7 +141,6 @@ impl History {
     }
 
     /// Returns the samples of the node.
-    #[must_use]
     pub fn of_node(&self) -> Samples {
         let node = self.node.lock();
         let mut samples = node.empty_samples(INTERVAL);
@@ -150,7 +149,6 @@ impl History {
     }
 
     /// Returns the samples of a group's lag, which are empty unless this node coordinates it.
-    #[must_use]
     pub fn of_group(&self, group: &str) -> Samples {
         let groups = self.groups.lock();
         let mut samples = groups.empty_samples(GROUP_INTERVAL);
@@ -162,7 +160,6 @@ impl History {
     }
 
     /// Returns the node's metrics that are far from their usual values.
-    #[must_use]
     pub fn anomalous_metrics(&self) -> Vec<(Metric, Unusual)> {
         let node = self.node.lock();
         let anomalies = node.entries.iter().filter_map(|(metric, history)| {
@@ -172,7 +169,6 @@ impl History {
     }
 
     /// Returns the groups whose lag is unusually high.
-    #[must_use]
     pub fn anomalous_groups(&self) -> Vec<(String, Unusual)> {
         let groups = self.groups.lock();
         let anomalies = groups.entries.iter().filter_map(|(group, history)| {
@@ -183,7 +179,6 @@ impl History {
     }
 
     /// Returns the groups that keep rebalancing, with their rebalances in the last two minutes.
-    #[must_use]
     pub fn rebalancing_groups(&self) -> BTreeMap<String, i32> {
         let groups = self.groups.lock();
         let entries = groups.entries.iter();

@@ -81,13 +81,11 @@ impl LogLevel {
     ];
 
     /// The level with this name.
-    #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(other, _)| *other == name).map(|(_, level)| *level)
     }
 
     /// Kafka's name of the level.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Fatal => "FATAL",
@@ -127,7 +125,6 @@ impl LoggerLevels {
     }
 
     /// Each logger with its level.
-    #[must_use]
     pub fn all(&self) -> Vec<(&'static str, LogLevel)> {
         let targets = targets(&filter(&self.start, &self.changed.lock()));
         LOGGERS.iter().map(|logger| (*logger, level_of(&targets, logger))).collect()

@@ -49,7 +49,6 @@ pub enum LoggingError {
 static PROBLEMS: AtomicU64 = AtomicU64::new(0);
 
 /// How many lines at the levels `warn` and `error` this process has logged.
-#[must_use]
 pub fn problems_logged() -> u64 {
     PROBLEMS.load(Ordering::Relaxed)
 }
@@ -70,7 +69,6 @@ static LEVELS: OnceLock<LoggerLevels> = OnceLock::new();
 
 /// Returns this process's levels, or `None` if [`init`] was not called, as in an application that
 /// embeds a node.
-#[must_use]
 pub fn levels() -> Option<&'static LoggerLevels> {
     LEVELS.get()
 }

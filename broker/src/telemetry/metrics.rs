@@ -42,7 +42,6 @@ impl MonotonicCounter {
     }
 
     /// The current count.
-    #[must_use]
     pub fn now(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -143,19 +142,16 @@ pub struct CompactionCounts {
 
 impl CompactionCounts {
     /// Logs that cannot be compacted.
-    #[must_use]
     pub fn uncleanable(&self) -> usize {
         self.uncleanable.load(Ordering::Relaxed)
     }
 
     /// Tombstones and markers that the latest pass of each log kept beyond `delete.retention.ms`.
-    #[must_use]
     pub fn retained_expired(&self) -> u64 {
         self.retained_expired.load(Ordering::Relaxed)
     }
 
     /// The part of the dirtiest log that was never compacted, in percent.
-    #[must_use]
     pub fn dirtiest_percent(&self) -> usize {
         self.dirtiest_percent.load(Ordering::Relaxed)
     }
@@ -167,7 +163,6 @@ pub struct Metrics(Arc<NodeCounters>);
 
 impl Metrics {
     /// Creates counters at zero.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -364,49 +359,41 @@ impl NodeCounters {
     }
 
     /// The lost audit events since the start.
-    #[must_use]
     pub fn lost_audit_events(&self) -> u64 {
         self.audit_events_lost.now()
     }
 
     /// Open connections.
-    #[must_use]
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
 
     /// Connections that were accepted since the start.
-    #[must_use]
     pub fn connections_opened(&self) -> u64 {
         self.connections_opened.now()
     }
 
     /// The number of connections rejected since startup.
-    #[must_use]
     pub fn connections_rejected(&self) -> u64 {
         self.connections_rejected.now()
     }
 
     /// Idle connections that were closed for new clients since the start.
-    #[must_use]
     pub fn connections_displaced(&self) -> u64 {
         self.connections_displaced.now()
     }
 
     /// The counters of one API.
-    #[must_use]
     pub fn api(&self, key: ApiKey) -> Option<ApiCounts> {
         self.apis.get(key.number() as usize).map(ApiCounts::sum)
     }
 
     /// The counters of all topics together.
-    #[must_use]
     pub fn all_topics(&self) -> TopicCounts {
         TopicCounts::sum(&self.all_topics)
     }
 
     /// The counters of each topic, sorted by name, without the topics beyond [`MAX_TOPICS`].
-    #[must_use]
     pub fn topics(&self) -> Vec<(String, TopicCounts)> {
         let topics = self.topics.read();
         let scraped = topics.iter().filter(|(_, topic)| topic.is_scraped);
@@ -419,7 +406,6 @@ impl NodeCounters {
     }
 
     /// Returns the totals since startup of each topic that has counters.
-    #[must_use]
     pub fn topic_totals(&self) -> Vec<(String, TopicTotals)> {
         let total = |topic: &CountedTopic| {
             let TopicCounts { messages_in, bytes_in, bytes_out, .. } =
@@ -431,14 +417,12 @@ impl NodeCounters {
     }
 
     /// When this node started, in seconds since 1970.
-    #[must_use]
     pub fn started_at_unix_seconds(&self) -> f64 {
         self.started_at_unix_seconds
     }
 
     /// Returns the fraction of all processors' time that this process has not used since the last
     /// call, from 0 to 1.
-    #[must_use]
     pub fn idle_ratio(&self) -> f64 {
         let now = IdleSample { at: Instant::now(), cpu: process::cpu_time() };
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -462,7 +446,6 @@ impl NodeCounters {
     }
 
     /// Returns the counters of a topic, and creates them at the first call.
-    #[must_use]
     pub fn topic(&self, topic: &str) -> TopicCounters {
         let mut topics = self.topics.write();
         if let Some(known) = topics.get(topic) {

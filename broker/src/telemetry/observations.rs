@@ -32,7 +32,6 @@ pub struct Observed {
 
 impl Observed {
     /// Returns the latest sample, with the current damage, stalls and warnings.
-    #[must_use]
     pub fn current(&self) -> NodeObservations {
         let sampled = self.sampled.lock().clone();
         let ca_warnings = self.ca_warnings.lock().clone();

@@ -36,7 +36,6 @@ pub struct ProcessMetrics {
 
 impl ProcessMetrics {
     /// Reads the current values.
-    #[must_use]
     pub fn read() -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
@@ -67,7 +66,6 @@ impl ProcessMetrics {
 }
 
 /// Processor time that all threads of this process have used.
-#[must_use]
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
@@ -75,7 +73,6 @@ pub fn cpu_time() -> Duration {
 }
 
 /// Seconds since 1970.
-#[must_use]
 pub fn unix_seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }

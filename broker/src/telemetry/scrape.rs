@@ -38,13 +38,11 @@ pub use format::ExpositionFormat;
 
 impl Metrics {
     /// The page of all metrics: the counters, and the state of the node.
-    #[must_use]
     pub fn encode(&self, state: NodeState, format: ExpositionFormat) -> String {
         text_of(self.collector(state), format)
     }
 
     /// Returns the same metrics for an OTLP message, in its JSON mapping.
-    #[must_use]
     pub fn encode_for_otlp(&self, state: NodeState, now: Timestamp) -> Vec<serde_json::Value> {
         let mut metrics = OtlpMetrics::new(self.started_at_unix_seconds(), now);
         // Only the text encoder can fail.

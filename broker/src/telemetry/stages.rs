@@ -26,7 +26,6 @@ pub fn add(name: &'static str, began_at: Instant, ended_at: Instant) {
 }
 
 /// Whether the current request has a span.
-#[must_use]
 pub fn is_recorded() -> bool {
     SPAN.try_with(|_| ()).is_ok()
 }

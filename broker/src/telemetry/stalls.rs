@@ -28,7 +28,6 @@ pub struct Stall {
 
 impl Stall {
     /// The marked sentence, with how long it has lasted.
-    #[must_use]
     pub fn reported(&self, lasted: Duration) -> String {
         if self.lasts {
             format!("{}, for {}", self.what, format_seconds(lasted.as_secs()))
@@ -74,7 +73,6 @@ impl StallBoard {
     }
 
     /// Returns the current stalls and their durations, as marked sentences.
-    #[must_use]
     pub fn now(&self) -> Vec<String> {
         let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Vec::new() };
         let now = stalls.now.iter().take(MAX_REPORTED_STALLS);
@@ -82,7 +80,6 @@ impl StallBoard {
     }
 
     /// Returns the duration of the oldest current stall, or zero if there is none.
-    #[must_use]
     pub fn longest(&self) -> Duration {
         let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Duration::ZERO };
         let lasting = stalls.now.iter().filter(|stall| stall.lasts);
@@ -91,7 +88,6 @@ impl StallBoard {
 
     /// Returns the past stalls, the latest first, as marked sentences with the time since each
     /// ended.
-    #[must_use]
     pub fn past(&self) -> Vec<(String, Duration)> {
         let Some(stalls) = self.0.try_lock_for(TIMEOUT) else { return Vec::new() };
         let past = stalls.past.iter().rev();

@@ -91,13 +91,11 @@ impl TopicRate {
     }
 
     /// Whether nothing is written or read.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         *self == Self::default()
     }
 
     /// Converts consecutive rates, oldest first, of which the last is `age` old.
-    #[must_use]
     pub fn to_samples(rates: &[Self], age: Duration) -> Samples {
         let mut samples = Samples::new(INTERVAL, age);
         let column = |value: fn(&Self) -> f32| rates.iter().map(value).map(f64::from);
@@ -231,7 +229,6 @@ impl TopicRates {
     }
 
     /// Returns the current rates of the busiest topics that have traffic.
-    #[must_use]
     pub fn busiest(&self) -> BTreeMap<String, TopicRate> {
         let table = self.0.lock();
         let rates = table.topics.iter().map(|(topic, series)| (topic, series.latest.rate));
@@ -241,7 +238,6 @@ impl TopicRates {
     }
 
     /// Returns the latest size of each topic that has records in partitions that this node leads.
-    #[must_use]
     pub fn sizes(&self) -> BTreeMap<String, u64> {
         let table = self.0.lock();
         let sizes = table.topics.iter().map(|(topic, it)| (topic, it.latest.size_bytes as u64));
@@ -249,7 +245,6 @@ impl TopicRates {
     }
 
     /// Returns a topic's rates in the last ten minutes, oldest first, from its first traffic on.
-    #[must_use]
     pub fn recent(&self, topic: &str) -> Vec<TopicRate> {
         let all = self.0.lock().topics.get(topic).map(TopicSeries::expand).unwrap_or_default();
         let recent = all.iter().skip(all.len().saturating_sub(RECENT_SAMPLES));
@@ -257,7 +252,6 @@ impl TopicRates {
     }
 
     /// Returns a topic's rates and size in the last hour.
-    #[must_use]
     pub fn history(&self, topic: &str) -> Samples {
         let table = self.0.lock();
         let all = table.topics.get(topic).map(TopicSeries::expand).unwrap_or_default();

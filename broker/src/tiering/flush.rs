@@ -27,7 +27,6 @@ impl Tiering {
     }
 
     /// How far those partitions have got with the last [`Self::begin_flush`].
-    #[must_use]
     pub fn flush_progress(
         &self,
         topic: Option<&str>,

@@ -149,7 +149,6 @@ impl Tiering {
     }
 
     /// Whether a read of this offset is pending.
-    #[must_use]
     pub fn is_loading(&self, partition: &Partition, offset: Offset) -> bool {
         let is_pending = |log: Arc<RemoteLog>| {
             let loading = &log.state.lock().loading;

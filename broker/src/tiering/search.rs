@@ -97,7 +97,6 @@ impl Tiering {
 
     /// Returns the end of the records in the bucket, with the leader epoch of the last one; `None`
     /// if it has none, or its manifest has not been read yet.
-    #[must_use]
     pub fn tiered_end(&self, partition: &Partition) -> Option<(Offset, LeaderEpoch)> {
         partition.reader().uploaded_end()?;
         let manifest = self.find(partition)?.manifest().filter(|it| !it.objects.is_empty())?;

@@ -92,7 +92,6 @@ impl Tiering {
     }
 
     /// The store, if one is configured. Write only to [`Tiering::probed_store`].
-    #[must_use]
     pub fn store(&self) -> Option<Arc<CountedStore>> {
         self.bucket.as_ref().map(|bucket| Arc::clone(&bucket.store))
     }
@@ -131,7 +130,6 @@ impl Tiering {
     }
 
     /// Describes the tiered partitions of this broker, ordered by name. May read the disk.
-    #[must_use]
     pub fn status(&self) -> Vec<PartitionTierStatus> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
         let tiered = logs.iter().filter(|log| log.partition.is_tiered());
@@ -146,7 +144,6 @@ impl Tiering {
     }
 
     /// The led partitions that keep their objects for a replica, each with the reason.
-    #[must_use]
     pub fn unfinished_switch_offs(&self) -> Vec<(String, String)> {
         let describe = |log: &Arc<RemoteLog>| match &log.state.lock().error {
             Some(error) if error.delays_switch_off() => {
@@ -160,7 +157,6 @@ impl Tiering {
     }
 
     /// When the bucket last had the cluster's topics and this broker's group offsets.
-    #[must_use]
     pub fn state_saved_at(&self) -> Option<Timestamp> {
         *self.state_saved_at.lock()
     }
@@ -171,7 +167,6 @@ impl Tiering {
     }
 
     /// The notes about the tiered partitions that this broker leads.
-    #[must_use]
     pub fn checkpoints(&self) -> Vec<Checkpoint> {
         let logs: Vec<Arc<RemoteLog>> = self.partitions.read().values().cloned().collect();
         let is_led = |it: &Partition| it.is_leading() && it.is_tiered();
@@ -182,13 +177,11 @@ impl Tiering {
     }
 
     /// The limit of a partition's size in both tiers together; negative if it has none.
-    #[must_use]
     pub fn retention_bytes(&self, partition: &Partition) -> i64 {
         self.resolve(|resolver| resolver.topic(partition.topic(), topic_keys::RETENTION_BYTES))
     }
 
     /// Whether the partition's last request to the store has succeeded.
-    #[must_use]
     pub fn is_store_reachable(&self, partition: &Partition) -> bool {
         self.find(partition).is_some_and(|log| log.state.lock().error.is_none())
     }

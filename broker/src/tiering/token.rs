@@ -46,7 +46,6 @@ impl Tiering {
     }
 
     /// The pause between two calls of [`Self::watch_token`].
-    #[must_use]
     pub fn token_poll_pause(&self) -> Duration {
         self.setting(broker_keys::MILENA_TIER_UPLOAD_INTERVAL_MS).min(MAX_POLL_PAUSE)
     }
@@ -61,19 +60,16 @@ impl Tiering {
     }
 
     /// Whether another directory with this node's id has used the bucket, or still does.
-    #[must_use]
     pub fn has_rival(&self) -> bool {
         self.token_flag(|token| &token.has_rival)
     }
 
     /// What an operator must do if [`Self::has_rival`].
-    #[must_use]
     pub fn rival_error(&self) -> Option<TierError> {
         self.bucket().ok().filter(|_| self.has_rival()).map(|bucket| bucket.origin.rival_error())
     }
 
     /// Whether this node is a copy, or has a rival, and so writes nothing to the bucket.
-    #[must_use]
     pub fn is_barred(&self) -> bool {
         self.has_rival() || self.bucket().is_ok_and(|bucket| bucket.origin.is_copy())
     }

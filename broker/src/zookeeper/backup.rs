@@ -41,14 +41,12 @@ pub struct TreeSave {
 
 impl ZooKeeperService {
     /// Returns the service's partition, if this broker leads it.
-    #[must_use]
     pub fn led_partition(&self) -> Option<Arc<Partition>> {
         let topic_id = self.resources.metadata.image().topic(ZOOKEEPER_TOPIC)?.id();
         self.resources.replicas.leading(&topic_id, PARTITION).ok()
     }
 
     /// Returns `None` unless this broker leads the service's partition.
-    #[must_use]
     pub fn backup_progress(&self) -> Option<BackupProgress> {
         let (now, partition) = (WallClock.now(), self.led_partition()?);
         let leadership = (partition.topic_id(), partition.leading_since());

@@ -87,7 +87,6 @@ pub struct ZooKeeperService {
 }
 
 impl ZooKeeperService {
-    #[must_use]
     pub fn new(config: &Config, resources: CoordinatorResources) -> Arc<Self> {
         let metadata = resources.metadata.clone();
         Arc::new(Self {
@@ -126,7 +125,6 @@ impl ZooKeeperService {
     }
 
     /// Returns the server, if it runs on this node.
-    #[must_use]
     pub fn leader(&self) -> Option<Arc<Leader>> {
         match &*self.backend.borrow() {
             Some(Backend::Local(leader)) => Some(leader.clone()),
@@ -144,7 +142,6 @@ impl ZooKeeperService {
     }
 
     /// Returns why clients are not served, if that has lasted longer than a failover does.
-    #[must_use]
     pub fn lasting_outage(&self) -> Option<String> {
         let backend = self.backend.borrow().clone();
         if backend.and_then(|it| it.counters()).is_some_and(|it| is_stalled(&it)) {

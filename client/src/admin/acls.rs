@@ -38,7 +38,6 @@ pub struct Acl {
 
 impl Acl {
     /// Creates an ACL that allows a principal an operation on the named resource, from any host.
-    #[must_use]
     pub fn allow(
         principal: impl Into<String>,
         operation: AclOperation,
@@ -99,7 +98,6 @@ pub enum AclPatternFilter {
 
 impl AclFilter {
     /// Creates a filter that matches exactly one ACL.
-    #[must_use]
     pub fn only(acl: &Acl) -> Self {
         Self {
             resource_type: Some(acl.resource_type),

@@ -37,13 +37,11 @@ pub struct Admin {
 
 impl Admin {
     /// Creates an admin client that uses the connections of `client`.
-    #[must_use]
     pub fn new(client: Client) -> Self {
         Self { client }
     }
 
     /// Returns the underlying client.
-    #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }

@@ -84,7 +84,6 @@ pub struct Listener {
 
 impl Listener {
     /// Returns the address as `HOST:PORT`.
-    #[must_use]
     pub fn address(&self) -> String {
         host_and_port(&self.host, i32::from(self.port))
     }
@@ -107,7 +106,6 @@ pub struct QuorumReplica {
 
 impl QuorumStatus {
     /// Builds the request for the status of the metadata quorum.
-    #[must_use]
     pub fn request() -> DescribeQuorumRequest {
         let partition = DescribeQuorumPartition { partition_index: PartitionIndex(0) };
         DescribeQuorumRequest {
@@ -140,7 +138,6 @@ impl QuorumStatus {
     }
 
     /// Returns the number of records by which a replica lags the longest log of the quorum.
-    #[must_use]
     pub fn lag(&self, replica: &QuorumReplica) -> i64 {
         let ends = self.voters.iter().chain(&self.observers).map(|one| one.log_end_offset.0);
         ends.max().unwrap_or(0) - replica.log_end_offset.0.max(0)
@@ -148,19 +145,16 @@ impl QuorumStatus {
 
     /// Returns the voters that were last caught up more than `timeout` ago, according to the
     /// leader.
-    #[must_use]
     pub fn behind(&self, timeout: Duration) -> Vec<NodeId> {
         self.stale_voters(timeout, |voter| voter.last_caught_up)
     }
 
     /// Returns the voters that last fetched more than `timeout` ago, according to the leader.
-    #[must_use]
     pub fn silent(&self, timeout: Duration) -> Vec<NodeId> {
         self.stale_voters(timeout, |voter| voter.last_fetch)
     }
 
     /// Returns the time since a node last fetched, according to the leader; `None` if unknown.
-    #[must_use]
     pub fn silent_for(&self, node: NodeId) -> Option<Duration> {
         let all = || self.voters.iter().chain(&self.observers);
         let last_fetch = |id| all().find(|one| one.node_id == id).map(|one| one.last_fetch.0);

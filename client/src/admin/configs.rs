@@ -62,7 +62,6 @@ impl fmt::Display for ConfigResource {
 
 impl ConfigResource {
     /// The settings of a group, which need not exist.
-    #[must_use]
     pub fn group(id: &str) -> Self {
         Self { kind: GROUP, name: id.to_owned(), shown: format!("group {id}") }
     }
@@ -163,7 +162,6 @@ impl ConfigSource {
     }
 
     /// Returns a short name, as the command line prints it.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Topic => "topic",

@@ -31,7 +31,6 @@ pub struct TransactionOutcomes {
 impl TransactionOutcomes {
     /// Returns whether the record at this offset was aborted. `None` if that is unknown, as it is
     /// from the first open transaction of the partition on.
-    #[must_use]
     pub fn is_aborted(&self, offset: Offset) -> Option<bool> {
         let index = self.aborted.partition_point(|batch| batch.end <= offset);
         let is_aborted = self.aborted.get(index).is_some_and(|batch| batch.start <= offset);

@@ -29,7 +29,6 @@ impl QuotaSubject {
     pub const ALL: [Self; 3] = [Self::User, Self::ClientId, Self::Ip];
 
     /// Returns the name used in requests.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::User => "user",

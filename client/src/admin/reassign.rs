@@ -41,7 +41,6 @@ pub struct Reassignment {
 
 impl Reassignment {
     /// Returns the replicas that remain when the reassignment is complete.
-    #[must_use]
     pub fn target(&self) -> Vec<NodeId> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
     }

@@ -33,7 +33,6 @@ pub struct NewTopic {
 
 impl NewTopic {
     /// Describes a topic with the broker's default partition count and replication factor.
-    #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),

@@ -49,7 +49,6 @@ pub enum UserChange {
 
 impl UserChange {
     /// Creates a change that sets a password with the default number of iterations.
-    #[must_use]
     pub fn set_password(user: &str, mechanism: ScramMechanism, password: &str) -> Self {
         let (user, password) = (user.to_owned(), password.to_owned());
         Self::SetPassword { user, mechanism, password, iterations: MIN_ITERATIONS }

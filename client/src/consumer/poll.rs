@@ -125,7 +125,6 @@ impl AssignedPartition {
 
 impl Consumer {
     /// Creates a consumer without partitions.
-    #[must_use]
     pub fn new(client: &Client, options: ConsumerOptions) -> Self {
         Self {
             client: client.apart(),
@@ -200,13 +199,11 @@ impl Consumer {
     }
 
     /// Returns the offset after the last returned record; `None` until the start is looked up.
-    #[must_use]
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.partitions.get(&(Arc::from(topic), partition))?.position
     }
 
     /// Returns the leader epoch of the last returned record; −1 if there is none.
-    #[must_use]
     pub fn read_epoch(&self, topic: &str, partition: PartitionIndex) -> LeaderEpoch {
         let assigned = self.partitions.get(&(Arc::from(topic), partition));
         assigned.map_or(LeaderEpoch::NONE, |assigned| assigned.read_epoch)
@@ -214,7 +211,6 @@ impl Consumer {
 
     /// Returns whether a record of the last poll was written in a transaction. With
     /// [`Isolation::ReadUncommitted`], that may be open or aborted.
-    #[must_use]
     pub fn is_transactional(&self, record: &ConsumedRecord) -> bool {
         let assigned = self.partitions.get(&(Arc::clone(&record.topic), record.partition));
         let batches = assigned.map_or(&[][..], |assigned| &assigned.transactional);
@@ -223,14 +219,12 @@ impl Consumer {
     }
 
     /// Returns the offsets that bound the partition's log, as of the leader's last response.
-    #[must_use]
     pub fn ends(&self, topic: &str, partition: PartitionIndex) -> Option<Ends> {
         self.partitions.get(&(Arc::from(topic), partition))?.ends
     }
 
     /// Returns whether every partition has been read to the end of its log, as of the leader's last
     /// response.
-    #[must_use]
     pub fn is_at_end(&self) -> bool {
         self.ready.is_empty()
             && self.partitions.values().all(|assigned| {

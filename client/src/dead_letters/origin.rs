@@ -41,7 +41,6 @@ pub struct Origin {
 
 impl Origin {
     /// Parses the headers of a record; `None` if they name no topic.
-    #[must_use]
     pub fn of(record: &ConsumedRecord) -> Option<Self> {
         let header = |name: &str| {
             let found = record.headers.iter().find(|(known, _)| known == name)?;
@@ -60,7 +59,6 @@ impl Origin {
     }
 
     /// Returns whether a header is one of those added when a record becomes a dead letter.
-    #[must_use]
     pub fn has_header(name: &str) -> bool {
         PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     }

@@ -120,7 +120,6 @@ enum OffsetTaskResult {
 impl GroupConsumer {
     /// Joins a group in the background, with connections of its own. Must be called on a tokio
     /// runtime.
-    #[must_use]
     pub fn join(
         client: &Client,
         wanted: Subscription,
@@ -234,13 +233,11 @@ impl GroupConsumer {
     }
 
     /// Returns the partitions that are currently being consumed.
-    #[must_use]
     pub fn assignment(&self) -> &BTreeSet<Key> {
         &self.placed
     }
 
     /// Returns the identity with which this member commits.
-    #[must_use]
     pub fn metadata(&self) -> GroupMetadata {
         let standing = self.standing.borrow().clone();
         GroupMetadata {
@@ -253,7 +250,6 @@ impl GroupConsumer {
 
     /// Returns the positions of all partitions, including those that will be given up at the next
     /// poll.
-    #[must_use]
     pub fn positions(&self) -> Offsets {
         let mut positions = self.leaving.clone();
         positions.extend(self.placed.iter().filter_map(|key| self.position_of(key)));
@@ -262,19 +258,16 @@ impl GroupConsumer {
 
     /// Returns the offset after the last returned record; `None` if the partition is not being
     /// consumed.
-    #[must_use]
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
         self.consumer.position(topic, partition)
     }
 
     /// Returns the offsets that bound the partition's log, as of the leader's last response.
-    #[must_use]
     pub fn ends(&self, topic: &str, partition: PartitionIndex) -> Option<Ends> {
         self.consumer.ends(topic, partition)
     }
 
     /// As [`Consumer::is_transactional`].
-    #[must_use]
     pub fn is_transactional(&self, record: &ConsumedRecord) -> bool {
         self.consumer.is_transactional(record)
     }
@@ -286,7 +279,6 @@ impl GroupConsumer {
 
     /// Returns whether partitions are assigned and all have been read to the end of their logs, as
     /// of the last responses.
-    #[must_use]
     pub fn is_at_end(&self) -> bool {
         !self.placed.is_empty()
             && self.placed.len() == self.owned.len()

@@ -42,7 +42,6 @@ pub struct CommittedOffset {
 
 impl CommittedOffset {
     /// Creates an offset without leader epoch or metadata.
-    #[must_use]
     pub fn at(offset: Offset) -> Self {
         Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() }
     }

@@ -50,7 +50,6 @@ pub enum ClassicAssignor {
 
 impl ClassicAssignor {
     /// Returns the name by which members agree on the assignor.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -89,7 +88,6 @@ pub struct GroupOptions {
 
 impl GroupOptions {
     /// Creates the options of a dynamic member, with Kafka's defaults.
-    #[must_use]
     pub fn new(group: impl Into<String>) -> Self {
         Self {
             group: group.into(),

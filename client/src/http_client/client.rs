@@ -40,7 +40,6 @@ impl HttpClient {
     ///
     /// `timeout` limits one attempt from connecting to the end of the body, with all redirects.
     /// `max_response_bytes` limits the decompressed body.
-    #[must_use]
     pub fn new(
         tls: Option<Arc<ClientConfig>>,
         timeout: Duration,

@@ -26,7 +26,6 @@ pub struct HttpRequest {
 
 impl HttpRequest {
     /// A request without headers and body that follows redirects.
-    #[must_use]
     pub fn new(method: Method, url: HttpUrl) -> Self {
         Self { method, url, headers: HeaderMap::new(), body: Bytes::new(), follows_redirects: true }
     }
@@ -51,13 +50,11 @@ pub struct HttpResponse {
 
 impl HttpResponse {
     /// Whether the status is 2xx.
-    #[must_use]
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
     /// Whether the status means that the same request may succeed later.
-    #[must_use]
     pub fn is_retriable(&self) -> bool {
         matches!(self.status, 429 | 502 | 503 | 504)
     }

@@ -63,20 +63,17 @@ impl HttpUrl {
     }
 
     /// Whether the scheme is `https`.
-    #[must_use]
     pub fn is_https(&self) -> bool {
         self.0.scheme() == "https"
     }
 
     /// Whether the host is `localhost` or a loopback address. No name is resolved.
-    #[must_use]
     pub fn is_loopback(&self) -> bool {
         let host = self.0.host_str().unwrap_or_default().trim_matches(['[', ']']);
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
     }
 
     /// Whether both URLs have the same scheme, host and port.
-    #[must_use]
     pub fn has_same_origin(&self, other: &Self) -> bool {
         self.0.origin() == other.0.origin()
     }

@@ -18,7 +18,6 @@ pub enum Acks {
 
 impl Acks {
     /// Returns the wire value of `acks`.
-    #[must_use]
     pub const fn number(self) -> i16 {
         match self {
             Self::None => 0,
@@ -87,7 +86,6 @@ impl Default for ProducerOptions {
 impl ProducerOptions {
     /// Returns whether batches carry sequence numbers, which requires `idempotence` and
     /// [`Acks::All`].
-    #[must_use]
     pub fn is_idempotent(&self) -> bool {
         self.idempotence && self.acks == Acks::All
     }

@@ -13,14 +13,12 @@ use crate::metadata::Topic;
 
 /// Returns the partition of a key, out of `count`. Uses Kafka's murmur2 hash, so that all clients
 /// agree.
-#[must_use]
 pub fn partition_of_key(key: &[u8], count: usize) -> PartitionIndex {
     let positive = murmur2(key) & 0x7fff_ffff;
     PartitionIndex((positive % count.max(1) as u32) as i32)
 }
 
 /// Computes the 32-bit murmur2 hash with the seed that Kafka's clients use.
-#[must_use]
 pub fn murmur2(bytes: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut hash = 0x9747_b28c_u32 ^ bytes.len() as u32;

@@ -25,7 +25,6 @@ pub struct NewRecord {
 
 impl NewRecord {
     /// Creates a record without key, value or headers.
-    #[must_use]
     pub fn new(topic: impl Into<Arc<str>>) -> Self {
         Self {
             topic: topic.into(),

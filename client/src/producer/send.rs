@@ -52,7 +52,6 @@ pub struct Producer {
 
 impl Producer {
     /// Creates a producer with connections of its own. Must be called on a tokio runtime.
-    #[must_use]
     pub fn new(client: Client, mut options: ProducerOptions) -> Self {
         if options.transactional_id.is_some() {
             (options.acks, options.idempotence) = (Acks::All, true);
@@ -72,7 +71,6 @@ impl Producer {
     }
 
     /// Returns the client that holds this producer's connections and metadata.
-    #[must_use]
     pub fn client(&self) -> &Client {
         &self.shared.client
     }

@@ -173,13 +173,11 @@ impl ClientSettings {
     }
 
     /// Returns whether nothing is configured.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.properties.is_empty()
     }
 
     /// Returns the bootstrap brokers, if any are configured.
-    #[must_use]
     pub fn bootstrap(&self) -> Option<&str> {
         let servers = self.properties.get(BOOTSTRAP_SERVERS);
         servers.map(|servers| servers.trim()).filter(|servers| !servers.is_empty())

@@ -32,7 +32,6 @@ impl<K: Into<OsString>, V: Into<OsString>> FromIterator<(K, V)> for Environment 
 
 impl Environment {
     /// Returns the environment of this process.
-    #[must_use]
     pub fn of_process() -> Self {
         std::env::vars_os().collect()
     }

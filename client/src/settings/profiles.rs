@@ -56,7 +56,6 @@ pub struct Profiles {
 
 impl Profiles {
     /// Locates the profiles of the user with this environment.
-    #[must_use]
     pub fn of(environment: &Environment) -> Self {
         // The XDG specification requires relative paths to be ignored.
         let absolute = |name: &str| environment.path(name).filter(|path| path.is_absolute());

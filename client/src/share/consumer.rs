@@ -82,7 +82,6 @@ type PartitionsByLeader = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
 
 impl ShareConsumer {
     /// Joins a share group and subscribes to these topics.
-    #[must_use]
     pub fn join<T: Into<Arc<str>>>(
         client: &Client,
         topics: impl IntoIterator<Item = T>,
@@ -153,7 +152,6 @@ impl ShareConsumer {
 
     /// Returns whether the member has partitions, and their leaders had nothing to deliver in their
     /// last responses.
-    #[must_use]
     pub fn is_drained(&self) -> bool {
         self.ready.is_empty()
             && !self.membership.standing().partitions.is_empty()

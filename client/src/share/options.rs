@@ -37,7 +37,6 @@ pub struct ShareOptions {
 
 impl ShareOptions {
     /// Creates options with Kafka's defaults.
-    #[must_use]
     pub fn new(group: impl Into<String>) -> Self {
         Self {
             group: group.into(),

@@ -123,7 +123,6 @@ pub enum TcpStream {
 }
 
 /// Returns the operating system socket behind a stream, for options that only it supports.
-#[must_use]
 pub fn of_system(stream: &TcpStream) -> Option<&system::TcpStream> {
     match stream {
         TcpStream::System(stream) => Some(stream),
@@ -241,7 +240,6 @@ impl TcpStream {
     }
 
     /// Splits the stream into its read and write halves.
-    #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         match self {
             Self::System(stream) => {

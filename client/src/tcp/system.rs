@@ -4,7 +4,6 @@ pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub use tokio::net::{TcpListener, TcpStream};
 
 /// Returns the operating system socket behind a stream, for options that only it supports.
-#[must_use]
 pub fn of_system(stream: &TcpStream) -> Option<&TcpStream> {
     Some(stream)
 }

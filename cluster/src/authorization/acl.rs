@@ -29,83 +29,69 @@ const HEAD_BYTES: usize = ID_BYTES + CODE_BYTES + 2 * LENGTH_BYTES;
 pub struct Acl(Arc<[u8]>);
 
 impl Acl {
-    #[must_use]
     pub fn id(&self) -> Uuid {
         self.0.first_chunk().map_or(Uuid::ZERO, |id| Uuid(*id))
     }
 
     /// Returns the wire code of the resource type.
-    #[must_use]
     pub fn resource_type(&self) -> i8 {
         self.code(0)
     }
 
     /// Returns the resource name, or the name prefix for a prefixed pattern.
-    #[must_use]
     pub fn resource_name(&self) -> &str {
         text(self.name_bytes())
     }
 
     /// Returns the wire code of the pattern type.
-    #[must_use]
     pub fn pattern_type(&self) -> i8 {
         self.code(1)
     }
 
     /// The principal, such as `User:alice`.
-    #[must_use]
     pub fn principal(&self) -> &str {
         text(self.principal_bytes())
     }
 
     /// Returns the host: `*`, a client IP address or a network.
-    #[must_use]
     pub fn host(&self) -> &str {
         text(self.texts().2)
     }
 
     /// Returns whether the host is in CIDR notation (KIP-1276).
-    #[must_use]
     pub fn is_for_network(&self) -> bool {
         self.host().contains('/')
     }
 
     /// Returns whether the host is non-empty and, if in CIDR notation, a valid network.
-    #[must_use]
     pub fn has_valid_host(&self) -> bool {
         !self.host().is_empty() && (!self.is_for_network() || Network::read(self.host()).is_some())
     }
 
     /// Returns the wire code of the operation.
-    #[must_use]
     pub fn operation(&self) -> i8 {
         self.code(2)
     }
 
     /// Returns the wire code of the permission type.
-    #[must_use]
     pub fn permission_type(&self) -> i8 {
         self.code(3)
     }
 
     /// Returns whether the resource name is matched as a prefix.
-    #[must_use]
     pub fn is_prefixed(&self) -> bool {
         self.pattern_type() == AclPatternType::Prefixed.code()
     }
 
-    #[must_use]
     pub fn denies(&self) -> bool {
         self.permission_type() == AclPermission::Deny.code()
     }
 
-    #[must_use]
     pub fn allows(&self) -> bool {
         self.permission_type() == AclPermission::Allow.code()
     }
 
     /// Returns the metadata record that creates this ACL.
-    #[must_use]
     pub fn to_record(&self) -> AccessControlEntryRecord {
         AccessControlEntryRecord {
             id: self.id(),
@@ -120,7 +106,6 @@ impl Acl {
     }
 
     /// Returns whether both ACLs are equal, ignoring their ids.
-    #[must_use]
     pub fn equals_ignoring_id(&self, other: &Self) -> bool {
         self.0.get(ID_BYTES..) == other.0.get(ID_BYTES..)
     }

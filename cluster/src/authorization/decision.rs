@@ -77,13 +77,11 @@ impl StandardAuthorizer {
 
     /// Returns whether the subject is a super user. Only super users are authorized before the ACLs
     /// are loaded.
-    #[must_use]
     pub fn is_super_user(&self, subject: &AclSubject<'_>) -> bool {
         self.super_users.iter().any(|user| subject.is_named(user.as_bytes()))
     }
 
     /// Returns whether the request is authorized.
-    #[must_use]
     pub fn allows(&self, acls: &AclIndex, request: &AclRequest<'_>) -> bool {
         self.permitted(acls, &request.subject, request.resource_type, request.resource_name)
             & bit(request.operation.code())
@@ -92,7 +90,6 @@ impl StandardAuthorizer {
 
     /// Returns the subject's authorized operations on a resource as a bitmask of `1 << code`
     /// (KIP-430). Includes only operations that the resource type supports.
-    #[must_use]
     pub fn operations(
         &self,
         acls: &AclIndex,
@@ -105,14 +102,12 @@ impl StandardAuthorizer {
     }
 
     /// Returns the bitmask of all operations that a resource type supports.
-    #[must_use]
     pub const fn all_operations(resource_type: AclResourceType) -> i32 {
         supported_operations(resource_type).cast_signed()
     }
 
     /// Returns whether a subject may write to at least one topic, which authorizes it to use an
     /// idempotent producer. An ALLOW entry is ignored if a DENY entry covers all of its topics.
-    #[must_use]
     pub fn allows_write_to_some_topic(&self, acls: &AclIndex, subject: &AclSubject<'_>) -> bool {
         let any_topic = AclRequest {
             subject: *subject,
@@ -148,7 +143,6 @@ impl StandardAuthorizer {
     }
 
     /// Authorizes a request and returns the decision with a reason to display.
-    #[must_use]
     pub fn decide<'a>(&self, acls: &'a AclIndex, request: &AclRequest<'_>) -> Decision<'a> {
         let of = |is_allowed, reason| Decision { is_allowed, reason };
         let AclRequest { subject, operation, resource_type, resource_name } = request;
@@ -270,7 +264,6 @@ const fn supported_operations(resource_type: AclResourceType) -> u32 {
 
 impl AclRequest<'_> {
     /// Formats the resource for logs: `TOPIC:LITERAL:orders`.
-    #[must_use]
     pub fn resource(&self) -> String {
         format!("{}:{}:{}", self.resource_type, AclPatternType::Literal, self.resource_name)
     }

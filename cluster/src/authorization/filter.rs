@@ -38,7 +38,6 @@ pub enum PatternFilter {
 
 impl AclFilter {
     /// Whether the filter selects an entry.
-    #[must_use]
     pub fn selects(&self, acl: &Acl) -> bool {
         let fits = |wanted: Option<i8>, code: i8| wanted.is_none_or(|wanted| wanted == code);
         fits(self.resource_type.map(AclResourceType::code), acl.resource_type())

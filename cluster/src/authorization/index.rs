@@ -31,12 +31,10 @@ impl PartialEq for AclIndex {
 }
 
 impl AclIndex {
-    #[must_use]
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
@@ -46,7 +44,6 @@ impl AclIndex {
         self.by_id.iter().map(|(_, acl)| acl)
     }
 
-    #[must_use]
     pub fn get(&self, id: Uuid) -> Option<&Acl> {
         self.by_id.get(&id)
     }
@@ -76,7 +73,6 @@ impl AclIndex {
     }
 
     /// Finds an ACL that equals this one, ignoring ids.
-    #[must_use]
     pub fn find_same(&self, acl: &Acl) -> Option<&Acl> {
         let patterns = self.by_resource.get(&acl.resource_type())?;
         let rules = patterns.pattern(acl.resource_name(), acl.is_prefixed())?;
@@ -89,7 +85,6 @@ impl AclIndex {
     }
 
     /// As [`Self::select`], and adds the entries that it compares with the filter to `comparisons`.
-    #[must_use]
     pub fn select_counting<'a>(
         &'a self,
         filter: &AclFilter,

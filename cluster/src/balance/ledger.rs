@@ -61,23 +61,19 @@ pub struct StartedMove {
 }
 
 impl StartedMove {
-    #[must_use]
     pub fn new(target: &[NodeId], now: Timestamp) -> Self {
         Self { target: sorted_ids(target.iter().copied()), started_at: now.0 }
     }
 
     /// Whether the partition has or is getting these replicas: it was not cancelled or replaced.
-    #[must_use]
     pub fn stands(&self, partition: &PartitionImage) -> bool {
         self.target == sorted_ids(partition.target_replicas())
     }
 
-    #[must_use]
     pub fn is_in_progress(&self, partition: &PartitionImage) -> bool {
         partition.is_reassigning() && self.stands(partition)
     }
 
-    #[must_use]
     pub fn is_recent(&self, now: Timestamp) -> bool {
         u128::from(now.0.abs_diff(self.started_at)) < REST.as_millis()
     }
@@ -97,7 +93,6 @@ pub struct BalanceOrders {
 }
 
 impl BalanceOrders {
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let mut orders = Self::default();
         for (key, value) in entries(image, CLUSTER) {
@@ -113,7 +108,6 @@ impl BalanceOrders {
     }
 
     /// Whether a run or a drain is unfinished.
-    #[must_use]
     pub fn has_work(&self) -> bool {
         self.run.is_some() || self.drains.values().any(|drain| !drain.is_complete)
     }
@@ -127,7 +121,6 @@ pub struct TopicLedger {
 }
 
 impl TopicLedger {
-    #[must_use]
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Self {
         let mut ledger = Self::default();
         for (key, value) in entries(image, &topic_id.to_string()) {
@@ -148,19 +141,16 @@ fn entries<'a>(
 }
 
 /// Whether all nodes understand the ledger.
-#[must_use]
 pub fn is_available(image: &MetadataImage) -> bool {
     image.milena_version() >= OWN_FORMATS_LEVEL
 }
 
 /// Whether an operator has assigned the topic's replicas.
-#[must_use]
 pub fn is_pinned(image: &MetadataImage, topic_id: Uuid) -> bool {
     image.config_entry(KIND, &topic_id.to_string(), PINNED).is_some()
 }
 
 /// Whether the partition's reassignment in progress is the balancer's.
-#[must_use]
 pub fn is_own_move(image: &MetadataImage, topic_id: Uuid, index: PartitionIndex) -> bool {
     let partition = image.partition(topic_id, index).filter(|it| it.is_reassigning());
     partition.is_some_and(|partition| {
@@ -171,7 +161,6 @@ pub fn is_own_move(image: &MetadataImage, topic_id: Uuid, index: PartitionIndex)
 }
 
 /// The rate at which one broker may copy the balancer's new replicas, in bytes per second.
-#[must_use]
 pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
     let image = resolver.image;
     let drains = BalanceOrders::of(image).drains.into_values().filter(|it| !it.is_complete);
@@ -184,31 +173,26 @@ pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
 }
 
 /// The record that starts or ends a run.
-#[must_use]
 pub fn run_record(run: Option<BalanceRun>) -> MetadataRecord {
     record(CLUSTER, RUN, run)
 }
 
 /// The record that changes or forgets a broker's drain.
-#[must_use]
 pub fn drain_record(broker: NodeId, drain: Option<Drain>) -> MetadataRecord {
     record(CLUSTER, &broker.to_string(), drain)
 }
 
 /// The record that pins or unpins a topic.
-#[must_use]
 pub fn pin_record(topic_id: Uuid, is_pinned: bool) -> MetadataRecord {
     record(&topic_id.to_string(), PINNED, is_pinned.then_some(true))
 }
 
 /// The record that pins a topic because an operator assigns its replicas, if one is needed.
-#[must_use]
 pub fn assignment_record(image: &MetadataImage, topic_id: Uuid) -> Option<MetadataRecord> {
     (is_available(image) && !is_pinned(image, topic_id)).then(|| pin_record(topic_id, true))
 }
 
 /// The record that marks a reassignment as the balancer's.
-#[must_use]
 pub fn move_record(topic_id: Uuid, index: PartitionIndex, started: &StartedMove) -> MetadataRecord {
     record(&topic_id.to_string(), &index.to_string(), Some(started))
 }

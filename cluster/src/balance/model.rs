@@ -101,7 +101,6 @@ pub enum MoveReason {
 
 impl MoveReason {
     /// The name in reports. Scripts match on it.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Drain => "drain",
@@ -159,7 +158,6 @@ impl BalanceMove {
     }
 
     /// The bytes that it copies in all.
-    #[must_use]
     pub fn copied_bytes(&self) -> u64 {
         self.bytes * self.added().count() as u64
     }

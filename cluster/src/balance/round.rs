@@ -59,7 +59,6 @@ pub struct BalanceStep {
 
 impl BalanceStep {
     /// Whether it changes nothing.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.run == self.orders.run
             && self.start.is_empty()
@@ -121,7 +120,6 @@ impl BalanceRound {
     }
 
     /// Whether the balancer carries out the plan, rather than only advising it.
-    #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.mode == BalanceMode::On || self.step.orders.run == Some(BalanceRun::Requested)
     }

@@ -27,7 +27,6 @@ pub struct BalanceWatch {
 
 impl BalanceWatch {
     /// Creates the watch of a node that has restarted, perhaps as part of a rolling restart.
-    #[must_use]
     pub fn after_restart(now: MonotonicTime) -> Self {
         Self { restarted_at: Some(now), ..Self::default() }
     }

@@ -46,13 +46,11 @@ impl ClientPace {
     }
 
     /// Returns the push interval.
-    #[must_use]
     pub fn interval(&self) -> Duration {
         self.interval
     }
 
     /// Returns whether the client has sent its terminating push.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }

@@ -81,7 +81,6 @@ impl ClientPatterns {
 
     /// Returns whether every expression matches the whole value of its attribute. A missing
     /// attribute never matches, nor does an expression that exceeds the step budget.
-    #[must_use]
     pub fn fit(&self, client: &ClientAttributes<'_>) -> bool {
         self.0.iter().all(|(name, expression)| {
             let value = client.get(name).filter(|value| !value.is_empty());

@@ -54,7 +54,6 @@ pub struct RequestedMetrics {
 impl Subscriptions {
     /// Reads the subscriptions from an image. A subscription with an expression that only other
     /// brokers support matches no client.
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let resources = image.configs();
         let subscriptions = resources.filter(|(it, _)| it.kind == ConfigResource::CLIENT_METRICS);
@@ -64,7 +63,6 @@ impl Subscriptions {
     /// Returns the union of the metrics of all matching subscriptions, with the shortest of their
     /// intervals. If none matches, returns the default metrics with the interval `otherwise`, or no
     /// metrics if that is `None`.
-    #[must_use]
     pub fn of_client(
         &self,
         client: &ClientAttributes<'_>,
@@ -115,7 +113,6 @@ impl RequestedMetrics {
 
     /// Returns the subscription id for a client. It depends only on what is requested from that
     /// client, so the client can switch brokers without fetching its subscription again.
-    #[must_use]
     pub fn id(&self, client: Uuid) -> i32 {
         let mut text = self.interval.as_millis().to_string();
         for prefix in self.prefixes() {

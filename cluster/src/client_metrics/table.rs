@@ -96,7 +96,6 @@ impl ClientTable {
     }
 
     /// Returns the latest report of each live client, with its age.
-    #[must_use]
     pub fn reports(&self, now: MonotonicTime) -> Vec<(Uuid, Duration, Arc<ClientReport>)> {
         let running = |client: &KnownClient| !client.is_over(now) && !client.pace.has_ended();
         let known = self.clients.iter().filter(|(_, client)| running(client));
@@ -109,7 +108,6 @@ impl ClientTable {
     }
 
     /// Returns the number of unexpired clients.
-    #[must_use]
     pub fn count(&self, now: MonotonicTime) -> usize {
         self.clients.values().filter(|client| !client.is_over(now)).count()
     }

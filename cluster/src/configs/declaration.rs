@@ -250,13 +250,11 @@ impl ConfigDeclaration {
 
 impl ConfigDeclaration {
     /// Whether its value is a secret.
-    #[must_use]
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
     }
 
     /// Whether it applies with the prefix of a listener.
-    #[must_use]
     pub fn applies_per_listener(&self) -> bool {
         self.is_per_listener
             || self.name.starts_with("sasl.oauthbearer.")
@@ -264,13 +262,11 @@ impl ConfigDeclaration {
     }
 
     /// Whether it can be changed at runtime.
-    #[must_use]
     pub fn is_dynamic(&self) -> bool {
         matches!(self.scope, ConfigUpdateMode::PerBroker | ConfigUpdateMode::Cluster)
     }
 
     /// Describes for users whether and how it can be changed at runtime.
-    #[must_use]
     pub fn changeable(&self) -> &'static str {
         match self.scope {
             ConfigUpdateMode::ReadOnly => "no, at start only",
@@ -281,7 +277,6 @@ impl ConfigDeclaration {
     }
 
     /// Describes the valid values for users.
-    #[must_use]
     pub fn valid_values(&self) -> String {
         self.valid.reported(self.kind)
     }
@@ -329,7 +324,6 @@ impl ConfigDeclaration {
     /// The canonical form of a value, without a check of its range: no surrounding blanks or
     /// quotes, plain digits, `true` and `false` in lower case, and no duplicates in lists. None if
     /// the value does not fit the type.
-    #[must_use]
     pub fn normalised<'a>(&self, value: &'a str) -> Option<Cow<'a, str>> {
         if self.is_sensitive() {
             return Some(Cow::Borrowed(value));
@@ -398,7 +392,6 @@ impl ConfigDeclaration {
 
     /// Returns the value of this key according to `set`, or else that of a coarser key, converted
     /// to this key's unit. Returns `None` if none of them is set.
-    #[must_use]
     pub fn first_set<'a>(
         &'static self,
         set: impl Fn(&'static Self) -> Option<Cow<'a, str>>,
@@ -409,7 +402,6 @@ impl ConfigDeclaration {
     }
 
     /// The default, or that of a coarser key, converted to this key's unit.
-    #[must_use]
     pub fn default_value(&self) -> Option<Cow<'static, str>> {
         let own = self.default.map(Cow::Borrowed);
         own.or_else(|| {

@@ -103,7 +103,6 @@ fn broker_synonyms(
 }
 
 /// Describes a topic's keys, or those in `wanted`.
-#[must_use]
 pub fn describe_topic(
     resolver: &ConfigResolver<'_>,
     topic: &str,
@@ -149,7 +148,6 @@ pub fn describe_topic_with<'a>(
 
 /// Describes a broker's keys, or those in `wanted`. With `only_defaults`, only what is set for all
 /// brokers.
-#[must_use]
 pub fn describe_broker(
     resolver: &ConfigResolver<'_>,
     only_defaults: bool,
@@ -206,7 +204,6 @@ pub fn describe_broker(
 
 /// Describes the effective keys of a group, whether it exists or not. What the group does not
 /// override comes from the brokers' keys for groups.
-#[must_use]
 pub fn describe_group_of(
     resolver: &ConfigResolver<'_>,
     group: &str,
@@ -232,7 +229,6 @@ pub fn describe_group_of(
 }
 
 /// Describes the keys of a client metrics subscription, whether it exists or not.
-#[must_use]
 pub fn describe_client_metrics(
     resolver: &ConfigResolver<'_>,
     subscription: &str,

@@ -28,7 +28,6 @@ impl<T> fmt::Debug for ConfigKey<T> {
 }
 
 impl<T> ConfigKey<T> {
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.declaration.name
     }
@@ -36,7 +35,6 @@ impl<T> ConfigKey<T> {
 
 impl<T: ConfigValue> ConfigKey<T> {
     /// Returns the effective value. `set` looks up the canonical value of a key.
-    #[must_use]
     pub fn read<'a>(self, set: impl Fn(&'static ConfigDeclaration) -> Option<Cow<'a, str>>) -> T {
         let text = self.declaration.first_set(set).or_else(|| self.declaration.default_value());
         self.typed(text.as_deref())

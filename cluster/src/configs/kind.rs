@@ -25,7 +25,6 @@ pub enum ConfigType {
 
 impl ConfigType {
     /// The number in DescribeConfigs.
-    #[must_use]
     pub const fn number(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -41,7 +40,6 @@ impl ConfigType {
     }
 
     /// The name, for users.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",

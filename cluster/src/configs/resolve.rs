@@ -37,7 +37,6 @@ pub struct ConfigResolver<'a> {
 
 impl<'a> ConfigResolver<'a> {
     /// The effective value of a broker key.
-    #[must_use]
     pub fn broker<T: ConfigValue>(&self, key: ConfigKey<T>) -> T {
         let set = self.broker_override(key.declaration);
         let grown = || self.grown_default(key.declaration).map(Cow::Borrowed);
@@ -60,7 +59,6 @@ impl<'a> ConfigResolver<'a> {
     /// The effective value for one listener: what is set with the prefix
     /// `listener.name.<listener>.`, else the value for all listeners. The listener's name is
     /// case-insensitive.
-    #[must_use]
     pub fn listener<T: ConfigValue>(&self, listener: &str, key: ConfigKey<T>) -> T {
         let name = format!("listener.name.{}.{}", listener.to_ascii_lowercase(), key.name());
         let own = |source| self.named_at(&name, key.declaration, source);
@@ -71,27 +69,23 @@ impl<'a> ConfigResolver<'a> {
     }
 
     /// The effective value of a topic key.
-    #[must_use]
     pub fn topic<T: ConfigValue>(&self, topic: &str, key: ConfigKey<T>) -> T {
         self.with_own(self.image.config_entry(ConfigResource::TOPIC, topic, key.name()), key)
     }
 
     /// The effective value of a topic's or group's key with this override.
-    #[must_use]
     pub fn with_own<T: ConfigValue>(&self, own: Option<&str>, key: ConfigKey<T>) -> T {
         let own = own.and_then(|value| key.declaration.normalised(value));
         key.typed(own.or_else(|| self.inherited(key.declaration)).as_deref())
     }
 
     /// A group's own override.
-    #[must_use]
     pub fn group_override<T: ConfigValue>(&self, group: &str, key: ConfigKey<T>) -> Option<T> {
         let own = self.image.config_entry(ConfigResource::GROUP, group, key.name())?;
         key.declaration.normalised(own).map(|value| key.typed(Some(&value)))
     }
 
     /// Returns the value that a topic or group key has when it is not overridden.
-    #[must_use]
     pub fn inherited(&self, declaration: &'static ConfigDeclaration) -> Option<Cow<'a, str>> {
         let inherited =
             declaration.broker_synonym.and_then(|synonym| self.broker_override(synonym));
@@ -100,19 +94,16 @@ impl<'a> ConfigResolver<'a> {
 
     /// The value that any source sets for a broker key; none if only the default is left. Coarser
     /// keys count, converted to this key's unit, if the key itself is not set.
-    #[must_use]
     pub fn broker_override(&self, declaration: &'static ConfigDeclaration) -> Option<Cow<'a, str>> {
         declaration.first_set(|declaration| self.set_anywhere(declaration))
     }
 
     /// The typed value that any source sets for a broker key.
-    #[must_use]
     pub fn broker_set<T: ConfigValue>(&self, key: ConfigKey<T>) -> Option<T> {
         self.broker_override(key.declaration).map(|value| key.typed(Some(&value)))
     }
 
     /// The canonical value that one source sets for exactly this key.
-    #[must_use]
     pub fn value_at(
         &self,
         declaration: &ConfigDeclaration,
@@ -143,7 +134,6 @@ impl<'a> ConfigResolver<'a> {
 
     /// Whether the effective value of a broker key came from a config provider, so that it is
     /// secret.
-    #[must_use]
     pub fn is_secret(&self, declaration: &'static ConfigDeclaration) -> bool {
         let family = std::iter::once(declaration).chain(declaration.coarser.iter().copied());
         let mut places = family.flat_map(|it| PLACES.map(|source| (it, source)));
@@ -152,7 +142,6 @@ impl<'a> ConfigResolver<'a> {
     }
 
     /// Whether one source's value for a key came from a config provider, so that it is secret.
-    #[must_use]
     pub fn is_secret_at(&self, declaration: &ConfigDeclaration, source: ConfigValueSource) -> bool {
         source == ConfigValueSource::StaticBroker && self.static_values.is_secret(declaration.name)
     }
@@ -164,7 +153,6 @@ impl<'a> ConfigResolver<'a> {
 
 /// Returns the effective `min.insync.replicas` of a partition: at least one, and at most the number
 /// of replicas, because otherwise no producer could write to it.
-#[must_use]
 pub fn min_in_sync(min_insync_replicas: usize, replicas: usize) -> usize {
     min_insync_replicas.clamp(1, replicas.max(1))
 }

@@ -137,7 +137,6 @@ const RULES: &[ConfigRule] = &[
 ];
 
 /// The rules that a broker's configuration breaks.
-#[must_use]
 pub fn broken_rules(resolver: &ConfigResolver<'_>) -> Vec<BrokenRule> {
     let broken = |(keys, check): &ConfigRule| {
         let keys = keys.iter().map(|declaration| declaration.name).collect();
@@ -155,7 +154,6 @@ pub fn broken_rules(resolver: &ConfigResolver<'_>) -> Vec<BrokenRule> {
 /// Returns the rules that a group's configuration violates: each value must be within the brokers'
 /// limits, and the session timeout must exceed the heartbeat interval. `value` returns the name and
 /// numeric value of a group key.
-#[must_use]
 pub fn broken_group_rules(
     resolver: &ConfigResolver<'_>,
     value: impl Fn(&'static ConfigDeclaration) -> Option<(&'static str, i64)>,

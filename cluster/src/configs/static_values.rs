@@ -15,7 +15,6 @@ pub struct StaticValues {
 }
 
 impl StaticValues {
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -32,7 +31,6 @@ impl StaticValues {
         self.values.insert(name, value);
     }
 
-    #[must_use]
     pub fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(name)
     }

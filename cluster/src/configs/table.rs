@@ -19,32 +19,27 @@ fn sorted(keys: &[&'static ConfigDeclaration]) -> Vec<&'static ConfigDeclaration
 }
 
 /// All keys of brokers and controllers, by name.
-#[must_use]
 pub fn of_brokers() -> &'static [&'static ConfigDeclaration] {
     &BROKER
 }
 
 /// All keys of topics, by name.
-#[must_use]
 pub fn of_topics() -> &'static [&'static ConfigDeclaration] {
     &TOPIC
 }
 
 /// All keys of groups, by name.
-#[must_use]
 pub fn of_groups() -> &'static [&'static ConfigDeclaration] {
     &GROUP
 }
 
 /// All keys of client metrics subscriptions, by name.
-#[must_use]
 pub fn of_client_metrics() -> &'static [&'static ConfigDeclaration] {
     &CLIENT_METRICS
 }
 
 /// The declaration of a broker key. A listener's key,
 /// `listener.name.<listener>.[<mechanism>.]<key>`, has the declaration of `<key>`.
-#[must_use]
 pub fn broker(name: &str) -> Option<&'static ConfigDeclaration> {
     if let Some(rest) = name.strip_prefix("listener.name.") {
         let (_, key) = rest.split_once('.')?;
@@ -54,19 +49,16 @@ pub fn broker(name: &str) -> Option<&'static ConfigDeclaration> {
 }
 
 /// The declaration of a topic key.
-#[must_use]
 pub fn topic(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&TOPIC, name)
 }
 
 /// The declaration of a group key.
-#[must_use]
 pub fn group(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&GROUP, name)
 }
 
 /// The declaration of a client metrics subscription key.
-#[must_use]
 pub fn client_metrics(name: &str) -> Option<&'static ConfigDeclaration> {
     find(&CLIENT_METRICS, name)
 }

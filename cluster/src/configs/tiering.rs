@@ -66,26 +66,22 @@ const DIMENSIONS: [[ConfigKey<i64>; 3]; 2] = [
 impl TopicTiering {
     /// Whether the cluster has a bucket, or has had one. Until then no topic is tiered, whatever
     /// its settings. It is in the metadata so that all replicas agree.
-    #[must_use]
     pub fn has_bucket(image: &MetadataImage) -> bool {
         image.config_entry(BUCKET_RESOURCE_TYPE, "", BUCKET_OWNER_KEY).is_some()
     }
 
     /// Whether a topic has `remote.storage.enable=true` in a cluster without a bucket.
-    #[must_use]
     pub fn is_ignored(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
         resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE) && !Self::has_bucket(resolver.image)
     }
 
     /// Returns the settings of a topic, or `None` if it is not tiered. Internal topics never are.
-    #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
         resolver.topic(topic, keys::REMOTE_STORAGE_ENABLE).then(|| Self::read(resolver, topic))?
     }
 
     /// Returns the settings of a topic that is not tiered, and whose objects are to be deleted.
     /// Unsetting `remote.log.delete.on.disable` does not end that: a replica may still need them.
-    #[must_use]
     pub fn of_switched_off(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {
         let image = resolver.image;
         let is_off = Self::has_bucket(image)
@@ -140,7 +136,6 @@ impl TopicTiering {
 
     /// Whether a topic is tiered, and its local retention is shorter than its retention. Otherwise
     /// every replica must have all records, which then remain if tiering is switched off.
-    #[must_use]
     pub fn frees_disks(resolver: &ConfigResolver<'_>, topic: &str) -> bool {
         let total = |key: ConfigKey<i64>| resolver.topic(topic, key).max(-1);
         Self::of(resolver, topic).is_some_and(|it| {
@@ -150,7 +145,6 @@ impl TopicTiering {
     }
 
     /// Returns a topic whose older records a plug-in of Apache Kafka has moved off the disk.
-    #[must_use]
     pub fn find_tiered_by_kafka(image: &MetadataImage) -> Option<&str> {
         image
             .topic(KAFKA_TIER_METADATA_TOPIC)

@@ -15,7 +15,6 @@ pub trait ConfigValue: Sized {
     fn read(text: &str, unit_ms: u64) -> Option<Self>;
 
     /// The value if the key is not set and has no default.
-    #[must_use]
     fn absent() -> Option<Self> {
         None
     }
@@ -111,7 +110,6 @@ pub fn elements(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Trims a text, including invisible characters that web pages and editors leave behind.
-#[must_use]
 pub fn trimmed(text: &str) -> &str {
     let is_invisible = |c: char| matches!(c, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
     text.trim_matches(|c: char| c.is_whitespace() || is_invisible(c))
@@ -180,7 +178,6 @@ pub enum BalanceMode {
 
 impl BalanceMode {
     /// The value of the setting.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -268,12 +265,10 @@ pub enum AssignorKind {
 
 impl AssignorKind {
     /// Looks up an assignor by name.
-    #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|kind| kind.name() == name)
     }
 
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -304,13 +299,11 @@ pub enum GroupMigrationPolicy {
 
 impl GroupMigrationPolicy {
     /// Whether classic groups become consumer groups.
-    #[must_use]
     pub const fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
     /// Whether consumer groups become classic groups.
-    #[must_use]
     pub const fn downgrades(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }

@@ -32,7 +32,6 @@ pub enum AclCreation {
 
 impl Controller {
     /// Creates ACLs, which must already have fresh ids. An error in one does not affect the others.
-    #[must_use]
     pub fn create_acls(
         &self,
         acls: Vec<Acl>,
@@ -79,7 +78,6 @@ impl Controller {
     /// several filters appears in the result of each.
     ///
     /// If too many match, returns an error and deletes nothing.
-    #[must_use]
     pub fn delete_acls(
         &self,
         filters: &[AclFilter],

@@ -43,7 +43,6 @@ pub enum ConfigOperation {
 
 impl ConfigOperation {
     /// The operation with this number in Kafka's API.
-    #[must_use]
     pub fn from_number(number: i8) -> Option<Self> {
         let index = usize::try_from(number).ok()?;
         [Self::Set, Self::Delete, Self::Append, Self::Subtract].get(index).copied()
@@ -64,7 +63,6 @@ pub type ConfigReplacement = (ConfigResource, Vec<(Text, Option<Text>)>);
 impl Controller {
     /// Changes single keys. If one change of a resource is invalid, the resource keeps its
     /// configuration.
-    #[must_use]
     pub fn incremental_alter_configs(
         &self,
         alterations: &[ConfigAlteration],
@@ -94,7 +92,6 @@ impl Controller {
     }
 
     /// Replaces all overrides of each resource. Keys that are not given return to their defaults.
-    #[must_use]
     pub fn replace_configs(
         &self,
         alterations: &[ConfigReplacement],
@@ -515,7 +512,6 @@ fn check_dynamic(
 }
 
 /// All resources of a type that have overrides, for ListConfigResources.
-#[must_use]
 pub fn resources_of_kind(
     image: &crate::metadata::image::MetadataImage,
     kind: i8,

@@ -16,13 +16,11 @@ pub struct SyncLinger {
 
 impl SyncLinger {
     /// `span` is the longest time that the first record waits.
-    #[must_use]
     pub fn new(span: Duration) -> Self {
         Self { span, since: None }
     }
 
     /// When the next sync is due; none if no record waits.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         self.since.map(|since| since.plus(self.span))
     }
@@ -53,13 +51,11 @@ pub struct IdleLogWatch {
 
 impl IdleLogWatch {
     /// Starts to watch a log with this end offset.
-    #[must_use]
     pub fn begin(interval: Duration, end_offset: Offset, now: MonotonicTime) -> Self {
         Self { interval, end_offset, due_at: now.plus(interval) }
     }
 
     /// When to check again.
-    #[must_use]
     pub fn deadline(&self) -> MonotonicTime {
         self.due_at
     }

@@ -38,7 +38,6 @@ pub enum BalanceCommand {
 
 impl Controller {
     /// Executes an operator's command.
-    #[must_use]
     pub fn command_balancer(
         &self,
         command: &BalanceCommand,
@@ -133,7 +132,6 @@ impl Controller {
 
     /// Carries out a step, as far as the metadata has not changed since it was planned. Returns the
     /// moves that have started.
-    #[must_use]
     pub fn apply_balance_step(
         &self,
         step: BalanceStep,
@@ -184,7 +182,6 @@ impl Controller {
     }
 
     /// Records in a secure cluster that a node which is being removed is no longer a voter.
-    #[must_use]
     pub fn forget_vote(&self, id: NodeId) -> ControllerDecision<()> {
         let is_broker = self.image.broker(id).is_some();
         let forget = |registry: &mut TrustRegistry| registry.on_voter_removed(id.0, is_broker);
@@ -193,7 +190,6 @@ impl Controller {
 
     /// Unregisters a broker whose removal was requested, unless it still has a replica. The caller
     /// has removed it from the voters. Returns whether it did.
-    #[must_use]
     pub fn finish_removal(&self, id: NodeId) -> ControllerDecision<bool> {
         let is_requested =
             BalanceOrders::of(&self.image).drains.get(&id).is_some_and(|it| it.removes);
@@ -209,7 +205,6 @@ impl Controller {
     }
 
     /// Forgets moves that are no longer recent, deleted topics, and unregistered brokers.
-    #[must_use]
     pub fn prune_balance_ledger(&self, now: Timestamp) -> ControllerDecision<()> {
         let old = ledger::pruning_records(&self.image, |started| started.is_recent(now));
         let mut records: Vec<_> = old.take(MAX_PRUNED).collect();
@@ -223,7 +218,6 @@ impl Controller {
 
     /// The records that pin the topics whose replicas an operator assigns. A change of the
     /// replication factor pins nothing, since it says how many replicas, not where.
-    #[must_use]
     pub fn pin_assigned_topics<'a>(
         &self,
         assigned: impl Iterator<Item = &'a PartitionReassignment>,

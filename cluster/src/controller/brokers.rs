@@ -47,7 +47,6 @@ pub struct BrokerRegistration {
 impl BrokerRegistration {
     /// Encodes the last epoch of a broker that may have lost unsynced records. The result is below
     /// −1, so Apache Kafka and earlier releases take it for an unclean shutdown.
-    #[must_use]
     pub fn lossy_epoch(epoch: BrokerEpoch) -> BrokerEpoch {
         BrokerEpoch((-2_i64).saturating_sub(epoch.0))
     }
@@ -84,7 +83,6 @@ impl Controller {
     /// Registers this node's own broker, which starts fenced. Its epoch is the offset of the
     /// registration, so [`Controller::advance`] must have passed all control records. The node's
     /// previous process has exited, so its session is not checked.
-    #[must_use]
     pub fn register_broker(
         &self,
         registration: &BrokerRegistration,
@@ -93,7 +91,6 @@ impl Controller {
     }
 
     /// Registers another node's broker.
-    #[must_use]
     pub fn admit_broker(
         &self,
         now: MonotonicTime,
@@ -256,7 +253,6 @@ impl Controller {
     }
 
     /// Registers a controller, so that others know its endpoints and features (KIP-919).
-    #[must_use]
     pub fn register_controller(
         &self,
         registration: &ControllerRegistration,
@@ -293,7 +289,6 @@ impl Controller {
 
     /// Unregisters a broker. If it still runs, it has to register again. In a secure cluster its
     /// certificate is revoked too, unless the node is a voter.
-    #[must_use]
     pub fn unregister_broker(&self, id: NodeId) -> ControllerDecision<Result<(), ControllerError>> {
         let Some(broker) = self.image.broker(id) else {
             let message = format!("Broker ID {id} is not currently registered");
@@ -312,7 +307,6 @@ impl Controller {
 
     /// Removes the registration of a permanently removed controller. The caller has checked that it
     /// is not a voter.
-    #[must_use]
     pub fn unregister_controller(
         &self,
         id: NodeId,

@@ -13,7 +13,6 @@ use crate::metadata::image::PartitionImage;
 impl Controller {
     /// Removes a broker from each ISR that keeps a leader and `min.insync.replicas` without it. The
     /// result is the number of changed partitions.
-    #[must_use]
     pub fn demote_broker(&self, id: NodeId) -> ControllerDecision<usize> {
         let involves =
             |partition: &PartitionImage| partition.isr.len() > 1 && partition.isr.contains(&id);

@@ -28,7 +28,6 @@ impl Controller {
     /// Records the directories that a broker reports for its replicas. A replica in a failed
     /// directory cannot lead or be in sync. A replica that was recreated after its directory
     /// failed, or that its broker reports as lost, cannot be elected until it has caught up.
-    #[must_use]
     pub fn assign_replicas_to_directories(
         &self,
         broker: NodeId,

@@ -50,7 +50,6 @@ impl Controller {
     /// Elects leaders for the given partitions, or for all if none are given: the preferred replica
     /// or, with `unclean`, any active one. With all partitions, the results omit those that need no
     /// election.
-    #[must_use]
     pub fn elect_leaders(
         &self,
         partitions: Option<&[(Text, PartitionIndex)]>,
@@ -257,7 +256,6 @@ impl Controller {
 
     /// Elects any active replica for up to `limit` leaderless partitions whose topics allow it
     /// (`unclean.leader.election.enable`). Returns the number of elections.
-    #[must_use]
     pub fn elect_where_unclean_is_allowed(&self, limit: usize) -> ControllerDecision<usize> {
         let is_waiting = |partition: &PartitionImage| partition.leader == NodeId::NONE;
         let mut records = self.change_each(is_waiting, |topic, partition| {
@@ -271,7 +269,6 @@ impl Controller {
     /// broker qualifies if other brokers lead more than `imbalance_percent` of the partitions that
     /// prefer it; Apache Kafka tolerates no imbalance. Changes at most `limit` partitions and
     /// returns their number.
-    #[must_use]
     pub fn balance_leaders(
         &self,
         imbalance_percent: usize,

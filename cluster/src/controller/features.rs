@@ -71,7 +71,6 @@ pub const SUPPORTED: &[FeatureSupport] = &[
 pub type FeatureRange = (Text, i16, i16);
 
 /// The features of this release, for registrations.
-#[must_use]
 pub fn ranges() -> Vec<FeatureRange> {
     let range = |it: &FeatureSupport| (Text::from_static(it.name), it.min_level, it.max_level);
     SUPPORTED.iter().map(range).collect()
@@ -90,7 +89,6 @@ pub struct FeatureUpdate {
 /// Returns the bootstrap records of a new cluster, as Apache Kafka's controller writes them: the
 /// level of each feature and the configuration that it requires. `static_values` is the
 /// configuration of the leading node.
-#[must_use]
 pub fn bootstrap(static_values: &StaticValues) -> Vec<MetadataRecord> {
     let mut features: Vec<&FeatureSupport> =
         SUPPORTED.iter().filter(|feature| feature.initial_level > 0).collect();
@@ -123,14 +121,12 @@ fn min_insync_record(resource_name: Text, value: Option<Text>) -> MetadataRecord
 
 impl Controller {
     /// The first records of a new cluster that this node leads.
-    #[must_use]
     pub fn bootstrap(&self) -> Vec<MetadataRecord> {
         bootstrap(&self.static_values)
     }
 
     /// Returns the bootstrap records of a cluster that was formatted with `records`, adding the
     /// configuration that they require.
-    #[must_use]
     pub fn bootstrap_formatted(&self, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
         let has_eligible_leaders = records.iter().any(|record| {
             matches!(record, MetadataRecord::FeatureLevel(it) if it.name == ELIGIBLE_LEADERS)
@@ -142,7 +138,6 @@ impl Controller {
     }
 
     /// Changes feature levels atomically: if one update is rejected, none is applied.
-    #[must_use]
     pub fn update_features(
         &self,
         updates: &[FeatureUpdate],

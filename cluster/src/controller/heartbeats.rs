@@ -37,7 +37,6 @@ pub struct BrokerHeartbeat {
 
 impl BrokerHeartbeat {
     /// A heartbeat without requests, from a broker that has not read any metadata.
-    #[must_use]
     pub fn of(id: NodeId, epoch: BrokerEpoch) -> Self {
         Self {
             id,
@@ -78,7 +77,6 @@ impl Controller {
     ///
     /// Failed directories are handled first, because they change leaders and ISRs. Any other
     /// request is repeated by the next heartbeat.
-    #[must_use]
     pub fn heartbeat(
         &self,
         beat: &BrokerHeartbeat,
@@ -167,7 +165,6 @@ impl Controller {
 
     /// Unfences a broker so that it can lead. A broker that has started a controlled shutdown must
     /// register again instead.
-    #[must_use]
     pub fn unfence_broker(&self, id: NodeId) -> ControllerDecision<()> {
         let mut records = Vec::new();
         let may_return = |broker: &&BrokerImage| broker.fenced && !broker.in_controlled_shutdown;
@@ -180,7 +177,6 @@ impl Controller {
     }
 
     /// Fences a broker, for example because its session timed out.
-    #[must_use]
     pub fn fence_broker(&self, id: NodeId) -> ControllerDecision<()> {
         let mut records = Vec::new();
         if let Some(broker) = self.image.broker(id).filter(|broker| !broker.fenced) {
@@ -192,7 +188,6 @@ impl Controller {
 
     /// Fences the broker with the oldest heartbeat if its session has expired. Call it again after
     /// replaying the records, until no expired broker is left.
-    #[must_use]
     pub fn fence_expired_broker(
         &self,
         now: MonotonicTime,

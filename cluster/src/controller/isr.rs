@@ -49,7 +49,6 @@ pub type AlterPartitionOutcome = Vec<Result<LeaderAndIsr, ControllerError>>;
 impl Controller {
     /// Handles a broker's proposals for partitions that it leads. If the broker epoch is stale, the
     /// whole request is rejected with STALE_BROKER_EPOCH.
-    #[must_use]
     pub fn alter_partitions(
         &self,
         broker: NodeId,

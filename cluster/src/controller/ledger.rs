@@ -75,13 +75,11 @@ impl MetadataLedger {
     }
 
     /// The image at the last commit.
-    #[must_use]
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
     }
 
     /// The controller, which has replayed all appended batches.
-    #[must_use]
     pub fn controller(&self) -> &Controller {
         &self.controller
     }

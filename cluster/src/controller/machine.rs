@@ -34,7 +34,6 @@ pub struct ControllerError {
 }
 
 impl ControllerError {
-    #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
@@ -52,7 +51,6 @@ pub struct Controller {
 
 impl Controller {
     /// Starts from an image.
-    #[must_use]
     pub fn new(node: NodeId, static_values: StaticValues, image: MetadataImage) -> Self {
         let names: Vec<Text> = image.topics().map(|topic| topic.name().clone()).collect();
         let mut controller = Self { node, static_values, image, metric_names: BTreeMap::new() };
@@ -61,13 +59,11 @@ impl Controller {
     }
 
     /// The metadata up to the last appended record.
-    #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
     /// A broker is fenced after this long without a heartbeat: `broker.session.timeout.ms`.
-    #[must_use]
     pub fn session_timeout(&self) -> Duration {
         self.resolver().broker(broker_keys::BROKER_SESSION_TIMEOUT_MS)
     }
@@ -103,7 +99,6 @@ impl Controller {
     }
 
     /// Allocates the next block of producer ids to a broker: its first id and its end.
-    #[must_use]
     pub fn allocate_producer_ids(
         &self,
         broker: NodeId,
@@ -113,7 +108,6 @@ impl Controller {
     }
 
     /// Allocates the next block of producer ids to a broker with this epoch (KIP-730).
-    #[must_use]
     pub fn allocate_producer_ids_to(
         &self,
         broker: NodeId,

@@ -16,7 +16,6 @@ impl Controller {
     /// Moves leadership back to the preferred replicas (`auto.leader.rebalance.enable`), and elects
     /// leaders for leaderless partitions if unclean elections are allowed
     /// (`unclean.leader.election.enable`). Returns the number of partitions with a new leader.
-    #[must_use]
     pub fn run_maintenance(&self) -> ControllerDecision<usize> {
         let ControllerDecision { mut records, response: elected } =
             self.elect_where_unclean_is_allowed(MAX_CHANGES);
@@ -32,7 +31,6 @@ impl Controller {
 
     /// The delay until the next run, given the number of partitions that the last one changed
     /// (`leader.imbalance.check.interval.seconds`).
-    #[must_use]
     pub fn maintenance_interval(&self, changed: usize) -> Duration {
         if changed >= MAX_CHANGES {
             return SOON;

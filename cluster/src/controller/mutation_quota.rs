@@ -27,14 +27,12 @@ struct ClientMeter {
 }
 
 impl MutationQuota {
-    #[must_use]
     pub fn unlimited() -> Self {
         Self { limited: None, wait: Duration::ZERO }
     }
 
     /// Creates a quota for a client whose usage so far is `meter`. A strict quota rejects changes
     /// once it is exceeded; a permissive one accepts them and throttles the client afterwards.
-    #[must_use]
     pub fn new(meter: QuotaMeter, rule: QuotaRule, now: MonotonicTime, is_strict: bool) -> Self {
         let limited = Some(ClientMeter { meter, rule, now, is_strict });
         Self { limited, wait: Duration::ZERO }
@@ -64,13 +62,11 @@ impl MutationQuota {
     }
 
     /// How long the client has to wait before its next request.
-    #[must_use]
     pub fn wait(&self) -> Duration {
         self.wait
     }
 
     /// Returns the client's updated usage, or `None` if there is no limit.
-    #[must_use]
     pub fn meter(&self) -> Option<QuotaMeter> {
         self.limited.map(|client| client.meter)
     }

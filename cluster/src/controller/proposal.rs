@@ -31,7 +31,6 @@ impl MetadataProposal {
     }
 
     /// The size of all encoded records in bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.values.iter().map(Bytes::len).sum()
     }
@@ -52,7 +51,6 @@ impl MetadataProposal {
     /// `None` if it only deletes topics or changes settings, which can free space on a full disk,
     /// or revokes permissions, which must remain possible to stop a user who fills the disk.
     /// The same holds if it registers, fences or unfences a broker, which must be able to start.
-    #[must_use]
     pub fn required_free_space(&self) -> Option<usize> {
         let makes_room = |record: &MetadataRecord| match record {
             MetadataRecord::RemoveTopic(_)

@@ -44,7 +44,6 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, ControllerError> {
 
 impl Controller {
     /// Changes quotas. An error for one entity does not affect the others.
-    #[must_use]
     pub fn alter_quotas(
         &self,
         alterations: Vec<QuotaAlteration>,

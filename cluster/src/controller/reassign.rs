@@ -62,7 +62,6 @@ impl OngoingReassignment {
 }
 
 /// The reassignments in progress, of the given partitions or of all.
-#[must_use]
 pub fn ongoing_reassignments(
     image: &MetadataImage,
     named: Option<&[(Text, Vec<PartitionIndex>)]>,
@@ -92,7 +91,6 @@ fn invalid(message: String) -> ControllerError {
 
 impl Controller {
     /// Starts, changes and cancels reassignments.
-    #[must_use]
     pub fn reassign(
         &self,
         wanted: &[PartitionReassignment],

@@ -28,13 +28,11 @@ const DECOY_RESOURCE: &str = "-1";
 const DECOY_KEY: &str = "milena.scram.decoy.secret";
 
 /// The secret from which all nodes derive the salts of unknown users, once the cluster has one.
-#[must_use]
 pub fn decoy_secret(image: &MetadataImage) -> Option<&str> {
     image.config_entry(ConfigResource::BROKER, DECOY_RESOURCE, DECOY_KEY)
 }
 
 /// Whether the cluster has user names to hide, and no [`decoy_secret`] yet.
-#[must_use]
 pub fn needs_decoy_secret(image: &MetadataImage) -> bool {
     image.credentials().next().is_some() && decoy_secret(image).is_none()
 }
@@ -49,7 +47,6 @@ pub enum CredentialChange {
 
 impl CredentialChange {
     /// The user whose credential changes.
-    #[must_use]
     pub fn user(&self) -> &Text {
         match self {
             Self::Set(record) => &record.name,
@@ -71,7 +68,6 @@ impl Controller {
     /// Changes credentials, at most one for each user. An error for one user leaves the others
     /// alone. Users that are reserved get no credential: they log in in another way.
     /// Replacing or removing a credential also removes the user's delegation and join tokens.
-    #[must_use]
     pub fn alter_credentials(
         &self,
         changes: Vec<CredentialChange>,
@@ -116,7 +112,6 @@ impl Controller {
     }
 
     /// Stores `random` as the [`decoy_secret`] if one is needed. An existing secret never changes.
-    #[must_use]
     pub fn create_decoy_secret(&self, random: Text) -> ControllerDecision<()> {
         let record = ConfigRecord {
             resource_type: ConfigResource::BROKER,

@@ -64,7 +64,6 @@ impl BrokerSession {
 impl BrokerSessions {
     /// Starts the sessions when a controller becomes active. The timeout is
     /// [`Controller::session_timeout`](super::Controller::session_timeout).
-    #[must_use]
     pub fn begin(now: MonotonicTime, timeout: Duration, image: &MetadataImage) -> Self {
         let known = |broker: &BrokerImage| {
             let session = BrokerSession::of(broker, (!broker.fenced).then_some(now));
@@ -137,7 +136,6 @@ impl BrokerSessions {
 
     /// Returns whether a broker has registered with this controller or reported its progress to it.
     /// Until then it is only presumed to be running.
-    #[must_use]
     pub fn has_reported(&self, id: NodeId) -> bool {
         self.brokers
             .get(&id)
@@ -145,7 +143,6 @@ impl BrokerSessions {
     }
 
     /// Returns whether the process of an unfenced broker has exited.
-    #[must_use]
     pub fn has_ended(&self, id: NodeId) -> bool {
         self.brokers
             .get(&id)
@@ -153,7 +150,6 @@ impl BrokerSessions {
     }
 
     /// Whether a broker, fenced or not, has sent a heartbeat within its session.
-    #[must_use]
     pub fn is_live(&self, now: MonotonicTime, id: NodeId) -> bool {
         self.brokers.get(&id).is_some_and(|known| known.is_live(now, self.timeout))
     }
@@ -161,14 +157,12 @@ impl BrokerSessions {
     /// Returns the next broker to fence: the one with the oldest heartbeat among those whose
     /// sessions have expired. Brokers are fenced one at a time, so that each decision sees the
     /// result of the previous one.
-    #[must_use]
     pub fn find_expired_broker(&self, now: MonotonicTime) -> Option<NodeId> {
         let silent = self.unfenced().filter(|(_, known)| !known.is_live(now, self.timeout));
         silent.min_by_key(|(_, known)| known.last_contact_at).map(|(id, _)| *id)
     }
 
     /// When the next session times out; none if all brokers are fenced.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let lapses = |known: &BrokerSession| {
             known.last_contact_at.map_or(MonotonicTime::default(), |last_contact_at| {
@@ -179,7 +173,6 @@ impl BrokerSessions {
     }
 
     /// Whether all other unfenced brokers have read that this one is shutting down.
-    #[must_use]
     pub fn may_stop(&self, id: NodeId) -> bool {
         let Some(offset) = self.brokers.get(&id).and_then(|known| known.stops_after) else {
             return false;

@@ -48,7 +48,6 @@ impl Controller {
     /// Takes the next steps that are due: gives the cluster the identity `fresh_id` if it has none,
     /// starts and ends the grace periods of deleted topics, and forgets the `purged` topics and the
     /// replication factors that have been regained.
-    #[must_use]
     pub fn maintain_tier(
         &self,
         now: Timestamp,
@@ -84,14 +83,12 @@ impl Controller {
     }
 
     /// Ends [`tier::is_bucket_unused`].
-    #[must_use]
     pub fn note_bucket_used(&self) -> ControllerDecision<()> {
         let record = tier::is_bucket_unused(&self.image).then(|| tier::unused_record(false));
         ControllerDecision { records: record.into_iter().collect(), response: () }
     }
 
     /// Sets or clears [`tier::controller_failure`].
-    #[must_use]
     pub fn report_tier_failure(&self, failure: Option<String>) -> ControllerDecision<()> {
         let has_changed = tier::controller_failure(&self.image) != failure.as_deref();
         let record = has_changed.then(|| tier::failure_record(failure));
@@ -100,7 +97,6 @@ impl Controller {
 
     /// Takes over an identity and records of [`tier::SavedMetadata`]. Users that the new cluster
     /// has already, such as its administrator, keep their passwords.
-    #[must_use]
     pub fn restore_records(
         &self,
         owner: BucketOwner,

@@ -47,7 +47,6 @@ pub struct NewToken {
 pub type TokenDecision = ControllerDecision<Result<DelegationTokenRecord, ControllerError>>;
 
 /// Returns whether a token has expired and can no longer be used to authenticate.
-#[must_use]
 pub fn is_expired(token: &DelegationTokenRecord, now: Timestamp) -> bool {
     token.expiration_timestamp.min(token.max_timestamp) < now
 }
@@ -59,7 +58,6 @@ fn users_of(token: &DelegationTokenRecord) -> impl Iterator<Item = &str> {
 
 /// The ids of the tokens that are in both images although a password behind them was changed or
 /// removed in between.
-#[must_use]
 pub fn orphaned_tokens(before: &MetadataImage, after: &MetadataImage) -> Vec<Text> {
     let has_changed = |user: &str| {
         before.credentials_of(user).any(|old| {
@@ -72,7 +70,6 @@ pub fn orphaned_tokens(before: &MetadataImage, after: &MetadataImage) -> Vec<Tex
 
 /// The ids of the tokens whose requester is neither a SCRAM user nor a node. Where clients can
 /// authenticate only by SCRAM, that user was removed.
-#[must_use]
 pub fn tokens_of_unknown_users(image: &MetadataImage, is_node: impl Fn(&str) -> bool) -> Vec<Text> {
     let is_unknown = |token: &&DelegationTokenRecord| {
         let user = token.requester.strip_prefix("User:");
@@ -83,7 +80,6 @@ pub fn tokens_of_unknown_users(image: &MetadataImage, is_node: impl Fn(&str) -> 
 }
 
 impl Controller {
-    #[must_use]
     pub fn create_token(&self, now: Timestamp, token: NewToken) -> TokenDecision {
         if self.image.metadata_version() < MINIMUM_METADATA_VERSION {
             let message = "The current metadata.version does not support delegation tokens. \
@@ -106,7 +102,6 @@ impl Controller {
 
     /// Extends a token's expiry to `period` from now, or by the configured time if there is no
     /// period.
-    #[must_use]
     pub fn renew_token(
         &self,
         now: Timestamp,
@@ -125,7 +120,6 @@ impl Controller {
 
     /// Sets a token to expire `period` from now, or removes it immediately if there is no period.
     /// An expired token can only be removed.
-    #[must_use]
     pub fn expire_token(
         &self,
         now: Timestamp,
@@ -152,7 +146,6 @@ impl Controller {
 
     /// As [`Controller::expire_token`], for an administrator. It can end or shorten any token, and
     /// extend only those that it may renew.
-    #[must_use]
     pub fn expire_any_token(
         &self,
         now: Timestamp,
@@ -176,7 +169,6 @@ impl Controller {
     }
 
     /// Removes expired tokens and returns their number.
-    #[must_use]
     pub fn remove_expired_tokens(&self, now: Timestamp) -> ControllerDecision<usize> {
         let expired = self.image.tokens().filter(|token| is_expired(token, now));
         let records: Vec<MetadataRecord> = expired.take(MAX_REMOVALS).map(removal).collect();
@@ -185,7 +177,6 @@ impl Controller {
 
     /// Returns the delay until the next check for expired tokens, given how many the last one
     /// removed (`delegation.token.expiry.check.interval.ms`).
-    #[must_use]
     pub fn token_check_interval(&self, removed: usize) -> Duration {
         if removed >= MAX_REMOVALS {
             return SOON;

@@ -106,7 +106,6 @@ fn too_many_partitions() -> ControllerError {
 impl Controller {
     /// Creates topics. The valid ones are created in one batch, and the others are rejected
     /// individually.
-    #[must_use]
     pub fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -117,7 +116,6 @@ impl Controller {
 
     /// Like [`Controller::create_topics`], but subject to the client's quota. A dry run is not
     /// charged.
-    #[must_use]
     pub fn create_topics_within(
         &self,
         topics: &[NewTopic],
@@ -156,7 +154,6 @@ impl Controller {
     }
 
     /// The effective configuration of a new topic, for the response to its creation.
-    #[must_use]
     pub fn describe_new_topic(&self, topic: &NewTopic) -> Vec<ConfigDescription> {
         let own = |name: &str| {
             let found = topic.configs.iter().find(|(key, _)| key == name);
@@ -185,7 +182,6 @@ impl Controller {
         topics.iter().filter_map(added).filter(|added| *added <= MAX_PARTITIONS_PER_REQUEST).sum()
     }
 
-    #[must_use]
     pub fn delete_topics(
         &self,
         topics: &[TopicRef],
@@ -194,7 +190,6 @@ impl Controller {
     }
 
     /// Like [`Controller::delete_topics`], but subject to the client's quota.
-    #[must_use]
     pub fn delete_topics_within(
         &self,
         topics: &[TopicRef],
@@ -225,7 +220,6 @@ impl Controller {
     }
 
     /// Adds partitions to topics.
-    #[must_use]
     pub fn create_partitions(
         &self,
         topics: &[MorePartitions],
@@ -236,7 +230,6 @@ impl Controller {
 
     /// Like [`Controller::create_partitions`], but subject to the client's quota. A dry run is not
     /// charged.
-    #[must_use]
     pub fn create_partitions_within(
         &self,
         topics: &[MorePartitions],

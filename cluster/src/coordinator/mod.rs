@@ -90,14 +90,12 @@ pub struct ReplayedRecord<'a> {
 
 /// The partition of the coordinator's topic that holds a group or a transactional id in Kafka's
 /// placement. A cluster that was upgraded from 0.1.0 may use another: see [`KeyPlacement::of`].
-#[must_use]
 pub fn partition_for(key: &str, count: usize) -> PartitionIndex {
     KeyPlacement::Kafka.partition(key, count)
 }
 
 /// Returns whether a record with this key belongs to this partition. Keys of an unknown type always
 /// do.
-#[must_use]
 pub fn belongs<M: CoordinatorMachine>(
     key: &[u8],
     placement: KeyPlacement,
@@ -118,7 +116,6 @@ pub trait CoordinatorMachine: Sized + Send + 'static {
 
     /// Returns the name whose hash selects the partition for a record with this key: by default a
     /// group id or transactional id. Returns `None` for an unknown key type.
-    #[must_use]
     fn owner(key: &[u8]) -> Option<Cow<'_, str>> {
         record::owner(key).map(Cow::Borrowed)
     }

@@ -36,13 +36,11 @@ pub enum KeyPlacement {
 impl KeyPlacement {
     /// The placement of a cluster: [`Self::Legacy`] while it can be rolled back to 0.1.0, which is
     /// while some broker runs or has replaced 0.1.0 and none uses Kafka's placement.
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         Self::without_broker(image, NodeId::NONE)
     }
 
     /// The placement of a cluster once a broker is unregistered.
-    #[must_use]
     pub fn without_broker(image: &MetadataImage, id: NodeId) -> Self {
         if !allows_legacy_release(image) {
             return Self::Kafka;
@@ -67,7 +65,6 @@ impl KeyPlacement {
     }
 
     /// The partition that holds `key` in a topic of `count` partitions.
-    #[must_use]
     pub fn partition(self, key: &str, count: usize) -> PartitionIndex {
         // Java's `String.hashCode`.
         let hash = key
@@ -84,7 +81,6 @@ impl KeyPlacement {
 
 /// The partition with which a partition exchanges its keys with a negative hash when the placement
 /// changes. It is the partition itself if they stay.
-#[must_use]
 pub fn paired_partition(index: PartitionIndex, count: usize) -> PartitionIndex {
     let count = i64::try_from(count).unwrap_or(i64::MAX).max(1);
     let paired = ((1 << 31) - i64::from(index.0)).rem_euclid(count);
@@ -92,20 +88,17 @@ pub fn paired_partition(index: PartitionIndex, count: usize) -> PartitionIndex {
 }
 
 /// Whether the feature levels still let a broker of Milena 0.1.0 register.
-#[must_use]
 pub fn allows_legacy_release(image: &MetadataImage) -> bool {
     image.metadata_version() <= LEGACY_METADATA_VERSION && image.milena_version() == 0
 }
 
 /// Whether a feature level rules out the legacy placement.
-#[must_use]
 pub fn ends_legacy_placement(feature: &str, level: i16) -> bool {
     (feature == MILENA_VERSION && level > 0)
         || (feature == METADATA_VERSION && level > LEGACY_METADATA_VERSION)
 }
 
 /// Whether a broker runs Milena 0.1.0.
-#[must_use]
 pub fn is_legacy_release(broker: &BrokerImage) -> bool {
     let highest = broker.features.get(METADATA_VERSION).map(|(_, max)| *max);
     highest == Some(LEGACY_METADATA_VERSION) && !broker.features.contains_key(SHARE_VERSION)
@@ -113,7 +106,6 @@ pub fn is_legacy_release(broker: &BrokerImage) -> bool {
 
 /// The feature list of a registration, with the placement of `image` recorded in it. That keeps the
 /// placement when the last broker of an earlier release has been replaced.
-#[must_use]
 pub fn with_placement_flag(
     mut features: Vec<(Text, i16, i16)>,
     image: &MetadataImage,
@@ -132,7 +124,6 @@ pub fn with_placement_flag(
 
 /// Derives the id of a new coordinator topic from a random one. If 0.1.0 can never write to the
 /// topic, the id records that, so its coordinators skip the migration.
-#[must_use]
 pub fn coordinator_topic_id(mut random: Uuid, image: &MetadataImage) -> Uuid {
     if !allows_legacy_release(image) {
         let byte = &mut random.0[UUID_VERSION_BYTE];
@@ -142,7 +133,6 @@ pub fn coordinator_topic_id(mut random: Uuid, image: &MetadataImage) -> Uuid {
 }
 
 /// Whether Milena 0.1.0 may have written to the coordinator topic with this id.
-#[must_use]
 pub fn may_have_legacy_keys(topic_id: Uuid) -> bool {
     topic_id.0[UUID_VERSION_BYTE] >> 4 != KAFKA_ONLY_UUID_VERSION
 }

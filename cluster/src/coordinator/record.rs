@@ -33,14 +33,12 @@ fn numbered<M: Message>(number: i16, message: &M, version: i16) -> Result<Bytes,
 }
 
 /// Splits a key or value into its leading number and the message.
-#[must_use]
 pub fn split(bytes: &[u8]) -> Option<(i16, Bytes)> {
     let (number, rest) = bytes.split_first_chunk::<2>()?;
     Some((i16::from_be_bytes(*number), Bytes::copy_from_slice(rest)))
 }
 
 /// The group or transactional id in a key, which is the first field of every key type.
-#[must_use]
 pub fn owner(key: &[u8]) -> Option<&str> {
     let (_, rest) = key.split_first_chunk::<2>()?;
     let (length, rest) = rest.split_first_chunk::<2>()?;
@@ -49,20 +47,17 @@ pub fn owner(key: &[u8]) -> Option<&str> {
 }
 
 /// Decodes a key without its type; none if it is malformed.
-#[must_use]
 pub fn read_key<K: Message>(bytes: Bytes) -> Option<K> {
     K::from_bytes(bytes, KEY_VERSION).ok()
 }
 
 /// Decodes a value; none if it is malformed or of an unknown version.
-#[must_use]
 pub fn read_value<V: Message>(bytes: &[u8]) -> Option<V> {
     let (version, rest) = split(bytes)?;
     V::from_bytes(rest, version).ok()
 }
 
 /// Decodes a value that may be a tombstone; the outer option is none if a value is malformed.
-#[must_use]
 pub fn read_optional<V: Message>(value: Option<&[u8]>) -> Option<Option<V>> {
     match value {
         None => Some(None),

@@ -17,7 +17,6 @@ pub struct FormationVote {
 
 impl FormationVote {
     /// The initial vote of a new node, for itself.
-    #[must_use]
     pub fn for_itself(voter: Uuid) -> Self {
         Self { voter, candidate: voter }
     }
@@ -64,25 +63,21 @@ pub struct ClusterFormation {
 
 impl ClusterFormation {
     /// A node with its persisted vote and the length of its bootstrap list.
-    #[must_use]
     pub fn new(vote: FormationVote, server_count: usize) -> Self {
         let responses = vec![BootstrapResponse::Silence; server_count];
         Self { vote, responses, without_candidate: vec![0; server_count] }
     }
 
-    #[must_use]
     pub fn vote(&self) -> FormationVote {
         self.vote
     }
 
     /// Returns the last response of each server in the list.
-    #[must_use]
     pub fn responses(&self) -> &[BootstrapResponse] {
         &self.responses
     }
 
     /// Returns whether a response came from this node itself, which may be in its own list.
-    #[must_use]
     pub fn is_own(&self, response: &BootstrapResponse) -> bool {
         matches!(response, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
     }

@@ -50,7 +50,6 @@ pub struct GroupCoordinator {
 
 impl GroupCoordinator {
     /// A coordinator without groups.
-    #[must_use]
     pub fn new(settings: Arc<GroupSettings>) -> Self {
         Self {
             settings,

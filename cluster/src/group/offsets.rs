@@ -30,7 +30,6 @@ pub struct GroupOffsets {
 
 impl GroupOffsets {
     /// The committed offset of a group for a partition.
-    #[must_use]
     pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
         self.groups.get(group)?.get(place)
     }
@@ -68,7 +67,6 @@ impl GroupOffsets {
     }
 
     /// The number of a group's committed offsets.
-    #[must_use]
     pub fn count(&self, group: &str) -> usize {
         self.groups.get(group).map_or(0, BTreeMap::len)
     }
@@ -86,7 +84,6 @@ impl GroupOffsets {
     }
 
     /// Whether a group has any offsets, including those in open transactions.
-    #[must_use]
     pub fn has_any(&self, group: &str) -> bool {
         let is_of_group = |(owner, _): &(Text, TopicPartition)| *owner == *group;
         self.groups.contains_key(group)
@@ -97,7 +94,6 @@ impl GroupOffsets {
     }
 
     /// The partitions of a group with offsets in open transactions.
-    #[must_use]
     pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
         let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
         places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
@@ -185,7 +181,6 @@ impl GroupOffsets {
 
     /// Returns a group's offsets whose retention has expired. Retention is measured from `since`
     /// or, if that is `None`, from each commit.
-    #[must_use]
     pub fn expired(
         &self,
         group: &Text,

@@ -70,7 +70,6 @@ pub fn group(
 }
 
 /// Decodes a record; none if it is of another type or malformed.
-#[must_use]
 pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<ClassicGroupRecord> {
     let (kind, rest) = split(key)?;
     match kind {

@@ -44,7 +44,6 @@ pub struct GroupSettings {
 
 impl GroupSettings {
     /// The effective settings of a consumer group, with its own overrides.
-    #[must_use]
     pub fn of_consumer_group(
         &self,
         id: &str,
@@ -63,7 +62,6 @@ impl GroupSettings {
     }
 
     /// The effective settings of a share group, with its own overrides.
-    #[must_use]
     pub fn of_share_group(&self, id: &str, image: &MetadataImage) -> share::ShareGroupSettings {
         let keys = MembershipKeys {
             session_timeout: group_keys::SHARE_SESSION_TIMEOUT_MS,
@@ -78,7 +76,6 @@ impl GroupSettings {
     }
 
     /// The effective settings of a streams group, with its own overrides.
-    #[must_use]
     pub fn of_streams_group(
         &self,
         id: &str,

@@ -13,7 +13,6 @@ pub struct TopicFilter(Option<Arc<MayDescribe>>);
 
 impl TopicFilter {
     /// The topics for which `may_describe` is true.
-    #[must_use]
     pub fn new(may_describe: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(may_describe)))
     }

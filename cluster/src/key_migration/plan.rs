@@ -40,7 +40,6 @@ pub enum StateKind {
 type GroupRecords<'a> = BTreeMap<&'a Bytes, &'a Version>;
 
 /// The records that bring the target up to date with the source, in the order to append them.
-#[must_use]
 pub fn plan_copy(kind: StateKind, source: &MovedKeys, target: &MovedKeys) -> Vec<MigrationRecord> {
     match kind {
         StateKind::Groups => {
@@ -57,7 +56,6 @@ pub fn plan_copy(kind: StateKind, source: &MovedKeys, target: &MovedKeys) -> Vec
 }
 
 /// The tombstones that remove the moved keys from the source.
-#[must_use]
 pub fn plan_cleanup(source: &MovedKeys) -> Vec<MigrationRecord> {
     let live = source.committed.iter().filter(|(_, version)| version.value.is_some());
     tombstones(live.map(|(key, version)| (key, version.timestamp)))

@@ -18,7 +18,6 @@ const COMPLETION_VALUE: &[u8] = &[0, 0];
 const COPY_BIT: i64 = 1 << 62;
 
 /// Returns the record that marks the copy into a partition as complete.
-#[must_use]
 pub fn completion_record(now: Timestamp) -> MigrationRecord {
     let (key, value) = (Bytes::from_static(COMPLETION_KEY), Bytes::from_static(COMPLETION_VALUE));
     let record = CoordinatorRecord { key, value: Some(value) };
@@ -57,19 +56,16 @@ impl CopyProgress {
     }
 
     /// Whether the log has the completion record.
-    #[must_use]
     pub fn is_copied(&self) -> bool {
         self.is_copied
     }
 
     /// Whether the target needs nothing more from the source.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.is_copied && self.open_copies.is_empty()
     }
 
     /// The copied transactions that wait for their outcome, in the order of the source.
-    #[must_use]
     pub fn open_copies(&self) -> Vec<SourceOutcome> {
         let outcome = |copy: &ProducerIdentity| SourceOutcome {
             copy: *copy,
@@ -90,13 +86,11 @@ pub struct SourceOutcome {
 
 impl SourceOutcome {
     /// The producer of the copy in the target.
-    #[must_use]
     pub fn copy(&self) -> ProducerIdentity {
         self.copy
     }
 
     /// The offset from which the source has to be read.
-    #[must_use]
     pub fn batch_offset(&self) -> Offset {
         Offset(self.copy.id.0 & !COPY_BIT)
     }
@@ -119,7 +113,6 @@ impl SourceOutcome {
 
     /// Whether the transaction has committed; none while it is open. Valid once the source has been
     /// read to its end. A batch that compaction has removed was aborted or superseded.
-    #[must_use]
     pub fn is_commit(&self) -> Option<bool> {
         if self.original.is_none() { Some(false) } else { self.is_commit }
     }

@@ -32,7 +32,6 @@ pub struct MovedKeys {
 
 impl MovedKeys {
     /// An empty view of the keys that move to `target` in a topic of `partition_count` partitions.
-    #[must_use]
     pub fn new(target: PartitionIndex, partition_count: usize) -> Self {
         Self { target, partition_count, committed: BTreeMap::new(), pending: BTreeMap::new() }
     }
@@ -66,19 +65,16 @@ impl MovedKeys {
     }
 
     /// Whether the log has no record of these keys, not even a tombstone.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.pending.is_empty()
     }
 
     /// Whether some key has a value, committed or not.
-    #[must_use]
     pub fn has_values(&self) -> bool {
         self.has_open_transactions() || self.committed.values().any(|it| it.value.is_some())
     }
 
     /// Whether a transaction that wrote one of these keys is open.
-    #[must_use]
     pub fn has_open_transactions(&self) -> bool {
         !self.pending.is_empty()
     }

@@ -84,7 +84,6 @@ impl<R: DetectorRules> FailureDetector<R> {
     }
 
     /// When the next [`DetectorInput::Tick`] is due; none while no peer is watched.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         self.deadline
     }

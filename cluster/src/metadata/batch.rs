@@ -50,7 +50,6 @@ const ELIGIBLE_LEADERS: i16 = 23;
 pub const CORDONED: i16 = 30;
 
 /// The version of a record type at a level of `metadata.version`.
-#[must_use]
 pub fn record_version(record: &MetadataRecord, level: i16) -> i16 {
     let steps: &[i16] = match record {
         MetadataRecord::RegisterBroker(_) => {
@@ -271,7 +270,6 @@ pub fn encode_snapshot_batch(
 }
 
 /// The type of the first control record; none if the batch has none.
-#[must_use]
 pub fn control_type(batch: &Batch<'_>) -> Option<ControlType> {
     if !batch.attributes().is_control() {
         return None;

@@ -68,7 +68,6 @@ pub struct MetadataChanges {
 
 impl MetadataChanges {
     /// Whether only settings of groups changed.
-    #[must_use]
     pub fn is_only_about_groups(&self) -> bool {
         let is_group = |resource: &ConfigResource| resource.kind == ConfigResource::GROUP;
         !self.configs.is_empty()
@@ -78,7 +77,6 @@ impl MetadataChanges {
 
     /// Compares two images, for a snapshot that replaces the log. A topic that was deleted and
     /// created again counts as one deleted and one new topic.
-    #[must_use]
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let mut changes = Self::default();
         for topic in new.topics() {
@@ -124,19 +122,16 @@ pub struct MetadataDelta {
 
 impl MetadataDelta {
     /// Starts from an image.
-    #[must_use]
     pub fn new(base: &MetadataImage) -> Self {
         Self { image: base.clone(), changes: MetadataChanges::default() }
     }
 
     /// The image with all records replayed so far.
-    #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
 
     /// Returns the new image and the changes.
-    #[must_use]
     pub fn finish(self) -> (MetadataImage, MetadataChanges) {
         (self.image, self.changes)
     }

@@ -63,13 +63,11 @@ impl ConfigResource {
     pub const GROUP: i8 = 32;
 
     /// The resource of a topic.
-    #[must_use]
     pub fn topic(name: Text) -> Self {
         Self { kind: Self::TOPIC, name }
     }
 
     /// The resource of a broker.
-    #[must_use]
     pub fn broker(name: Text) -> Self {
         Self { kind: Self::BROKER, name }
     }
@@ -125,19 +123,16 @@ impl Default for MetadataImage {
 
 impl MetadataImage {
     /// The offset of the last record; −1 if nothing was replayed.
-    #[must_use]
     pub fn offset(&self) -> Offset {
         self.offset
     }
 
     /// The epoch of the last record.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
     /// Whether a metadata transaction is open. A snapshot must not end inside one.
-    #[must_use]
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
@@ -147,24 +142,20 @@ impl MetadataImage {
         self.names.iter().map(|(_, id)| self.topics.get(id).expect("a name stands for a topic"))
     }
 
-    #[must_use]
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         let id = self.names.find(|other| other.as_str().cmp(name))?;
         self.topics.get(id)
     }
 
-    #[must_use]
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
 
     /// A partition of the topic with this id.
-    #[must_use]
     pub fn partition(&self, id: Uuid, index: PartitionIndex) -> Option<&PartitionImage> {
         self.topic_by_id(id)?.partition(index)
     }
@@ -175,25 +166,21 @@ impl MetadataImage {
     }
 
     /// A registered broker.
-    #[must_use]
     pub fn broker(&self, id: NodeId) -> Option<&BrokerImage> {
         self.brokers.get(&id).map(|broker| &**broker)
     }
 
     /// Returns whether a broker is registered and not fenced.
-    #[must_use]
     pub fn is_live(&self, id: NodeId) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced)
     }
 
     /// The overrides of a resource, if any.
-    #[must_use]
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<ConfigOverrides>> {
         self.configs.get(resource)
     }
 
     /// One override of a resource, looked up without copying its name.
-    #[must_use]
     pub fn config_entry(&self, kind: i8, name: &str, key: &str) -> Option<&str> {
         self.configs
             .find(|other| other.kind.cmp(&kind).then_with(|| other.name.as_str().cmp(name)))?
@@ -229,13 +216,11 @@ impl MetadataImage {
     }
 
     /// The finalized level of a feature; 0 if it is off.
-    #[must_use]
     pub fn feature(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
 
     /// The level of `metadata.version`.
-    #[must_use]
     pub fn metadata_version(&self) -> i16 {
         self.feature(METADATA_VERSION).max(MINIMUM_METADATA_VERSION)
     }
@@ -243,13 +228,11 @@ impl MetadataImage {
     /// The level of `milena.version`. At 0, nodes of earlier releases and of Apache Kafka may be in
     /// the cluster or take over its directories. From 1 on they cannot register. The level never
     /// decreases.
-    #[must_use]
     pub fn milena_version(&self) -> i16 {
         self.feature(MILENA_VERSION)
     }
 
     /// The first producer id that has not been allocated.
-    #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }
@@ -265,19 +248,16 @@ impl MetadataImage {
     }
 
     /// The quotas of one entity, whose parts are ordered by type.
-    #[must_use]
     pub fn quotas_of(&self, entity: &QuotaEntity) -> Option<&BTreeMap<Text, f64>> {
         self.quotas.get(entity).map(|quotas| &**quotas)
     }
 
     /// The access control entries.
-    #[must_use]
     pub fn acls(&self) -> &AclIndex {
         &self.acls
     }
 
     /// A user's SCRAM credential: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
-    #[must_use]
     pub fn credential(&self, mechanism: i8, user: &str) -> Option<&UserScramCredentialRecord> {
         self.credentials
             .find(|(name, other)| name.as_str().cmp(user).then_with(|| other.cmp(&mechanism)))
@@ -295,7 +275,6 @@ impl MetadataImage {
     }
 
     /// The delegation token with this id.
-    #[must_use]
     pub fn token(&self, id: &str) -> Option<&DelegationTokenRecord> {
         self.tokens.find(|other| other.as_str().cmp(id)).map(|token| &**token)
     }
@@ -346,18 +325,15 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
-    #[must_use]
     pub fn name(&self) -> &Text {
         &self.name
     }
 
-    #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
     }
 
     /// Whether brokers created it for their own use.
-    #[must_use]
     pub fn is_internal(&self) -> bool {
         INTERNAL_TOPICS.contains(&self.name.as_str())
     }
@@ -367,12 +343,10 @@ impl TopicImage {
         self.partitions.iter().map(|(index, partition)| (*index, &**partition))
     }
 
-    #[must_use]
     pub fn partition_count(&self) -> i32 {
         self.partitions.len() as i32
     }
 
-    #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
         self.partitions.get(&index).map(|partition| &**partition)
     }
@@ -413,7 +387,6 @@ pub struct PartitionImage {
 
 impl PartitionImage {
     /// Whether it is being reassigned.
-    #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
@@ -424,14 +397,12 @@ impl PartitionImage {
     }
 
     /// The directory id of a node's replica; none if the node has no replica.
-    #[must_use]
     pub fn directory_of(&self, node: NodeId) -> Option<Uuid> {
         let index = self.replicas.iter().position(|replica| *replica == node)?;
         Some(self.directories.get(index).copied().unwrap_or(Uuid::UNASSIGNED_DIRECTORY))
     }
 
     /// The record that creates this partition in its present state.
-    #[must_use]
     pub fn to_record(&self, topic_id: Uuid, partition_id: PartitionIndex) -> PartitionRecord {
         let filled = |nodes: &Vec<NodeId>| (!nodes.is_empty()).then(|| nodes.clone());
         PartitionRecord {
@@ -492,13 +463,11 @@ pub struct BrokerImage {
 
 impl BrokerImage {
     /// Whether it may lead partitions and join ISRs.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
     /// Whether a directory gets no new replicas (KIP-1066).
-    #[must_use]
     pub fn is_cordoned(&self, directory: Uuid) -> bool {
         self.cordoned_log_dirs.as_ref().is_some_and(|cordoned| cordoned.contains(&directory))
     }
@@ -509,14 +478,12 @@ impl BrokerImage {
     }
 
     /// Whether it can get new replicas: not all its log directories are cordoned (KIP-1066).
-    #[must_use]
     pub fn takes_new_replicas(&self) -> bool {
         self.log_dirs.is_empty() || self.open_directories().next().is_some()
     }
 
     /// Whether a replica in this directory is online. A replica with an unassigned directory counts
     /// as online, and so does one on a broker that has registered no directories.
-    #[must_use]
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         let is_unknown = [Uuid::ZERO, Uuid::UNASSIGNED_DIRECTORY].contains(&directory);
         is_unknown || self.log_dirs.is_empty() || self.log_dirs.contains(&directory)

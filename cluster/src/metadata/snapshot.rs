@@ -55,13 +55,11 @@ pub enum BadSnapshot {
 }
 
 /// The file name of a snapshot with this end offset and last epoch.
-#[must_use]
 pub fn file_name(end_offset: Offset, epoch: LeaderEpoch) -> String {
     format!("{:020}-{:010}.checkpoint", end_offset.0, epoch.0)
 }
 
 /// The end offset and epoch in a file name; none if it is not a snapshot's.
-#[must_use]
 pub fn parse_file_name(name: &str) -> Option<(Offset, LeaderEpoch)> {
     let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
     let digits = |text: &str, count: usize| {
@@ -74,7 +72,6 @@ pub fn parse_file_name(name: &str) -> Option<(Offset, LeaderEpoch)> {
 }
 
 /// The records that build the image from an empty one, in Kafka's order.
-#[must_use]
 pub fn image_records(image: &MetadataImage) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     // `metadata.version` comes first, because it determines the versions of the other records.

@@ -8,7 +8,6 @@ const MAX_NAME_BYTES: usize = 249;
 
 /// Whether a topic name is valid: 1 to 249 ASCII letters, digits, dots, dashes or underscores, and
 /// not `.` or `..`.
-#[must_use]
 pub fn is_valid_name(name: &str) -> bool {
     let expected = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=MAX_NAME_BYTES).contains(&name.len())
@@ -41,7 +40,6 @@ pub fn check_name(name: &str) -> Result<(), String> {
 
 /// The topic's name in metrics, where dots become underscores; none if no other topic can have the
 /// same name there.
-#[must_use]
 pub fn ambiguous_metric_name(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

@@ -23,13 +23,11 @@ pub struct StepBudget {
 
 impl StepBudget {
     /// The budget for one expression and all names that a request matches with it.
-    #[must_use]
     pub const fn for_all_names() -> Self {
         Self { left: 5_000_000 }
     }
 
     /// The budget for expressions that are matched with one name each.
-    #[must_use]
     pub const fn for_one_name() -> Self {
         Self { left: 1_000_000 }
     }

@@ -45,7 +45,6 @@ impl NamePattern {
     }
 
     /// A matcher that spends from `budget` for all its names together.
-    #[must_use]
     pub fn matcher(&self, budget: StepBudget) -> NameMatcher<'_> {
         let nfa = &self.0;
         let start = Rc::new(DfaState { previous: None, active: vec![nfa.start_anchored()] });

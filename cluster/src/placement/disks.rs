@@ -50,7 +50,6 @@ impl PlannedDisk<'_> {
 /// picks the largest replica that does not make the destination fuller than the source. Offline
 /// disks and disks that do not report their size are ignored, and cordoned disks receive no
 /// replicas. Replicas that are already moving count towards their destination.
-#[must_use]
 pub fn balance_disks(disks: &[DiskState]) -> Vec<DiskMove> {
     let moving: BTreeSet<&TopicPartition> =
         disks.iter().flat_map(|disk| &disk.future_replicas).map(|(id, _)| id).collect();

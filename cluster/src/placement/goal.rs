@@ -23,7 +23,6 @@ pub enum PlacementGoal {
 
 impl PlacementGoal {
     /// Whether a partition does not fulfil the goal yet.
-    #[must_use]
     pub fn is_pending(&self, partition: &PartitionPlacement) -> bool {
         let (replicas, is_moving) = (&partition.replicas, partition.reassignment.is_some());
         match self {

@@ -41,7 +41,6 @@ pub fn place_partitions(
 
 /// The partition index whose first replica [`place_partitions`] puts on the live broker with the
 /// fewest replicas.
-#[must_use]
 pub fn emptiest_position(brokers: &[BrokerState], replicas: impl Fn(NodeId) -> usize) -> usize {
     let live = striped(brokers, true).into_iter().enumerate();
     live.min_by_key(|(_, broker)| replicas(broker.id)).map_or(0, |(position, _)| position)

@@ -53,7 +53,6 @@ pub struct PlannedMove {
 
 impl ClusterSnapshot {
     /// Builds a snapshot from a node's metadata. Brokers are live unless they are fenced.
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let brokers = image.brokers().map(|broker| BrokerState {
             id: broker.id,
@@ -85,13 +84,11 @@ impl ClusterSnapshot {
     }
 
     /// Whether a broker is registered and live.
-    #[must_use]
     pub fn is_live(&self, id: NodeId) -> bool {
         self.live_brokers().any(|live| live == id)
     }
 
     /// The reassignments in progress, as steps of a plan.
-    #[must_use]
     pub fn ongoing_moves(&self) -> Vec<PlannedMove> {
         let moving = self.partitions.iter().filter(|partition| partition.reassignment.is_some());
         moving.map(|partition| partition.move_to(partition.target().to_vec())).collect()
@@ -100,7 +97,6 @@ impl ClusterSnapshot {
 
 impl PartitionPlacement {
     /// Whether a reassignment in progress is adding a replica on this broker.
-    #[must_use]
     pub fn is_adding(&self, id: NodeId) -> bool {
         self.reassignment.as_ref().is_some_and(|ongoing| ongoing.adding.contains(&id))
     }

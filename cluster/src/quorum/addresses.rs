@@ -73,7 +73,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The current endpoints of the voters for which the voter set has outdated ones.
-    #[must_use]
     pub fn moved_voters(&self) -> BTreeMap<NodeId, Vec<QuorumEndpoint>> {
         let moved = |voter: &Voter| {
             let is_me = voter.key == self.me.key;
@@ -86,7 +85,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     /// Returns whether this member leads, or has received records or a high watermark from its
     /// leader. After a restart, it may know a leader that it cannot reach.
-    #[must_use]
     pub fn has_leader_contact(&self) -> bool {
         matches!(self.role, QuorumRole::Leader(_))
             || self.following().is_some_and(|following| following.high_watermark.is_some())

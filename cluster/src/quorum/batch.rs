@@ -38,7 +38,6 @@ pub enum BatchContent {
 }
 
 impl BatchContent {
-    #[must_use]
     pub fn record_count(&self) -> i64 {
         match self {
             Self::LeaderChange { .. } | Self::Voters(_) => 1,
@@ -48,7 +47,6 @@ impl BatchContent {
     }
 
     /// The control records that change the voters or `kraft.version`, in record order.
-    #[must_use]
     pub fn control(&self) -> Vec<MembershipRecord> {
         match self {
             Self::Membership(QuorumMembership { kraft_version, voters }) => {
@@ -65,14 +63,12 @@ impl BatchContent {
 
 impl LeaderBatch {
     /// The control records that change the voters or `kraft.version`, each with its offset.
-    #[must_use]
     pub fn control(&self) -> Vec<(Offset, MembershipRecord)> {
         let records = self.content.control().into_iter().enumerate();
         records.map(|(index, control)| (self.base_offset.plus(index as i64), control)).collect()
     }
 
     /// The offset after its last record.
-    #[must_use]
     pub fn end_offset(&self) -> Offset {
         self.base_offset.plus(self.content.record_count())
     }

@@ -487,7 +487,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The progress of all replicas as the leader knows it; empty on other members.
-    #[must_use]
     pub fn describe(&self, now: ClockReading) -> QuorumDescription {
         let QuorumRole::Leader(leader) = &self.role else {
             return QuorumDescription {
@@ -508,7 +507,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     /// The epoch of the record before an offset, which is part of the id of a snapshot that ends
     /// there.
-    #[must_use]
     pub fn epoch_before(&self, end_offset: Offset) -> LeaderEpoch {
         self.log.epoch_before(end_offset)
     }

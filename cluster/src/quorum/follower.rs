@@ -91,13 +91,11 @@ pub struct InFlightRequest {
 
 impl FollowedLeader {
     /// A leader from which nothing has been fetched yet.
-    #[must_use]
     pub fn new(leader: NodeId, endpoints: Vec<QuorumEndpoint>, now: MonotonicTime) -> Self {
         Self { leader, endpoints, exchange: ReplicationPhase::Idle(now), high_watermark: None }
     }
 
     /// The correlation id of the request in flight.
-    #[must_use]
     pub fn awaited(&self) -> Option<CorrelationId> {
         match self.exchange {
             ReplicationPhase::Fetching(pending)
@@ -133,7 +131,6 @@ impl FollowedLeader {
     }
 
     /// When to act next; none while a sync must finish before the next fetch.
-    #[must_use]
     pub fn next_at(&self, is_flushed: bool) -> Option<MonotonicTime> {
         match self.exchange {
             ReplicationPhase::Idle(at) => is_flushed.then_some(at),
@@ -149,20 +146,17 @@ impl FollowedLeader {
 
 impl LeaderSearch {
     /// A search that starts at this instant.
-    #[must_use]
     pub fn from(ask_at: MonotonicTime) -> Self {
         Self { requested_count: 0, awaited: None, ask_at }
     }
 }
 
 impl QuorumFollower {
-    #[must_use]
     pub fn new(following: FollowedLeader, fetch_deadline: MonotonicTime) -> Self {
         Self { following, fetch_deadline, has_fetched: false }
     }
 
     /// The observer that this voter becomes when it is removed.
-    #[must_use]
     pub fn observe(self) -> QuorumObserver {
         let pursuit = ObserverMode::Following(self.following);
         QuorumObserver { pursuit, fetch_deadline: self.fetch_deadline }
@@ -171,14 +165,12 @@ impl QuorumFollower {
 
 impl QuorumObserver {
     /// An observer that looks for a leader.
-    #[must_use]
     pub fn seeking(now: MonotonicTime) -> Self {
         let pursuit = ObserverMode::Seeking(LeaderSearch::from(now));
         Self { pursuit, fetch_deadline: MonotonicTime(u64::MAX) }
     }
 
     /// The leader that it follows, if any.
-    #[must_use]
     pub fn following(&self) -> Option<&FollowedLeader> {
         match &self.pursuit {
             ObserverMode::Following(following) => Some(following),
@@ -187,7 +179,6 @@ impl QuorumObserver {
     }
 
     /// When to act next.
-    #[must_use]
     pub fn next_at(&self, is_flushed: bool) -> MonotonicTime {
         let next = match &self.pursuit {
             ObserverMode::Following(following) => following.next_at(is_flushed),

@@ -75,7 +75,6 @@ pub struct PendingVoterChange {
 
 impl QuorumLeader {
     /// The leader of a new epoch.
-    #[must_use]
     pub fn new(
         me: ReplicaKey,
         voters: &VoterSet,
@@ -170,7 +169,6 @@ impl QuorumLeader {
     }
 
     /// The largest offset up to which a majority of the voters has the log on stable storage.
-    #[must_use]
     pub fn majority_end<R: QuorumRules>(&self, voters: &VoterSet, flushed: Offset) -> Offset {
         let end_of = |id: NodeId| {
             if id == self.me.id {
@@ -186,7 +184,6 @@ impl QuorumLeader {
 
     /// When this leader has to resign unless more voters fetch: after `span` without fetches from a
     /// majority. None if the leader alone is a majority.
-    #[must_use]
     pub fn quorum_deadline<R: QuorumRules>(
         &self,
         voters: &VoterSet,
@@ -209,7 +206,6 @@ impl QuorumLeader {
     }
 
     /// The directory id of a voter, from its fetches.
-    #[must_use]
     pub fn directory_of(&self, id: NodeId) -> Uuid {
         if id == self.me.id {
             return self.me.directory_id;
@@ -218,7 +214,6 @@ impl QuorumLeader {
     }
 
     /// The voters that have not fetched since an instant.
-    #[must_use]
     pub fn silent_voters(&self, since: MonotonicTime) -> Vec<ReplicaKey> {
         let is_silent =
             |known: &&ReplicaProgress| known.contact.is_none_or(|at| at.instant < since);
@@ -226,7 +221,6 @@ impl QuorumLeader {
     }
 
     /// The other voters, the one with the longest log first.
-    #[must_use]
     pub fn successors(&self) -> Vec<ReplicaKey> {
         let mut known: Vec<&ReplicaProgress> = self.voters.values().collect();
         known.sort_by_key(|known| std::cmp::Reverse(known.end_offset));
@@ -234,7 +228,6 @@ impl QuorumLeader {
     }
 
     /// Whether a majority of these voters has fetched within the last `span`.
-    #[must_use]
     pub fn has_majority_contact<R: QuorumRules>(
         &self,
         voters: &VoterSet,
@@ -250,7 +243,6 @@ impl QuorumLeader {
 
     /// Returns the lowest high watermark reported by the replicas that have fetched within the last
     /// `span`, or `None` if none of them reported one.
-    #[must_use]
     pub fn known_high_watermark(&self, now: MonotonicTime, span: Duration) -> Option<Offset> {
         let replicas = self.voters.values().chain(self.observers.values());
         let is_live = |known: &&ReplicaProgress| {
@@ -260,7 +252,6 @@ impl QuorumLeader {
     }
 
     /// Whether a replica had caught up within the last `span`.
-    #[must_use]
     pub fn is_caught_up(&self, key: &ReplicaKey, now: MonotonicTime, span: Duration) -> bool {
         let caught_up = self.observers.get(key).and_then(|known| known.caught_up);
         caught_up.is_some_and(|at| now.since(at.instant) <= span)
@@ -293,7 +284,6 @@ impl QuorumLeader {
     }
 
     /// Returns the responses to all delayed requests when this leader steps down.
-    #[must_use]
     pub fn into_delayed_responses(self) -> Vec<QuorumEnvelope> {
         let fetches = self.waiting.into_values().map(|waiting| waiting.response);
         fetches.chain(self.change.and_then(|change| change.response)).collect()
@@ -307,7 +297,6 @@ impl QuorumLeader {
     }
 
     /// When to act next, apart from [`Self::quorum_deadline`].
-    #[must_use]
     pub fn next_at(&self) -> Option<MonotonicTime> {
         let waiting = self.waiting.values().map(|waiting| waiting.deadline).min();
         let report = (!self.voters.is_empty()).then_some(self.next_epoch_notice_at);
@@ -316,7 +305,6 @@ impl QuorumLeader {
 
     /// Returns the progress of the voters and observers. For a voter that has never fetched, only
     /// the key is known.
-    #[must_use]
     pub fn describe(
         &self,
         own: ReplicaDescription,

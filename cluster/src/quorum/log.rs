@@ -72,7 +72,6 @@ pub struct RestoredLog {
 
 impl LogOutline {
     /// The outline of a log found on disk.
-    #[must_use]
     pub fn restore(restored: RestoredLog) -> Self {
         let start = restored.snapshot.map_or(Offset::ZERO, |snapshot| snapshot.end_offset);
         let end = restored.end_offset.max(start);
@@ -95,49 +94,41 @@ impl LogOutline {
     }
 
     /// The first offset.
-    #[must_use]
     pub fn start(&self) -> Offset {
         self.start
     }
 
     /// The log end offset.
-    #[must_use]
     pub fn end(&self) -> Offset {
         self.end
     }
 
     /// The end of what is on stable storage.
-    #[must_use]
     pub fn flushed(&self) -> Offset {
         self.flushed
     }
 
     /// The number of truncations so far.
-    #[must_use]
     pub fn generation(&self) -> LogGeneration {
         self.generation
     }
 
     /// The newest snapshot.
-    #[must_use]
     pub fn snapshot(&self) -> Option<SnapshotId> {
         self.snapshot
     }
 
     /// The epoch of the last record; −1 if the log is empty.
-    #[must_use]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.epochs.last().map_or(LeaderEpoch::NONE, |last| last.epoch)
     }
 
     /// The last epoch and the end offset, as elections compare them.
-    #[must_use]
     pub fn log_end(&self) -> LogEnd {
         (self.last_epoch(), self.end)
     }
 
     /// The epoch of the record before an offset; −1 if there is none.
-    #[must_use]
     pub fn epoch_before(&self, offset: Offset) -> LeaderEpoch {
         let at_start = self.base.filter(|base| base.end_offset == offset).map(|base| base.epoch);
         let found = self.epochs.iter().rev().find(|epoch| epoch.start_offset < offset);
@@ -145,7 +136,6 @@ impl LogOutline {
     }
 
     /// The highest epoch that is not above the given one, with its end offset.
-    #[must_use]
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> EpochEnd {
         let above = self.epochs.iter().position(|start| start.epoch > epoch);
         let index = above.unwrap_or(self.epochs.len());
@@ -158,7 +148,6 @@ impl LogOutline {
     }
 
     /// Compares the log of a replica with this log, the leader's.
-    #[must_use]
     pub fn position<R: QuorumRules>(
         &self,
         fetch_offset: Offset,
@@ -191,7 +180,6 @@ impl LogOutline {
 
     /// The offset to which a follower truncates this log so that it can be a prefix of a leader's
     /// log with this epoch end. None if nothing diverges.
-    #[must_use]
     pub fn divergence(&self, leader: EpochEnd) -> Option<Offset> {
         let own = self.epoch_end(leader.epoch);
         let common = if own.epoch == leader.epoch {

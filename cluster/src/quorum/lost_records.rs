@@ -16,7 +16,6 @@ use super::rules::{LogEnd, QuorumRules};
 
 impl<R: QuorumRules> QuorumParticipant<R> {
     /// Whether its log may lack records that it had before its start.
-    #[must_use]
     pub fn is_incomplete(&self) -> bool {
         self.incomplete.is_some()
     }

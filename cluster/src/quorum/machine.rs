@@ -83,7 +83,6 @@ pub struct QuorumParticipant<R> {
 
 impl<R: QuorumRules> QuorumParticipant<R> {
     /// Restores a member after a start. It never resumes leadership of an epoch that it led.
-    #[must_use]
     pub fn restore(restored: RestoredMember, now: ClockReading) -> Self {
         let log = LogOutline::restore(restored.log);
         let mut voters = VoterHistory::new(restored.base);
@@ -168,13 +167,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The current epoch.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.state.leader_epoch
     }
 
     /// The leader of the current epoch, if known.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             QuorumRole::Leader(_) => Some(self.me.key.id),
@@ -187,31 +184,26 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The role in the current epoch.
-    #[must_use]
     pub fn role(&self) -> &QuorumRole {
         &self.role
     }
 
     /// The current voters.
-    #[must_use]
     pub fn voters(&self) -> &VoterSet {
         self.voters.voters()
     }
 
     /// The current level of `kraft.version`.
-    #[must_use]
     pub fn kraft_version(&self) -> i16 {
         self.voters.kraft_version()
     }
 
     /// `kraft.version` and voters at an end offset, for a snapshot that ends there.
-    #[must_use]
     pub fn membership_at(&self, end_offset: Offset) -> QuorumMembership {
         self.voters.at(end_offset)
     }
 
     /// Whether this member is a voter.
-    #[must_use]
     pub fn is_voter(&self) -> bool {
         self.voters().contains(&self.me.key)
     }
@@ -229,24 +221,20 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The log's offsets and epochs.
-    #[must_use]
     pub fn log(&self) -> &LogOutline {
         &self.log
     }
 
-    #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         self.log.end()
     }
 
     /// The high watermark; unknown after a start until the leader's epoch has committed.
-    #[must_use]
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
     }
 
     /// Returns the high watermark that every live replica knows. Only available on the leader.
-    #[must_use]
     pub fn known_high_watermark(&self, now: MonotonicTime) -> Option<Offset> {
         let QuorumRole::Leader(leader) = &self.role else {
             return None;
@@ -257,14 +245,12 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     }
 
     /// The quorum state as last persisted.
-    #[must_use]
     pub fn state(&self) -> &QuorumState {
         &self.state
     }
 
     /// The endpoints of a node: from the leader's messages, where it was found, or from the voter
     /// set.
-    #[must_use]
     pub fn endpoints(&self, id: NodeId) -> &[QuorumEndpoint] {
         if id == self.me.key.id {
             return &self.me.endpoints;
@@ -283,7 +269,6 @@ impl<R: QuorumRules> QuorumParticipant<R> {
 
     /// When the next [`Tick`](super::input::QuorumInput::Tick) is due; none if only another input
     /// can change anything.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let is_flushed = self.is_flushed();
         let earliest =

@@ -70,7 +70,6 @@ pub enum QuorumRequest {
 impl QuorumRequest {
     /// The node that claims to send the request. `None` for requests of administrators, and for a
     /// pre-vote in the name of its own recipient, which only probes who that is.
-    #[must_use]
     pub fn sender(&self) -> Option<NodeId> {
         match self {
             Self::Vote(vote) if vote.pre_vote && vote.candidate == vote.voter => None,

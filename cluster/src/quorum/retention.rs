@@ -33,7 +33,6 @@ impl SnapshotRetention {
     /// The snapshots to keep, given all of them, oldest first. The log can start at the end of the
     /// first one kept. A snapshot that ends before `log_start` is useless, because the log after it
     /// has a gap.
-    #[must_use]
     pub fn kept<'s>(
         &self,
         snapshots: &'s [StoredSnapshot],

@@ -50,7 +50,6 @@ impl QuorumRole {
     ///
     /// # Panics
     /// If the role cannot start an election, which is a bug.
-    #[must_use]
     pub fn stand(self, tally: VoteTally) -> ProspectiveVoter {
         match self {
             Self::Unattached(_) | Self::Follower(_) | Self::Resigned(_) => {
@@ -61,7 +60,6 @@ impl QuorumRole {
     }
 
     /// The search for a leader, if this role is looking for one.
-    #[must_use]
     pub fn seeking(&self) -> Option<&LeaderSearch> {
         match self {
             Self::Unattached(unattached) => unattached.seeking.as_ref(),
@@ -86,7 +84,6 @@ impl QuorumRole {
     }
 
     /// The name of the role in Kafka's metric `current-state`.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Unattached(_) => "unattached",
@@ -112,7 +109,6 @@ pub struct UnattachedVoter {
 
 impl UnattachedVoter {
     /// A voter that waits for a leader until this instant, then starts an election.
-    #[must_use]
     pub fn waiting(election_deadline: MonotonicTime) -> Self {
         Self { election_deadline, seeking: None }
     }
@@ -146,7 +142,6 @@ pub struct ResignedLeader {
 
 impl ProspectiveVoter {
     /// The candidate that this voter becomes after it won the pre-vote.
-    #[must_use]
     pub fn into_candidate(self, tally: VoteTally) -> ElectionCandidate {
         ElectionCandidate { tally }
     }
@@ -154,7 +149,6 @@ impl ProspectiveVoter {
 
 impl ElectionCandidate {
     /// The voters that elected this candidate.
-    #[must_use]
     pub fn into_granting_voters(self) -> Vec<NodeId> {
         self.tally.granted
     }
@@ -182,7 +176,6 @@ struct VoterPoll {
 impl VoteTally {
     /// Creates a tally that includes this member's own vote, if any. Requests to the other voters
     /// are due immediately.
-    #[must_use]
     pub fn new(
         own: Option<NodeId>,
         others: impl Iterator<Item = NodeId>,
@@ -199,20 +192,17 @@ impl VoteTally {
     }
 
     /// The number of votes granted.
-    #[must_use]
     pub fn granted_count(&self) -> usize {
         self.granted.len()
     }
 
     /// Returns the number of rejections.
-    #[must_use]
     pub fn rejected_count(&self) -> usize {
         self.refused.len()
     }
 
     /// Returns the maximum number of votes that the candidate can still get. Unreachable voters do
     /// not count; the next election tries them again.
-    #[must_use]
     pub fn attainable_count(&self) -> usize {
         let may_grant =
             |(id, ask): &(&NodeId, &VoterPoll)| !ask.is_away && !self.granted.contains(id);
@@ -220,7 +210,6 @@ impl VoteTally {
     }
 
     /// The voters that are due a request.
-    #[must_use]
     pub fn due(&self, now: MonotonicTime) -> Vec<NodeId> {
         let due = self.requested.iter().filter(|(_, ask)| ask.repeat_at <= now);
         due.map(|(id, _)| *id).collect()
@@ -243,7 +232,6 @@ impl VoteTally {
     }
 
     /// The correlation id of the request in flight to a voter.
-    #[must_use]
     pub fn awaited(&self, voter: NodeId) -> Option<CorrelationId> {
         self.requested.get(&voter)?.awaited
     }
@@ -262,7 +250,6 @@ impl VoteTally {
     }
 
     /// When to act next.
-    #[must_use]
     pub fn next_at(&self) -> MonotonicTime {
         let repeat = self.requested.values().map(|ask| ask.repeat_at).min();
         repeat.map_or(self.deadline, |at| at.min(self.deadline))

@@ -82,7 +82,6 @@ impl QuorumState {
     }
 
     /// The text of the file.
-    #[must_use]
     pub fn to_text(&self) -> String {
         let mut json = QuorumStateJson {
             leader_id: self.leader_id.0,

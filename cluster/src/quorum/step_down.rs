@@ -43,7 +43,6 @@ pub struct StepDownPolicy {
 
 impl StepDownPolicy {
     /// Creates the policy of the voter `me`, in a quorum that should have at most `limit` voters.
-    #[must_use]
     pub fn new(me: NodeId, limit: usize) -> Self {
         Self { me, limit, seen: None }
     }

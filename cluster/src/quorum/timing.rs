@@ -51,20 +51,17 @@ impl Default for QuorumTimeouts {
 
 impl QuorumTimeouts {
     /// The additional wait per rank.
-    #[must_use]
     pub fn slot(&self) -> Duration {
         self.election_timeout / 10
     }
 
     /// Delay before a pre-vote is repeated: short enough to end before the next rank's election
     /// starts.
-    #[must_use]
     pub fn pre_vote_retry_backoff(&self) -> Duration {
         self.slot() / 2
     }
 
     /// A leader resigns after this long without fetches from a majority.
-    #[must_use]
     pub fn leader_quorum_timeout(&self) -> Duration {
         self.fetch_timeout + self.fetch_timeout / 2
     }
@@ -79,7 +76,6 @@ pub struct ElectionJitter {
 
 impl ElectionJitter {
     /// Creates a seeded generator. Each member needs its own seed.
-    #[must_use]
     pub fn new(seed: u64, cluster_id: &str) -> Self {
         let cluster = cluster_id.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
         Self { state: mix(seed), cluster }
@@ -99,7 +95,6 @@ impl ElectionJitter {
 
     /// The rank of a voter in an epoch: the number of voters that wait less. All members compute
     /// the same.
-    #[must_use]
     pub fn rank(&self, epoch: LeaderEpoch, node: NodeId, voters: &VoterSet) -> u32 {
         let coin = |id: NodeId| {
             let number =

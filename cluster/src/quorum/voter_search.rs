@@ -40,7 +40,6 @@ pub struct VoterSearch<A> {
 
 impl<A: Clone + Ord> VoterSearch<A> {
     /// A search by the node that advertises `own`, which starts from the addresses `seeds`.
-    #[must_use]
     pub fn new(own: Option<A>, seeds: impl IntoIterator<Item = A>) -> Self {
         Self {
             own,
@@ -82,7 +81,6 @@ impl<A: Clone + Ord> VoterSearch<A> {
     }
 
     /// The voters that were found elsewhere than at the address in use, each with its new address.
-    #[must_use]
     pub fn relocations(&self, voters: &[(ReplicaKey, A)]) -> Vec<(ReplicaKey, A)> {
         let is_in_use = |address: &A| voters.iter().any(|(_, in_use)| in_use == address);
         let relocation = |(key, in_use): &(ReplicaKey, A)| {

@@ -18,7 +18,6 @@ pub struct ReplicaKey {
 
 impl ReplicaKey {
     /// Whether both can be the same replica: the same node, and no two different directory ids.
-    #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
         let is_unknown = self.directory_id == Uuid::ZERO || other.directory_id == Uuid::ZERO;
         self.id == other.id && (is_unknown || self.directory_id == other.directory_id)
@@ -47,7 +46,6 @@ pub struct Voter {
 
 impl Voter {
     /// A voter known only by its key.
-    #[must_use]
     pub fn bare(key: ReplicaKey) -> Self {
         Self { key, endpoints: Vec::new(), kraft_versions: KRAFT_VERSIONS }
     }
@@ -77,31 +75,26 @@ impl FromIterator<Voter> for VoterSet {
 }
 
 impl VoterSet {
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Whether the set is empty, as on a member that does not know the quorum yet.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The voter with this node id.
-    #[must_use]
     pub fn voter(&self, id: NodeId) -> Option<&Voter> {
         self.0.get(&id)
     }
 
     /// Whether this replica is a voter.
-    #[must_use]
     pub fn contains(&self, key: &ReplicaKey) -> bool {
         self.0.get(&key.id).is_some_and(|voter| voter.key.matches(key))
     }
 
     /// Whether this replica is the only voter.
-    #[must_use]
     pub fn is_only(&self, key: &ReplicaKey) -> bool {
         self.len() == 1 && self.contains(key)
     }
@@ -117,7 +110,6 @@ impl VoterSet {
     }
 
     /// The keys, by ascending node id.
-    #[must_use]
     pub fn keys(&self) -> Vec<ReplicaKey> {
         self.iter().map(|voter| voter.key).collect()
     }
@@ -158,32 +150,27 @@ pub struct VoterHistory {
 
 impl VoterHistory {
     /// A history that starts with the configured membership or with a snapshot's.
-    #[must_use]
     pub fn new(base: QuorumMembership) -> Self {
         Self { base, versions: BTreeMap::new(), sets: BTreeMap::new() }
     }
 
     /// The current voters.
-    #[must_use]
     pub fn voters(&self) -> &VoterSet {
         self.sets.values().next_back().unwrap_or(&self.base.voters)
     }
 
     /// The current level of `kraft.version`.
-    #[must_use]
     pub fn kraft_version(&self) -> i16 {
         self.versions.values().next_back().copied().unwrap_or(self.base.kraft_version)
     }
 
     /// The offset of the current voters' record; none if they come from the configuration or a
     /// snapshot.
-    #[must_use]
     pub fn changed_at(&self) -> Option<Offset> {
         self.sets.keys().next_back().copied()
     }
 
     /// The membership at an end offset.
-    #[must_use]
     pub fn at(&self, end_offset: Offset) -> QuorumMembership {
         let versions = self.versions.range(..end_offset).next_back();
         let sets = self.sets.range(..end_offset).next_back();

@@ -23,7 +23,6 @@ impl QuotaKind {
         [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
 
     /// Returns the key under which the metadata stores the quota.
-    #[must_use]
     pub const fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -34,7 +33,6 @@ impl QuotaKind {
     }
 
     /// The rule for a limit per second. Clients are measured over these windows.
-    #[must_use]
     pub fn rule(self, per_second: f64, windows: QuotaWindows) -> QuotaRule {
         match self {
             Self::Produce | Self::Fetch => QuotaRule::averaged(per_second, windows),

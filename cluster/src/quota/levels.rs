@@ -71,7 +71,6 @@ struct ByName<T> {
 impl ClientQuotas {
     /// Reads the quotas from an image. Unsupported entities are skipped, such as a host name in
     /// place of an IP address.
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let mut quotas = Self::default();
         for (entity, keys) in image.quotas() {
@@ -88,20 +87,17 @@ impl ClientQuotas {
     }
 
     /// Whether any client has a quota of this kind.
-    #[must_use]
     pub fn has(&self, kind: QuotaKind) -> bool {
         self.levels(kind) != &QuotaLevels::default()
     }
 
     /// The quota that applies to a client, from the most specific level that is set. A client
     /// without an id has the empty one, to which the defaults apply too.
-    #[must_use]
     pub fn find(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<ApplicableQuota> {
         self.levels(kind).find(user, client_id)
     }
 
     /// The connections per second that an address may open.
-    #[must_use]
     pub fn connections(&self, address: IpAddr) -> Option<f64> {
         self.connections.get(&address.to_canonical()).copied().or(self.default_connections)
     }

@@ -33,14 +33,12 @@ pub struct QuotaRule {
 
 impl QuotaRule {
     /// A rate that is averaged over all full windows.
-    #[must_use]
     pub fn averaged(per_second: f64, windows: QuotaWindows) -> Self {
         let burst = windows.size.saturating_mul(windows.count.saturating_sub(1).max(1));
         Self { per_second, burst, longest_wait: LONGEST_WAIT }
     }
 
     /// A token bucket that refills over the total length of all windows.
-    #[must_use]
     pub fn bucket(per_second: f64, windows: QuotaWindows) -> Self {
         let burst = windows.size.saturating_mul(windows.count.max(1));
         Self { per_second, burst, longest_wait: LONGEST_WAIT }
@@ -75,7 +73,6 @@ impl QuotaMeter {
     }
 
     /// How long the client has to wait until it is within the quota, in whole milliseconds.
-    #[must_use]
     pub fn wait(self, now: MonotonicTime, rule: &QuotaRule) -> Duration {
         let allowed = nanos(now).saturating_add(whole_nanos(rule.burst));
         let excess = self.0.saturating_sub(allowed).saturating_add(NANOS_PER_MS / 2);
@@ -84,7 +81,6 @@ impl QuotaMeter {
 
     /// Returns the amount that the client may use at once: the remaining burst, but at least
     /// `PORTION`'s worth, to avoid tiny responses.
-    #[must_use]
     pub fn allowance(self, now: MonotonicTime, rule: &QuotaRule) -> f64 {
         let allowed = nanos(now).saturating_add(whole_nanos(rule.burst));
         let left = Duration::from_nanos(allowed.saturating_sub(self.0.max(nanos(now))));
@@ -92,7 +88,6 @@ impl QuotaMeter {
     }
 
     /// Returns whether the client has its full burst available.
-    #[must_use]
     pub fn is_idle(self, now: MonotonicTime) -> bool {
         self.0 <= nanos(now)
     }

@@ -153,7 +153,6 @@ pub struct PartitionFollower {
 
 impl PartitionFollower {
     /// Starts to follow a leader; the outputs contain the first fetch.
-    #[must_use]
     pub fn begin(
         leadership: LeaderAndEpoch,
         position: LogPosition,
@@ -165,24 +164,20 @@ impl PartitionFollower {
     }
 
     /// The leader that it fetches from, with its epoch.
-    #[must_use]
     pub fn leadership(&self) -> LeaderAndEpoch {
         self.leadership
     }
 
-    #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.position.high_watermark
     }
 
     /// The followed epoch, which each fetch reports.
-    #[must_use]
     pub fn followed_epoch(&self) -> LeaderEpoch {
         self.position.followed_epoch
     }
 
     /// Whether the log ends in an epoch above the leader's. No leader wrote that: it is damage.
-    #[must_use]
     pub fn has_invalid_epoch(&self) -> bool {
         self.position.last_epoch > self.leadership.epoch
     }

@@ -128,7 +128,6 @@ pub struct IncompleteReplica<R = KafkaReplicaRules> {
 
 impl<R: ReplicaRules> IncompleteReplica<R> {
     /// A replica on this broker that has seen no metadata yet.
-    #[must_use]
     pub fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -143,7 +142,6 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
 
     /// A replica that has to compare the logs because it is the first leader since its broker lost
     /// unsynced records, by an unclean election. `None` if this metadata does not make it one.
-    #[must_use]
     pub fn after_power_loss(
         node: NodeId,
         partition: &PartitionImage,
@@ -155,7 +153,6 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
     }
 
     /// Whether its log is only in doubt because of a power cut.
-    #[must_use]
     pub fn is_after_power_loss(&self) -> bool {
         self.elected_at.is_some()
     }
@@ -171,7 +168,6 @@ impl<R: ReplicaRules> IncompleteReplica<R> {
 
     /// Whether committed records may be lost if this replica has lost its copy: as many
     /// replicas as acknowledge a record are empty or have not reported their logs.
-    #[must_use]
     pub fn may_lack_every_copy(&self, partition: &PartitionImage, min_isr: usize) -> bool {
         let has_log = |id: &&NodeId| {
             self.followers.get(id).is_some_and(|FollowerLog { summary, .. }| {

@@ -104,7 +104,6 @@ pub struct PartitionLeader<R = KafkaReplicaRules> {
 
 impl<R: ReplicaRules> PartitionLeader<R> {
     /// Starts to lead; the outputs contain the first actions.
-    #[must_use]
     pub fn begin(
         begin: LeadershipStart,
         now: MonotonicTime,
@@ -163,7 +162,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     }
 
     /// When the driver has to step with [`LeaderInput::Tick`] unless another input comes first.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let behind = self
             .followers
@@ -198,7 +196,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// # Errors
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has shrunk below `min.insync.replicas` since the
     /// append.
-    #[must_use]
     pub fn acknowledgement(&self, end: Offset) -> Option<Result<(), ErrorCode>> {
         (self.high_watermark >= end).then(|| {
             let code = ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND;
@@ -453,17 +450,14 @@ impl<R: ReplicaRules> PartitionLeader<R> {
 
 impl<R: ReplicaRules> PartitionLeader<R> {
     /// The leader's node id.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.standing.leader_epoch
     }
 
-    #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -471,20 +465,17 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// Returns the start offset of this leader epoch. While the high watermark is below it, some
     /// acknowledged records may be above the high watermark, so requests for the latest offset are
     /// rejected (KIP-207).
-    #[must_use]
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
     /// The partition's committed state as far as this leader knows.
-    #[must_use]
     pub fn standing(&self) -> &PartitionEpochState {
         &self.standing
     }
 
     /// The maximal ISR: all replicas that the high watermark waits for, because the controller may
     /// have accepted them.
-    #[must_use]
     pub fn maximal_isr(&self) -> Vec<NodeId> {
         let counted = |id: &&NodeId| **id == self.node || self.is_counted(**id);
         self.standing.replicas.iter().filter(counted).copied().collect()
@@ -492,7 +483,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
 
     /// Whether the high watermark waits for a follower, because it is in the ISR or proposed for
     /// it.
-    #[must_use]
     pub fn is_waited_for(&self, follower: NodeId) -> bool {
         self.is_counted(follower)
     }
@@ -500,7 +490,6 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     /// The lowest log start offset of the leader, which is given, and of the followers that are
     /// live or could be elected. With fewer than `min.insync.replicas` in sync, a replica outside
     /// the ISR may be eligible (KIP-966), so all count.
-    #[must_use]
     pub fn low_watermark(&self, log_start_offset: Offset) -> Offset {
         let counts = |id: NodeId| {
             !self.has_enough()
@@ -517,14 +506,12 @@ impl<R: ReplicaRules> PartitionLeader<R> {
     }
 
     /// The effective `min.insync.replicas`: at most the number of replicas.
-    #[must_use]
     pub fn min_in_sync(&self) -> usize {
         configs::min_in_sync(self.settings.min_insync_replicas, self.standing.replicas.len())
     }
 
     /// The in-sync followers from which a consumer could read this offset, for
     /// [`rack_aware`](super::read_replica::rack_aware).
-    #[must_use]
     pub fn read_replicas(&self, fetch_offset: Offset) -> Vec<ReadReplica> {
         let has = |progress: &FollowerProgress, end: Offset| {
             end >= fetch_offset && progress.log_start_offset <= fetch_offset

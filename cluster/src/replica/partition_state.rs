@@ -36,13 +36,11 @@ impl PartitionEpochState {
     /// Whether this state names the broker's current registration, which has `epoch`. A state from
     /// before a restart does not: the broker may have had more records then, so the restarted
     /// broker takes no role from it.
-    #[must_use]
     pub fn knows(&self, node: NodeId, epoch: BrokerEpoch) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.epoch == epoch)
     }
 
     /// The state in an image; none if the partition does not exist.
-    #[must_use]
     pub fn of(image: &MetadataImage, topic: Uuid, index: PartitionIndex) -> Option<Self> {
         let partition = image.partition(topic, index)?;
         let peers = partition.replicas.iter().filter_map(|id| {

@@ -49,7 +49,6 @@ pub struct FollowerProgress {
 
 impl FollowerProgress {
     /// A follower that has not fetched yet. One in the ISR counts as caught up at that time.
-    #[must_use]
     pub fn unknown(in_sync_at: Option<MonotonicTime>) -> Self {
         Self { caught_up_at: in_sync_at, ..Self::default() }
     }
@@ -89,14 +88,12 @@ impl FollowerProgress {
     }
 
     /// Whether it reaches the leader's log end, or did so within `lag` (`replica.lag.time.max.ms`).
-    #[must_use]
     pub fn is_caught_up(&self, leader_end: Offset, now: MonotonicTime, lag: Duration) -> bool {
         self.end_offset.is_some_and(|end| end >= leader_end)
             || self.caught_up_at.is_some_and(|at| now.since(at) <= lag)
     }
 
     /// Whether it has fetched within this time.
-    #[must_use]
     pub fn is_fetching(&self, now: MonotonicTime, within: Duration) -> bool {
         self.fetched_at.is_some_and(|at| now.since(at) <= within)
     }

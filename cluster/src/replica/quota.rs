@@ -74,7 +74,6 @@ pub struct ReplicaQuota {
 
 impl ReplicaQuota {
     /// A quota without limit and samples.
-    #[must_use]
     pub fn new(windows: QuotaWindows) -> Self {
         Self { windows, ..Self::default() }
     }
@@ -88,7 +87,6 @@ impl ReplicaQuota {
     }
 
     /// Whether there is a limit.
-    #[must_use]
     pub fn is_limited(&self) -> bool {
         self.limit.is_some()
     }

@@ -21,7 +21,6 @@ pub struct ReadReplica {
 /// is, else the most caught-up follower in that rack. None stands for the leader.
 ///
 /// `followers` are the in-sync followers that have the consumer's offset.
-#[must_use]
 pub fn rack_aware(
     consumer: &str,
     leader: Option<&str>,

@@ -20,7 +20,6 @@ impl ThrottledPartitions {
     /// Parses `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas`
     /// for one broker: `*`, or comma-separated pairs `partition:broker`. Malformed parts are
     /// ignored; the controller rejects such values.
-    #[must_use]
     pub fn from_config(node: NodeId, list: &str) -> Self {
         if list.trim() == "*" {
             return Self::Everything;
@@ -35,7 +34,6 @@ impl ThrottledPartitions {
     }
 
     /// Whether a partition is throttled.
-    #[must_use]
     pub fn contains(&self, index: PartitionIndex) -> bool {
         match self {
             Self::Nothing => false,

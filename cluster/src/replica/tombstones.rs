@@ -16,19 +16,16 @@ pub trait TombstoneRules {
     /// The offset below which another replica is known to have the log, if it is in the ISR as far
     /// as this broker knows and has reported `reported`. An ISR alone may be outdated; a report
     /// alone may come from a log that has diverged.
-    #[must_use]
     fn confirmed_end(is_in_sync: bool, reported: Option<Offset>) -> Option<Offset> {
         reported.filter(|_| is_in_sync)
     }
 
     /// Returns whether a copy must restart before it accepts records with gaps from this leader.
-    #[must_use]
     fn restarts_copy(source: Option<NodeId>, leader: NodeId) -> bool {
         source != Some(leader)
     }
 
     /// The source of a copy after it has taken records from this leader.
-    #[must_use]
     fn source_after(source: Option<NodeId>, leader: NodeId) -> Option<NodeId> {
         source.filter(|source| *source == leader)
     }
@@ -60,7 +57,6 @@ pub struct ReplicatedEnd {
 }
 
 /// Computes the offset up to which the other replicas of a partition have its log.
-#[must_use]
 pub fn replicated_end<R: TombstoneRules>(others: &[ReplicaReport]) -> ReplicatedEnd {
     let mut end = ReplicatedEnd { offset: Offset(i64::MAX), unconfirmed: Vec::new() };
     for replica in others {
@@ -107,7 +103,6 @@ pub enum AppendPlan {
 
 /// Decides whether a follower can append records. `has_gaps` returns whether compaction has removed
 /// any record from the log end offset to the end of the fetched ones.
-#[must_use]
 pub fn plan_append<R: TombstoneRules>(
     copy: Option<InitialCopy>,
     append: PendingAppend,

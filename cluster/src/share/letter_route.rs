@@ -59,7 +59,6 @@ impl fmt::Display for DeadLetterRouteError {
 }
 
 /// Returns a group's dead-letter topic, or `None` if dead letters are disabled.
-#[must_use]
 pub fn dead_letter_topic(resolver: &ConfigResolver<'_>, group: &str) -> Option<Text> {
     if resolver.image.feature(SHARE_VERSION) < MIN_SHARE_VERSION {
         return None;

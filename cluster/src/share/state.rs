@@ -24,7 +24,6 @@ impl fmt::Display for SharePartitionKey {
 
 impl SharePartitionKey {
     /// Reads what [`fmt::Display`] writes; none if it is malformed.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.rsplitn(3, ':');
         let partition = parts.next()?.parse().ok().filter(|index| *index >= 0)?;
@@ -49,7 +48,6 @@ pub enum DeliveryState {
 
 impl DeliveryState {
     /// The state with this number; none if there is no such state, or if it is never stored.
-    #[must_use]
     pub fn from_number(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::Available),
@@ -61,13 +59,11 @@ impl DeliveryState {
     }
 
     /// Whether nothing is left to do for the record.
-    #[must_use]
     pub fn is_over(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Archived)
     }
 
     /// Its number on the wire and in the log.
-    #[must_use]
     pub fn number(self) -> i8 {
         self as i8
     }
@@ -104,7 +100,6 @@ pub struct ShareState {
 
 impl ShareState {
     /// Returns the summary that administrators can request.
-    #[must_use]
     pub fn summary(&self) -> ShareStateSummary {
         ShareStateSummary {
             state_epoch: self.state_epoch,

@@ -68,7 +68,6 @@ pub enum ChangeError {
 
 impl Manifest {
     /// Whether this writer has made the last claim.
-    #[must_use]
     pub fn is_claimed_by(&self, writer: Writer) -> bool {
         self.sequence > 0 && (self.fence, self.writer_id) == (writer.fence, writer.id)
     }

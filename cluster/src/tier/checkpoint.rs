@@ -22,7 +22,6 @@ pub struct Checkpoint {
 impl Checkpoint {
     /// The note that a coordinator's state was saved at a time, in the `objects` whose bits
     /// are set.
-    #[must_use]
     pub fn of_coordinator(index: PartitionIndex, objects: u8, complete_at: Timestamp) -> Self {
         let partition = TierPartition { topic_id: Uuid::ZERO, index };
         Self { partition, log_start: Offset(objects.into()), end_offset: Offset::ZERO, complete_at }
@@ -39,21 +38,18 @@ impl Checkpoints {
     }
 
     /// An offset below which the records of a partition are known to be deleted.
-    #[must_use]
     pub fn log_start(&self, partition: TierPartition) -> Offset {
         let notes = self.0.get(&partition).into_iter().flatten();
         notes.map(|note| note.log_start).fold(Offset::ZERO, Offset::max)
     }
 
     /// An offset that the partition's manifest has reached at some time.
-    #[must_use]
     pub fn end_offset(&self, partition: TierPartition) -> Offset {
         let notes = self.0.get(&partition).into_iter().flatten();
         notes.map(|note| note.end_offset).fold(Offset::ZERO, Offset::max)
     }
 
     /// The coordinators that have saved offsets in the object with this bit.
-    #[must_use]
     pub fn coordinators_with(&self, object: u8) -> Vec<PartitionIndex> {
         let has_object = |note: &Checkpoint| note.log_start.0 & i64::from(object) != 0;
         let coordinators = self.0.iter().filter(|(partition, _)| partition.topic_id == Uuid::ZERO);
@@ -62,7 +58,6 @@ impl Checkpoints {
     }
 
     /// The time as of which a manifest is complete; −1 if that is unknown.
-    #[must_use]
     pub fn complete_at(&self, manifest: &Manifest) -> Timestamp {
         self.newest(manifest.partition, manifest.end_offset)
     }

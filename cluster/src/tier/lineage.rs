@@ -43,7 +43,6 @@ pub enum Reconciliation {
 
 /// Decides how a leader's log relates to the manifest. The result is final only for a manifest that
 /// the leader has claimed: until then, an earlier leader can still commit.
-#[must_use]
 pub fn reconcile(manifest: &Manifest, log: &LocalLog<'_>) -> Reconciliation {
     if manifest.objects.is_empty() && log.local_start < manifest.log_start.min(log.end_offset) {
         return Reconciliation::StaleStart;
@@ -63,7 +62,6 @@ pub fn reconcile(manifest: &Manifest, log: &LocalLog<'_>) -> Reconciliation {
 
 /// The offset below which the bucket holds the records of this log, or has expired them. A replica
 /// may delete local segments that end at or below it.
-#[must_use]
 pub fn uploaded_end(manifest: &Manifest, log: &LocalLog<'_>) -> Offset {
     let common = common_end(manifest, log.epochs, log.end_offset);
     // Without a shared record, the manifest may describe another log.
@@ -71,7 +69,6 @@ pub fn uploaded_end(manifest: &Manifest, log: &LocalLog<'_>) -> Offset {
 }
 
 /// Whether the log has records of a later leader than any in the bucket.
-#[must_use]
 pub fn has_later_epoch(manifest: &Manifest, log: &LocalLog<'_>) -> bool {
     let own = epoch_ranges(log.epochs, log.end_offset).last();
     own.zip(manifest.epochs.last()).is_some_and(|((own, _), stored)| own > stored.epoch)

@@ -52,7 +52,6 @@ pub struct TierObject {
 
 impl TierObject {
     /// The size of the whole object.
-    #[must_use]
     pub fn total_bytes(&self) -> u64 {
         self.records_bytes + u64::from(self.index_bytes) + u64::from(self.producers_bytes)
     }
@@ -117,38 +116,32 @@ pub struct Manifest {
 
 impl Manifest {
     /// The manifest of a partition that has none in the bucket.
-    #[must_use]
     pub fn empty(partition: TierPartition) -> Self {
         Self { partition, ..Self::default() }
     }
 
     /// The objects that end after `offset`, starting with the one that covers it.
-    #[must_use]
     pub fn objects_from(&self, offset: Offset) -> &[TierObject] {
         &self.objects[self.objects.partition_point(|object| object.end_offset <= offset)..]
     }
 
     /// The objects whose entries are in no page.
-    #[must_use]
     pub fn unpaged_objects(&self) -> &[TierObject] {
         self.pages.last().map_or(&self.objects, |page| self.objects_from(page.end_offset))
     }
 
     /// The size of all batches, as `retention.bytes` counts it.
-    #[must_use]
     pub fn records_bytes(&self) -> u64 {
         self.objects.iter().map(|object| object.records_bytes).sum()
     }
 
     /// The leader epoch of the record at `offset`; −1 if it is unknown.
-    #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         let entry = self.epochs.iter().rfind(|entry| entry.start_offset <= offset);
         entry.map_or(LeaderEpoch::NONE, |entry| entry.epoch)
     }
 
     /// The newest object that ends with a producer state. An empty replica starts at its end.
-    #[must_use]
     pub fn newest_with_producers(&self) -> Option<&TierObject> {
         self.objects.iter().rfind(|object| object.producers_bytes > 0)
     }
@@ -160,7 +153,6 @@ impl Manifest {
 
     /// Keeps those of the `found` objects that neither this manifest nor any later one lists. This
     /// holds however old the manifest is, so a writer that has been fenced may still delete them.
-    #[must_use]
     pub fn garbage(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
         let mut listed: Vec<ObjectId> = self.listed_ids().collect();
         listed.sort_unstable();

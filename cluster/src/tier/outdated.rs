@@ -13,7 +13,6 @@ use super::manifest::{Manifest, ObjectId};
 
 impl Manifest {
     /// Keeps those of the `found` objects that only a later manifest could list, newest first.
-    #[must_use]
     pub fn later_objects(&self, mut found: Vec<ObjectId>) -> Vec<ObjectId> {
         let listed: BTreeSet<ObjectId> = self.listed_ids().collect();
         found.retain(|id| id.generation >= self.generation && !listed.contains(id));

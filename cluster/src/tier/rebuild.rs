@@ -43,7 +43,6 @@ pub struct RebuiltManifest {
 
 /// Adds objects to `manifest`, which has none and ends at its log start. Its generation must be
 /// above theirs. In a compacted topic, a gap between objects need not be a loss.
-#[must_use]
 pub fn rebuild_manifest(
     mut manifest: Manifest,
     mut found: Vec<FoundObject>,

@@ -46,7 +46,6 @@ pub struct BucketOwner {
 
 impl BucketOwner {
     /// This cluster, once it has used a bucket.
-    #[must_use]
     pub fn of(image: &MetadataImage) -> Option<Self> {
         let (incarnation, id) = image.config_entry(RESOURCE_TYPE, "", OWNER)?.split_once(':')?;
         Some(Self { incarnation: incarnation.parse().ok()?, id: Uuid::parse(id)? })
@@ -58,7 +57,6 @@ impl BucketOwner {
 }
 
 /// Whether the cluster has never saved anything, so that its bucket is expected to be empty.
-#[must_use]
 pub fn is_bucket_unused(image: &MetadataImage) -> bool {
     image.config_entry(RESOURCE_TYPE, "", UNUSED).is_some()
 }
@@ -69,7 +67,6 @@ pub(crate) fn unused_record(is_unused: bool) -> MetadataRecord {
 
 /// Why the active controller cannot do its work in the bucket. It is in the metadata because health
 /// checks reach only brokers.
-#[must_use]
 pub fn controller_failure(image: &MetadataImage) -> Option<&str> {
     image.config_entry(RESOURCE_TYPE, "", FAILURE)
 }

@@ -52,7 +52,6 @@ pub struct SavedOffset {
 
 impl SavedMetadata {
     /// Saves the resolver's image.
-    #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>) -> Self {
         let image = resolver.image;
         let missing: BTreeMap<Uuid, usize> = registry::missing_replicas(image).collect();

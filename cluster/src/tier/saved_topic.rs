@@ -25,7 +25,6 @@ pub struct SavedTopic {
 
 impl SavedTopic {
     /// Saves a topic of the resolver's image.
-    #[must_use]
     pub fn of(topic: &TopicImage, resolver: &ConfigResolver<'_>) -> Self {
         let resource = ConfigResource::topic(topic.name().clone());
         let mut overrides =
@@ -58,21 +57,18 @@ impl SavedTopic {
     }
 
     /// Whether its records are in the bucket.
-    #[must_use]
     pub fn is_tiered(&self) -> bool {
         let value = self.overrides.get(topic_keys::REMOTE_STORAGE_ENABLE.name());
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Whether its cleanup policy includes compaction.
-    #[must_use]
     pub fn is_compacted(&self) -> bool {
         let key = topic_keys::CLEANUP_POLICY.name();
         self.overrides.get(key).or(self.inherited.get(key)).is_some_and(|it| it.contains("compact"))
     }
 
     /// The stored form.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let object = |settings: &ConfigOverrides| -> Value {
             settings.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
@@ -89,7 +85,6 @@ impl SavedTopic {
     }
 
     /// Reads [`Self::to_json`]; `None` if a field is missing or malformed.
-    #[must_use]
     pub fn from_json(json: &Value) -> Option<Self> {
         let number = |field: &str| i32::try_from(json.get(field)?.as_i64()?).ok();
         let settings = |field: &str| -> Option<ConfigOverrides> {

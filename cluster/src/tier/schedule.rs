@@ -37,7 +37,6 @@ pub struct UploadPolicy {
 
 impl UploadPolicy {
     /// How often a leader looks for new records.
-    #[must_use]
     pub fn check_interval(&self) -> Duration {
         let shortest = self.interval.min(self.task_interval);
         (shortest / 8).clamp(CHECK_INTERVALS.start, CHECK_INTERVALS.end)
@@ -89,20 +88,17 @@ impl UploadBacklog {
     }
 
     /// When the oldest record was first seen.
-    #[must_use]
     pub fn oldest(&self) -> Option<MonotonicTime> {
         self.marks.front().map(|mark| mark.seen_at)
     }
 
     /// The last time at which only records that are uploaded now were committed, if it is known.
-    #[must_use]
     pub fn complete_at(&self) -> Option<MonotonicTime> {
         let Some(oldest) = self.marks.front() else { return self.observed_at };
         (Some(oldest.end) > self.inherited_end).then_some(oldest.unseen_at)
     }
 
     /// Plans an upload from `ready`, the stable and synced offsets, whose size is `bytes`.
-    #[must_use]
     pub fn plan(
         &self,
         now: MonotonicTime,
@@ -162,7 +158,6 @@ pub struct RemoteRetention {
 impl RemoteRetention {
     /// Returns the end of the objects that have expired. `pending_bytes` is the size of the records
     /// that are only on the disk, which count towards the limit too.
-    #[must_use]
     pub fn expired_end(self, manifest: &Manifest, pending_bytes: u64, now: Timestamp) -> Offset {
         let (mut end, mut left) = (manifest.log_start, manifest.records_bytes() + pending_bytes);
         for object in &manifest.objects {
@@ -193,7 +188,6 @@ pub struct RemoteCompaction {
 impl RemoteCompaction {
     /// Returns the objects of the next pass, which all end at or below `upper`; none if no
     /// pass is due. `has_expired` says that a tombstone may have passed its horizon.
-    #[must_use]
     pub fn plan(
         self,
         manifest: &Manifest,

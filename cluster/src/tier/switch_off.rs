@@ -15,7 +15,6 @@ pub struct ReplicaDisk {
 
 /// Returns the offset below which records are deleted: those that are on no disk, and those that
 /// local retention has passed and one disk lacks. `disks` must have every replica.
-#[must_use]
 pub fn start_without_tiering(
     manifest: &Manifest,
     disks: &[ReplicaDisk],

@@ -58,20 +58,17 @@ pub struct TokenHolder {
 
 impl TokenHolder {
     /// Without `ids`, the directory is new, or an operator has said that it replaces the original.
-    #[must_use]
     pub fn new(ids: Vec<u64>) -> Self {
         Self { is_successor: ids.is_empty(), ids, held: None, challenge: None }
     }
 
     /// Whether this directory has written the token.
-    #[must_use]
     pub fn knows(&self, token: WriterToken) -> bool {
         self.ids.contains(&token.id)
     }
 
     /// Decides about the token as it was read from `now` on. With `may_overwrite`, a token of
     /// another directory is challenged too.
-    #[must_use]
     pub fn decide(
         &self,
         (now, timeout): (MonotonicTime, Duration),

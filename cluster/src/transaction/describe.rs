@@ -61,7 +61,6 @@ fn topics(partitions: &BTreeSet<TopicPartition>) -> Vec<DescribeTransactionsTopi
 
 /// Returns the response before any coordinator is queried, which lists only the unknown state
 /// filters.
-#[must_use]
 pub fn empty_list_response(request: &ListTransactionsRequest) -> ListTransactionsResponse {
     list(request, Timestamp::NONE, std::iter::empty())
 }

@@ -19,7 +19,6 @@ pub struct TransactionIdFilter {
 
 impl TransactionIdFilter {
     /// Moves these filters out of a request. What is left is cheap to copy for each coordinator.
-    #[must_use]
     pub fn take_from(request: &mut ListTransactionsRequest) -> Self {
         Self {
             producers: std::mem::take(&mut request.producer_id_filters),

@@ -149,7 +149,6 @@ impl ProducerRequest {
 
 impl<R: TransactionRules> TransactionMachine<R> {
     /// A coordinator without transactional ids, for one leader epoch of its partition.
-    #[must_use]
     pub fn new(settings: TransactionSettings, coordinator_epoch: LeaderEpoch) -> Self {
         Self {
             settings,
@@ -166,7 +165,6 @@ impl<R: TransactionRules> TransactionMachine<R> {
     }
 
     /// The state of a transactional id.
-    #[must_use]
     pub fn transaction(&self, id: &str) -> Option<&TransactionMetadata> {
         self.entries.get(id).map(|entry| &entry.transaction)
     }
@@ -177,7 +175,6 @@ impl<R: TransactionRules> TransactionMachine<R> {
     }
 
     /// The number of requests that wait for markers.
-    #[must_use]
     pub fn waiting_count(&self) -> usize {
         self.waits.len()
     }

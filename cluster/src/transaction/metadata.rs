@@ -67,7 +67,6 @@ impl TransactionMetadata {
 
     /// The producer that may continue with this id. While the markers are written, this can be the
     /// next producer id, which the client knows already.
-    #[must_use]
     pub fn holder(&self) -> ProducerIdentity {
         if self.next_producer_id == ProducerId::NONE {
             return self.producer;
@@ -76,7 +75,6 @@ impl TransactionMetadata {
     }
 
     /// Whether all epochs are used; the last one is reserved for fencing.
-    #[must_use]
     pub fn is_exhausted(&self) -> bool {
         is_exhausted(self.producer.epoch)
     }

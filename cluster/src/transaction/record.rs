@@ -24,7 +24,6 @@ const TAGGED: i16 = 1;
 pub type TransactionRecord = (Text, Option<TransactionMetadata>);
 
 /// The record of a transactional id at a level of `transaction.version`.
-#[must_use]
 pub fn record(id: &Text, transaction: &TransactionMetadata, level: i16) -> CoordinatorRecord {
     let version = if level >= 1 { TAGGED } else { 0 };
     let mut value = TransactionLogValue {
@@ -47,7 +46,6 @@ pub fn record(id: &Text, transaction: &TransactionMetadata, level: i16) -> Coord
 }
 
 /// The tombstone of a transactional id.
-#[must_use]
 pub fn tombstone(id: &Text) -> CoordinatorRecord {
     CoordinatorRecord { key: key(id), value: None }
 }
@@ -76,7 +74,6 @@ fn partitions(transaction: &TransactionMetadata) -> Option<Vec<TransactionLogPar
 }
 
 /// Decodes a record; none if its type or version is unknown.
-#[must_use]
 pub fn read(replayed: &ReplayedRecord<'_>) -> Option<TransactionRecord> {
     let (kind, key) = split(replayed.key)?;
     if kind != TRANSACTION_LOG {

@@ -36,19 +36,16 @@ impl TransactionState {
     pub const OPEN: [Self; 3] = [Self::Ongoing, Self::PrepareCommit, Self::PrepareAbort];
 
     /// The number in the log.
-    #[must_use]
     pub fn number(self) -> i8 {
         TABLE.iter().find(|row| row.0 == self).map_or(-1, |row| row.1)
     }
 
     /// The state with this number.
-    #[must_use]
     pub fn from_number(number: i8) -> Option<Self> {
         TABLE.iter().find(|row| row.1 == number).map(|row| row.0)
     }
 
     /// The name in Kafka's APIs.
-    #[must_use]
     pub fn name(self) -> &'static str {
         TABLE.iter().find(|row| row.0 == self).map_or("", |row| row.2)
     }
@@ -66,19 +63,16 @@ impl TransactionState {
     }
 
     /// The state while the markers of a decision are written.
-    #[must_use]
     pub fn prepare(is_commit: bool) -> Self {
         if is_commit { Self::PrepareCommit } else { Self::PrepareAbort }
     }
 
     /// The state after the markers of a decision are written.
-    #[must_use]
     pub fn complete(is_commit: bool) -> Self {
         if is_commit { Self::CompleteCommit } else { Self::CompleteAbort }
     }
 
     /// The decision whose markers are being written; true for a commit.
-    #[must_use]
     pub fn decision(self) -> Option<bool> {
         match self {
             Self::PrepareCommit => Some(true),
@@ -88,7 +82,6 @@ impl TransactionState {
     }
 
     /// The decision whose markers are all written; true for a commit.
-    #[must_use]
     pub fn outcome(self) -> Option<bool> {
         match self {
             Self::CompleteCommit => Some(true),
@@ -98,7 +91,6 @@ impl TransactionState {
     }
 
     /// Whether no transaction is open, so that a new one may start and the id may expire.
-    #[must_use]
     pub fn is_idle(self) -> bool {
         !Self::OPEN.contains(&self)
     }
@@ -106,7 +98,6 @@ impl TransactionState {
     /// Whether this state may follow another one. An abort without an open transaction is allowed
     /// by KIP-890: a client that does not know whether partitions were added ends the transaction
     /// anyway.
-    #[must_use]
     pub fn may_follow(self, before: Self) -> bool {
         match self {
             Self::Empty => before.is_idle(),

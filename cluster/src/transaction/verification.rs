@@ -70,7 +70,6 @@ impl VerificationGuards {
     }
 
     /// Returns whether the result of a verification is still valid.
-    #[must_use]
     pub fn holds(&self, producer: ProducerIdentity, guard: Option<VerificationGuard>) -> bool {
         let known = self.by_producer.get(&producer.id);
         guard.is_some_and(|guard| known == Some(&(producer.epoch, guard)))

@@ -92,7 +92,6 @@ impl NodeEntry {
 
 impl TrustRegistry {
     /// Checks a certificate. `node` is the id that it names, `None` for the shared identity.
-    #[must_use]
     pub fn standing(&self, node: Option<i32>, key: &str) -> NodeStanding {
         let Some(node) = node else {
             let is_accepted = self.ca.as_ref().is_none_or(|ca| ca.accepts_shared_identity);

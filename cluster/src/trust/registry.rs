@@ -84,13 +84,11 @@ pub struct CaState {
 
 impl CaState {
     /// The CA that signs certificates now.
-    #[must_use]
     pub fn signer(&self) -> &CaCertificate {
         if self.stage == RotationStage::Distributing { self.oldest() } else { &self.newest }
     }
 
     /// The oldest CA that is trusted.
-    #[must_use]
     pub fn oldest(&self) -> &CaCertificate {
         self.previous.as_ref().unwrap_or(&self.newest)
     }
@@ -101,7 +99,6 @@ impl CaState {
     }
 
     /// The certificates of the trusted CAs, as a truststore in PEM.
-    #[must_use]
     pub fn truststore(&self) -> String {
         self.trusted().map(|ca| ca.certificate.as_str()).collect()
     }
@@ -170,13 +167,11 @@ pub struct JoinTokenCreator {
 
 impl TrustRegistry {
     /// The stored form in an image. Images share it for as long as the registry is unchanged.
-    #[must_use]
     pub fn stored(image: &MetadataImage) -> Option<&Arc<ConfigOverrides>> {
         image.config(&ConfigResource { kind: RESOURCE_TYPE, name: Text::default() })
     }
 
     /// The registry in an image.
-    #[must_use]
     pub fn read(image: &MetadataImage) -> Self {
         let mut registry = Self::default();
         for (key, value) in Self::stored(image).into_iter().flat_map(|entries| entries.iter()) {

@@ -92,7 +92,6 @@ impl TrustRegistry {
     }
 
     /// Whether a node that is alive has reported the key of this generation.
-    #[must_use]
     pub fn has_live_key(&self, generation: u32, nodes: &ClusterNodes) -> bool {
         let mut alive = nodes.alive.iter().filter_map(|id| self.nodes.get(id));
         alive.any(|entry| entry.report.ca_key_generation == generation)
@@ -169,7 +168,6 @@ impl TrustRegistry {
     }
 
     /// The nodes that have not completed the current step.
-    #[must_use]
     pub fn pending_nodes(&self) -> BTreeSet<i32> {
         let Some(ca) = &self.ca else { return BTreeSet::new() };
         let generation = ca.newest.generation;
@@ -188,7 +186,6 @@ impl TrustRegistry {
     }
 
     /// The nodes that have not confirmed a key of their own.
-    #[must_use]
     pub fn nodes_with_shared_identity(&self) -> Vec<i32> {
         let shared = self.nodes.iter().filter(|(_, entry)| entry.report.key.is_empty());
         shared.map(|(id, _)| *id).collect()
@@ -196,7 +193,6 @@ impl TrustRegistry {
 
     /// Whether a node that is no voter can delete its copy of the CA's key: a majority of the
     /// voters has one.
-    #[must_use]
     pub fn voters_have_ca_key(&self) -> bool {
         let Some(ca) = &self.ca else { return false };
         let voters = || self.nodes.values().filter(|entry| entry.is_voter);

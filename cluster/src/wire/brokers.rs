@@ -34,7 +34,6 @@ const NO_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 
 impl UncheckedRegistration {
     /// The registration in a request.
-    #[must_use]
     pub fn of(request: &BrokerRegistrationRequest) -> Self {
         let endpoint = |it: &BrokerRegistrationListener| EndpointImage {
             name: it.name.clone(),
@@ -61,7 +60,6 @@ impl UncheckedRegistration {
     }
 
     /// The request for a cluster.
-    #[must_use]
     pub fn to_request(&self, cluster_id: &Text) -> BrokerRegistrationRequest {
         let listener = |it: &EndpointImage| BrokerRegistrationListener {
             name: it.name.clone(),
@@ -120,7 +118,6 @@ pub fn broker_epoch(response: &BrokerRegistrationResponse) -> Result<BrokerEpoch
 
 impl BrokerHeartbeat {
     /// The heartbeat in a request.
-    #[must_use]
     pub fn in_request(request: &BrokerHeartbeatRequest) -> Self {
         Self {
             id: request.broker_id,
@@ -134,7 +131,6 @@ impl BrokerHeartbeat {
     }
 
     /// The request for a heartbeat.
-    #[must_use]
     pub fn to_request(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest {
             broker_id: self.id,
@@ -238,7 +234,6 @@ impl ControllerApi for UnregisterControllerRequest {
 }
 
 /// The request for a block of producer ids (KIP-730).
-#[must_use]
 pub fn producer_ids_request(
     broker_id: NodeId,
     broker_epoch: BrokerEpoch,
@@ -284,7 +279,6 @@ impl ControllerApi for AllocateProducerIdsRequest {
 
 impl ControllerRegistration {
     /// The registration in a request.
-    #[must_use]
     pub fn of(request: &ControllerRegistrationRequest) -> Self {
         let endpoint = |it: &ControllerRegistrationListener| EndpointImage {
             name: it.name.clone(),
@@ -304,7 +298,6 @@ impl ControllerRegistration {
     }
 
     /// The request for a registration.
-    #[must_use]
     pub fn to_request(&self) -> ControllerRegistrationRequest {
         let listener = |it: &EndpointImage| ControllerRegistrationListener {
             name: it.name.clone(),

@@ -15,7 +15,6 @@ use crate::formation::FormationVote;
 const HAS_NO_CLUSTER: ErrorCode = ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE;
 
 /// Builds the response of a new node, with its node id if one is configured.
-#[must_use]
 pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> DescribeQuorumResponse {
     let replica = |replica_id, replica_directory_id| DescribeQuorumReplicaState {
         replica_id,
@@ -38,7 +37,6 @@ pub fn formation_vote_response(node_id: NodeId, vote: FormationVote) -> Describe
 
 /// Extracts the node id, if configured, and the vote from a new node's response. Returns `None` if
 /// the response comes from a member of a cluster.
-#[must_use]
 pub fn vote_of(response: &DescribeQuorumResponse) -> Option<(NodeId, FormationVote)> {
     let partition = response.topics.first()?.partitions.first()?;
     let (node, candidate) = (partition.observers.first()?, partition.current_voters.first()?);

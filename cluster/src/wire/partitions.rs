@@ -55,7 +55,6 @@ fn members(partition: &AlterPartitionPartition) -> Vec<(NodeId, Option<BrokerEpo
 }
 
 /// The request by which a broker proposes ISR changes, valid in every version.
-#[must_use]
 pub fn alter_partition_request(
     broker_id: NodeId,
     broker_epoch: BrokerEpoch,

@@ -88,7 +88,6 @@ impl ControllerApi for AlterPartitionReassignmentsRequest {
 }
 
 /// The reassignments in progress, read from an image.
-#[must_use]
 pub fn list_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,
@@ -116,7 +115,6 @@ pub fn list_reassignments(
 }
 
 /// The request by which a broker reports the directories of its replicas.
-#[must_use]
 pub fn assign_replicas_request(
     broker_id: NodeId,
     broker_epoch: BrokerEpoch,

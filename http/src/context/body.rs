@@ -112,7 +112,6 @@ pub fn incomplete_body(error: &axum::Error) -> Failure {
 }
 
 /// Returns the failure for a body, or a record in it, that is too large.
-#[must_use]
 pub fn too_large(max_bytes: usize) -> Failure {
     let message = format!("the body, or a record in it, has more than {max_bytes} bytes");
     Failure::plain(StatusCode::PAYLOAD_TOO_LARGE, message)

@@ -63,7 +63,6 @@ pub struct Caller {
 
 impl ClientConnection {
     /// Returns `http` or `https`, for links.
-    #[must_use]
     pub fn scheme(&self) -> &'static str {
         if self.is_encrypted { "https" } else { "http" }
     }

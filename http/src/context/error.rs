@@ -171,13 +171,11 @@ impl Failure {
     }
 
     /// The HTTP status.
-    #[must_use]
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
     /// Returns the response body.
-    #[must_use]
     pub fn into_body(self) -> ErrorBody {
         self.body
     }
@@ -213,7 +211,6 @@ impl From<ClientError> for Failure {
 }
 
 /// Whether a change that failed with this error may still take effect.
-#[must_use]
 pub fn is_unconfirmed(error: &ClientError) -> bool {
     error.is_retriable() || matches!(error, ClientError::GaveUp { .. })
 }

@@ -34,7 +34,6 @@ impl HttpRequestContext {
 
     /// Returns the coordinator of a group. If there is none, returns this node, whose handler
     /// produces the correct error.
-    #[must_use]
     pub fn coordinator(&self, group: &str) -> NodeId {
         let leader = self.broker.coordinators.groups.leader_of(group);
         leader.filter(|leader| *leader != NodeId::NONE).unwrap_or(self.broker.node_id)
@@ -42,7 +41,6 @@ impl HttpRequestContext {
 
     /// Returns all brokers that coordinate groups. Includes [`NodeId::NONE`] if some groups have no
     /// coordinator.
-    #[must_use]
     pub fn coordinators(&self) -> BTreeSet<NodeId> {
         let image = self.broker.metadata.image_owned();
         let topic = image.topic(self.broker.coordinators.groups.topic());
@@ -52,7 +50,6 @@ impl HttpRequestContext {
 }
 
 /// Returns the failure for a broker that does not respond.
-#[must_use]
 pub fn no_response(broker: NodeId) -> Failure {
     let message = Text::from(format!("broker {broker} does not respond"));
     Failure::from_error_code(ErrorCode::BROKER_NOT_AVAILABLE, Some(&message))

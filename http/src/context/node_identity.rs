@@ -108,14 +108,12 @@ impl HttpRequestContext {
 
     /// Returns an admin client for the operations that the command line runs too. Each request is
     /// authorized, charged and audited as the caller's, whichever node handles it.
-    #[must_use]
     pub fn admin(&self) -> Admin {
         self.admin_with(Reach::Caller)
     }
 
     /// As [`HttpRequestContext::admin`], but other brokers respond to queries as if the caller had
     /// all permissions. The route must filter the result.
-    #[must_use]
     pub fn unfiltered_admin(&self) -> Admin {
         self.admin_with(Reach::Unfiltered)
     }

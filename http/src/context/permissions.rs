@@ -55,13 +55,11 @@ impl HttpRequestContext {
     }
 
     /// Returns whether a list may show a resource to the caller.
-    #[must_use]
     pub fn may_see(&self, resource: AclResource<'_>) -> bool {
         self.broker.security.authorizer.sees(self.requester(), AclOperation::Describe, resource)
     }
 
     /// What the caller may see of the data that this node collects.
-    #[must_use]
     pub fn visibility(&self) -> Visibility<'_> {
         self.broker.visibility(self.requester())
     }
@@ -88,7 +86,6 @@ impl HttpRequestContext {
     }
 
     /// Returns the failure for an error code from a handler that requires `right`.
-    #[must_use]
     pub fn rejection_reason(
         &self,
         code: ErrorCode,
@@ -102,7 +99,6 @@ impl HttpRequestContext {
     }
 
     /// Returns the failure for an error of an admin operation that requires `right`.
-    #[must_use]
     pub fn failure(&self, error: impl Into<OperationError>, right: Permission<'_>) -> Failure {
         match error.into() {
             OperationError::Client(error) if error.code().is_some_and(is_denial) => {
@@ -119,14 +115,12 @@ impl HttpRequestContext {
     }
 
     /// As [`HttpRequestContext::failure`], for the result of one item of an operation.
-    #[must_use]
     pub fn rejection(&self, refused: Refused, right: Permission<'_>) -> Failure {
         self.rejection_reason(refused.code, refused.message.map(Text::from).as_ref(), right)
     }
 
     /// Returns the failure for an error of a request that ran as this node, without the names that
     /// the caller may not see.
-    #[must_use]
     pub fn redacted_failure(&self, error: &ClientError) -> Failure {
         let code = error.code().unwrap_or(ErrorCode::BROKER_NOT_AVAILABLE);
         Failure::from_error_code(code, Some(&self.visibility().redact(&error.to_string()).into()))

@@ -84,7 +84,6 @@ impl FromRequestParts<Arc<Broker>> for HttpRequestContext {
 
 impl HttpRequestContext {
     /// Returns the identity on whose behalf the request is made.
-    #[must_use]
     pub fn requester(&self) -> &Requester {
         &self.peer.requester
     }
@@ -97,19 +96,16 @@ impl HttpRequestContext {
     }
 
     /// Returns whether the caller may see this node's state.
-    #[must_use]
     pub fn may_see_state(&self) -> bool {
         self.is_admitted && self.may_see(AclResource::Cluster)
     }
 
     /// Returns the context for a Kafka request in its latest version.
-    #[must_use]
     pub fn context<R: api::Request>(&self) -> RequestContext {
         self.context_in::<R>(<R as Message>::VERSIONS.max)
     }
 
     /// Returns the context for a Kafka request in a given version.
-    #[must_use]
     pub fn context_in<R: api::Request>(&self, version: i16) -> RequestContext {
         RequestContext {
             peer: self.peer.clone(),
@@ -123,19 +119,16 @@ impl HttpRequestContext {
     }
 
     /// Returns the URL of the list of clusters.
-    #[must_use]
     pub fn clusters_url(&self) -> String {
         format!("{}/v3/clusters", self.base)
     }
 
     /// Returns the URL of a path relative to the cluster.
-    #[must_use]
     pub fn url(&self, path: &str) -> String {
         format!("{}/v3/clusters/{}{path}", self.base, self.broker.cluster_id)
     }
 
     /// Returns Confluent's resource name for a path relative to the cluster.
-    #[must_use]
     pub fn name(&self, path: &str) -> String {
         format!("crn:///kafka={}{path}", self.broker.cluster_id)
     }
@@ -161,7 +154,6 @@ impl HttpRequestContext {
 
     /// Returns the caller as if it were connected to the broker's first Kafka listener. A
     /// controller-only node uses the first listener of another broker.
-    #[must_use]
     pub fn as_kafka_client(&self) -> Option<ConnectionPeer> {
         let image = self.broker.metadata.image_owned();
         let Some(node) = image.broker(self.broker.node_id) else {
@@ -179,7 +171,6 @@ impl HttpRequestContext {
 
     /// Returns this node's `host:port` for a Kafka client that reached the local address of this
     /// connection, or `None` if the node has no Kafka listener.
-    #[must_use]
     pub fn kafka_address(&self) -> Option<String> {
         let peer = self.as_kafka_client()?;
         let image = self.broker.metadata.image_owned();

@@ -84,7 +84,6 @@ impl<T: Serialize + 'static> List<T> {
 }
 
 /// Percent-encodes a name for use as one segment of a path.
-#[must_use]
 pub fn encode_path_segment(name: &str) -> String {
     let mut segment = String::with_capacity(name.len());
     for byte in name.bytes() {
@@ -104,19 +103,16 @@ fn json(value: &impl Serialize) -> String {
 
 impl HttpRequestContext {
     /// Builds the links of a resource from its path and name, both relative to the cluster.
-    #[must_use]
     pub fn resource(&self, path: &str, name: &str) -> ResourceMetadata {
         ResourceMetadata { itself: self.url(path), resource_name: self.name(name) }
     }
 
     /// Builds a link to a path relative to the cluster.
-    #[must_use]
     pub fn link(&self, path: &str) -> Relationship {
         Relationship { related: self.url(path) }
     }
 
     /// Creates a list at a path relative to the cluster.
-    #[must_use]
     pub fn list<T>(&self, kind: &'static str, path: &str, data: Vec<T>) -> List<T> {
         List::new(kind, self.url(path), data)
     }

@@ -54,7 +54,6 @@ pub struct DamagedRange {
 impl HttpRequestContext {
     /// Extracts the disks and repairs from a [survey](Self::query_brokers), without the names of
     /// topics that the caller may not describe.
-    #[must_use]
     pub fn storage(&self, survey: &BrokerSurvey) -> ClusterStorage {
         let mut view = self.visibility();
         let mut brokers = Vec::new();

@@ -50,20 +50,17 @@ impl RecordFilter {
     }
 
     /// Returns whether the filter has no conditions, so that it matches every record.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Returns whether a record matches.
-    #[must_use]
     pub fn selects(&self, record: &ShownRecord) -> bool {
         self.selects_key(record) && self.selects_value(record) && self.selects_headers(record)
     }
 
     /// For a record that is not selected, returns why it could not be decoded if its JSON might
     /// have matched.
-    #[must_use]
     pub fn undecoded(&self, record: &ShownRecord) -> Option<UndecodedRecord> {
         let key = record.key.as_ref().and_then(ShownData::problem);
         let value = record.value.as_ref().and_then(ShownData::problem);

@@ -81,7 +81,6 @@ impl ShownRecord {
     }
 
     /// Returns the timestamp, or [`Timestamp::NONE`] if there is none.
-    #[must_use]
     pub fn time(&self) -> Timestamp {
         self.timestamp.as_deref().and_then(timestamp::read).unwrap_or(Timestamp::NONE)
     }
@@ -167,7 +166,6 @@ pub enum DisplayKind {
 
 impl DisplayKind {
     /// Returns the name in pages and exports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Json => "json",
@@ -211,19 +209,16 @@ impl ShownSchema {
 
 impl ShownHeader {
     /// Returns the decoded value.
-    #[must_use]
     pub fn bytes(&self) -> Option<Vec<u8>> {
         BASE64.decode(self.value.as_ref()?).ok()
     }
 
     /// Returns the value in the form of a key or value, for display.
-    #[must_use]
     pub fn data(&self) -> Option<ShownData> {
         self.bytes().as_deref().map(ShownData::of)
     }
 
     /// Returns the value as text, with U+FFFD for invalid UTF-8. Empty if there is no value.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes().unwrap_or_default()).into_owned()
     }
@@ -232,7 +227,6 @@ impl ShownHeader {
 impl ShownData {
     /// Returns the data as readable text: a string without quotes and with control characters
     /// escaped like `\u{1b}`, a JSON document, or bytes in hexadecimal.
-    #[must_use]
     pub fn text(&self) -> Cow<'_, str> {
         match self.format {
             Format::Json => Cow::Borrowed(self.data.get()),
@@ -248,7 +242,6 @@ impl ShownData {
     }
 
     /// Returns how [`ShownData::text`] displays the data.
-    #[must_use]
     pub fn kind(&self) -> DisplayKind {
         match self.format {
             Format::Json => DisplayKind::Json,
@@ -283,7 +276,6 @@ impl ShownData {
     }
 
     /// Returns the reason why the data could not be decoded, if any.
-    #[must_use]
     pub fn problem(&self) -> Option<&str> {
         match &self.schema {
             Some(ShownSchema::Problem { problem }) => Some(problem.as_str()),
@@ -292,13 +284,11 @@ impl ShownData {
     }
 
     /// Returns whether the data is neither text nor JSON.
-    #[must_use]
     pub fn is_binary(&self) -> bool {
         self.format == Format::Binary
     }
 
     /// Returns the stored bytes, or the JSON if the data was decoded with a schema.
-    #[must_use]
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         if let Some(stored) = &self.stored {
             return Cow::Borrowed(&stored[..]);
@@ -315,13 +305,11 @@ impl ShownData {
     }
 
     /// Returns the data if it is JSON.
-    #[must_use]
     pub fn document(&self) -> Option<&RawValue> {
         (self.format == Format::Json).then_some(&*self.data)
     }
 
     /// Returns the stored bytes, also if the data was decoded.
-    #[must_use]
     pub fn stored_bytes(&self) -> Cow<'_, [u8]> {
         self.encoded.as_deref().map_or_else(|| self.bytes(), Cow::Borrowed)
     }

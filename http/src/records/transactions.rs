@@ -23,7 +23,6 @@ pub enum Uncommitted {
 
 impl Uncommitted {
     /// Returns the name in pages and exports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Aborted => "aborted",

@@ -82,7 +82,6 @@ pub struct Logins {
 
 impl Logins {
     /// Creates the authenticator of a node.
-    #[must_use]
     pub fn new(broker: &Arc<Broker>) -> Self {
         let pause = broker_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS;
         Self {

@@ -35,7 +35,6 @@ impl std::fmt::Debug for PasswordCheck {
 
 impl PasswordCheck {
     /// Creates a verifier for the users that a node knows.
-    #[must_use]
     pub fn new(broker: &Arc<Broker>) -> Self {
         Self {
             broker: broker.clone(),
@@ -82,7 +81,6 @@ impl PasswordCheck {
     }
 
     /// Returns whether the node has loaded the metadata, and with it the SCRAM users.
-    #[must_use]
     pub fn knows_users(&self) -> bool {
         self.broker.metadata.image().offset() > Offset::NONE
     }

@@ -44,7 +44,6 @@ pub struct StartupServer {
 
 impl StartupServer {
     /// Serves on these sockets, in tasks of the current runtime.
-    #[must_use]
     pub fn spawn(config: &Config, bound: &[BoundHttpListener]) -> Self {
         let mut listeners = JoinSet::new();
         for bound in bound {

@@ -179,7 +179,6 @@ message! {
 
 impl FetchReplicaLog {
     /// The followed epoch, if the fetcher has sent one.
-    #[must_use]
     pub fn reported_epoch(&self) -> Option<LeaderEpoch> {
         Some(self.followed_epoch).filter(|epoch| epoch.0 != i32::MAX)
     }

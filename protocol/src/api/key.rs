@@ -207,19 +207,16 @@ impl ApiKey {
     }
 
     /// Returns the API with this number.
-    #[must_use]
     pub fn from_number(number: i16) -> Option<Self> {
         usize::try_from(number).ok().and_then(|index| TABLE.get(index)).map(|row| row.0)
     }
 
     /// Returns the number used on the wire.
-    #[must_use]
     pub const fn number(self) -> i16 {
         self as i16
     }
 
     /// Returns the request header version for a version of this API.
-    #[must_use]
     pub fn request_header_version(self, version: i16) -> i16 {
         let flexible = TABLE.get(self as usize).is_some_and(|row| version >= row.1);
         if flexible { 2 } else { 1 }

@@ -25,14 +25,12 @@ macro_rules! request {
 pub(crate) use request;
 
 /// Returns the request header version for an API version: 2 if it is flexible, otherwise 1.
-#[must_use]
 pub fn request_header_version<R: Request>(version: i16) -> i16 {
     if R::is_flexible(version) { 2 } else { 1 }
 }
 
 /// Returns the response header version: 1 if the API version is flexible, otherwise 0. ApiVersions
 /// always uses 0, because the client does not yet know which header the broker uses (KIP-511).
-#[must_use]
 pub fn response_header_version<R: Request>(version: i16) -> i16 {
     i16::from(R::is_flexible(version) && R::KEY != ApiKey::ApiVersions)
 }

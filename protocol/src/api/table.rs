@@ -19,7 +19,6 @@ impl Api {
     }
 
     /// Returns the API with this key, or `None` if Kafka has removed it.
-    #[must_use]
     pub fn find(key: ApiKey) -> Option<&'static Self> {
         ALL.iter().find(|api| api.key == key)
     }

@@ -18,7 +18,6 @@ pub struct Text(ByteString);
 
 impl Text {
     /// Wraps a static string without copying it.
-    #[must_use]
     pub const fn from_static(text: &'static str) -> Self {
         Self(ByteString::from_static(text))
     }
@@ -35,7 +34,6 @@ impl Text {
 
     /// Returns the text as a string slice.
     #[inline]
-    #[must_use]
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }

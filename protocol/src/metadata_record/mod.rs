@@ -70,7 +70,6 @@ macro_rules! metadata_records {
             pub const ALL: &[(u32, Shape)] = &[$(($id, Shape::of::<$record>()),)*];
 
             /// Returns the id of this record type in the log.
-            #[must_use]
             pub fn id(&self) -> u32 {
                 match self {
                     $(Self::$name(_) => $id,)*
@@ -78,7 +77,6 @@ macro_rules! metadata_records {
             }
 
             /// Returns the versions in which this record type can be written.
-            #[must_use]
             pub fn versions(&self) -> Versions {
                 match self {
                     $(Self::$name(_) => $record::VERSIONS,)*

@@ -90,13 +90,11 @@ impl Attributes {
     const DELETE_HORIZON: i16 = 1 << 6;
 
     /// Returns the codec, or `None` if its id is invalid.
-    #[must_use]
     pub fn codec(self) -> Option<Compression> {
         Compression::from_id((self.0 & Self::CODEC) as i8)
     }
 
     /// Returns the timestamp type.
-    #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -106,19 +104,16 @@ impl Attributes {
     }
 
     /// Whether the batch belongs to a transaction.
-    #[must_use]
     pub fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
     /// Whether it holds a control record, which consumers do not see.
-    #[must_use]
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
     /// Whether the base timestamp holds the delete horizon instead (KIP-534).
-    #[must_use]
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
@@ -198,111 +193,93 @@ impl<'a> Batch<'a> {
     }
 
     /// The offset of the first record.
-    #[must_use]
     pub fn base_offset(&self) -> Offset {
         Offset(i64::from_be_bytes(self.field(0)))
     }
 
     /// The size of the whole batch in bytes.
-    #[must_use]
     pub fn total_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// The epoch of the leader that appended it.
-    #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(i32::from_be_bytes(self.field(LEADER_EPOCH_POSITION)))
     }
 
     /// The stored checksum.
-    #[must_use]
     pub fn crc(&self) -> u32 {
         u32::from_be_bytes(self.field(CRC_POSITION))
     }
 
     /// Returns the codec, timestamp type and flags.
-    #[must_use]
     pub fn attributes(&self) -> Attributes {
         Attributes(i16::from_be_bytes(self.field(ATTRIBUTES_POSITION)))
     }
 
     /// The offset of the last record, relative to the base offset. Compaction keeps it when it
     /// drops records.
-    #[must_use]
     pub fn last_offset_delta(&self) -> i32 {
         i32::from_be_bytes(self.field(23))
     }
 
     /// The last record's offset.
-    #[must_use]
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset().0.wrapping_add(i64::from(self.last_offset_delta())))
     }
 
     /// The offset after the last record's.
-    #[must_use]
     pub fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
     /// The first record's timestamp, or the delete horizon.
-    #[must_use]
     pub fn base_timestamp(&self) -> Timestamp {
         Timestamp(i64::from_be_bytes(self.field(27)))
     }
 
     /// The largest timestamp.
-    #[must_use]
     pub fn max_timestamp(&self) -> Timestamp {
         Timestamp(i64::from_be_bytes(self.field(MAX_TIMESTAMP_POSITION)))
     }
 
     /// The producer id; −1 if none.
-    #[must_use]
     pub fn producer_id(&self) -> ProducerId {
         ProducerId(i64::from_be_bytes(self.field(43)))
     }
 
     /// The producer's epoch; −1 if none.
-    #[must_use]
     pub fn producer_epoch(&self) -> ProducerEpoch {
         ProducerEpoch(i16::from_be_bytes(self.field(51)))
     }
 
     /// The first record's sequence; −1 if none.
-    #[must_use]
     pub fn base_sequence(&self) -> Sequence {
         Sequence(i32::from_be_bytes(self.field(53)))
     }
 
     /// The last record's sequence; −1 if none.
-    #[must_use]
     pub fn last_sequence(&self) -> Sequence {
         let base = self.base_sequence();
         if base == Sequence::NONE { base } else { base.plus(self.last_offset_delta()) }
     }
 
     /// The number of records according to the header.
-    #[must_use]
     pub fn record_count(&self) -> i32 {
         i32::from_be_bytes(self.field(57))
     }
 
     /// The bytes of the records, possibly compressed.
-    #[must_use]
     pub fn records_bytes(&self) -> &'a [u8] {
         self.bytes.get(HEADER_BYTES..).unwrap_or_default()
     }
 
     /// The bytes of the whole batch.
-    #[must_use]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
     /// Computes the checksum of the bytes.
-    #[must_use]
     pub fn compute_crc(&self) -> u32 {
         crc32c(self.bytes.get(ATTRIBUTES_POSITION..).unwrap_or_default())
     }
@@ -335,7 +312,6 @@ impl SharedBatch {
     }
 
     /// Borrows the batch.
-    #[must_use]
     pub fn view(&self) -> Batch<'_> {
         let header = self.0.first_chunk().expect("a batch that was parsed has a whole header");
         Batch { header, bytes: &self.0 }
@@ -343,7 +319,6 @@ impl SharedBatch {
 }
 
 /// Computes CRC-32C (Castagnoli), the checksum of record batches.
-#[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }

@@ -67,7 +67,6 @@ pub struct BatchBuilder {
 
 impl BatchBuilder {
     /// Creates an empty batch.
-    #[must_use]
     pub fn new(options: BatchOptions) -> Self {
         Self {
             options,
@@ -91,13 +90,11 @@ impl BatchBuilder {
     }
 
     /// The number of records.
-    #[must_use]
     pub fn record_count(&self) -> i32 {
         self.count
     }
 
     /// Returns the size of the batch before compression, in bytes.
-    #[must_use]
     pub fn uncompressed_bytes(&self) -> usize {
         HEADER_BYTES + self.records.len()
     }
@@ -143,7 +140,6 @@ impl BatchBuilder {
 
     /// Splits the records into two batches of about the same size, in order. `None` for a single
     /// record.
-    #[must_use]
     pub fn halves(&self) -> Option<[Self; 2]> {
         if self.count < 2 {
             return None;

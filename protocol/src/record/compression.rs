@@ -31,7 +31,6 @@ pub enum Compression {
 
 impl Compression {
     /// Returns the codec for an id in a batch's attributes.
-    #[must_use]
     pub fn from_id(id: i8) -> Option<Self> {
         [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd]
             .get(usize::try_from(id).ok()?)
@@ -39,13 +38,11 @@ impl Compression {
     }
 
     /// Returns the id used in a batch's attributes.
-    #[must_use]
     pub const fn id(self) -> i8 {
         self as i8
     }
 
     /// Returns the name used in configurations.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -57,7 +54,6 @@ impl Compression {
     }
 
     /// Returns the codec with this name; `uncompressed` is an alias for `none`.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "none" | "uncompressed" => Self::None,
@@ -372,7 +368,6 @@ impl<'a> Decoder<'a> {
     }
 
     /// Converts an error of [`Read::read`].
-    #[must_use]
     pub fn fault(codec: Compression, limit_bytes: usize, error: &io::Error) -> CompressionError {
         match error.kind() {
             io::ErrorKind::FileTooLarge => CompressionError::TooLarge { limit_bytes },

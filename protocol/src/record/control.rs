@@ -31,7 +31,6 @@ pub enum ControlType {
 
 impl ControlType {
     /// Returns the type with this number.
-    #[must_use]
     pub fn from_number(number: i16) -> Option<Self> {
         [
             Self::Abort,
@@ -47,14 +46,12 @@ impl ControlType {
     }
 
     /// Returns the key of a record of this type.
-    #[must_use]
     pub const fn key(self) -> [u8; 4] {
         let number = (self as i16).to_be_bytes();
         [0, 0, number[0], number[1]]
     }
 
     /// Parses the type from a record's key.
-    #[must_use]
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let [_, _, high, low] = *key.first_chunk::<4>()?;
         Self::from_number(i16::from_be_bytes([high, low]))

@@ -34,7 +34,6 @@ impl Default for ExpansionBudget {
 
 impl ExpansionBudget {
     /// Whether a batch may expand by more than [`MAX_PLAIN_RATIO`]. Decompresses nothing.
-    #[must_use]
     pub fn must_measure(batch: &Batch<'_>) -> bool {
         batch.attributes().codec() == Some(Compression::Zstd)
             && zstd_bound(batch.records_bytes()).is_none_or(|bound| bound > paid_bytes(batch))
@@ -54,7 +53,6 @@ impl ExpansionBudget {
 
 /// Estimates the bytes that validating a batch decompresses, from its headers. It is an upper
 /// bound, except for a gzip stream that understates its size.
-#[must_use]
 pub fn estimate_plain_bytes(batch: &Batch<'_>) -> usize {
     let records = batch.records_bytes();
     let estimate = match batch.attributes().codec().unwrap_or_default() {

@@ -44,7 +44,6 @@ pub struct OffsetConflict {
 
 impl OffsetConflict {
     /// Recognizes a conflict in the error of a Produce response.
-    #[must_use]
     pub fn from_response(code: ErrorCode, message: &str) -> Option<Self> {
         if code != ErrorCode::INVALID_RECORD {
             return None;
@@ -56,7 +55,6 @@ impl OffsetConflict {
 }
 
 /// Parses an offset that consists of decimal digits only.
-#[must_use]
 pub fn parse_offset(text: &[u8]) -> Option<Offset> {
     if text.len() > MAX_DIGITS || !text.iter().all(u8::is_ascii_digit) {
         return None;

@@ -48,7 +48,6 @@ pub struct Kept<'k> {
 }
 
 /// Returns the timestamp of a record.
-#[must_use]
 pub fn timestamp_of(batch: &Batch<'_>, record: &Record<'_>) -> Timestamp {
     match batch.attributes().timestamp_type() {
         TimestampType::LogAppendTime => batch.max_timestamp(),

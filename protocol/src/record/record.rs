@@ -32,7 +32,6 @@ pub fn put_varint(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Returns the encoded size of a zigzag varint, in bytes.
-#[must_use]
 pub fn varint_bytes(value: i64) -> usize {
     let bits = ((value << 1) ^ (value >> 63)) as u64;
     (64 - (bits | 1).leading_zeros() as usize).div_ceil(7)
@@ -154,13 +153,11 @@ pub struct Record<'a> {
 
 impl<'a> Record<'a> {
     /// Returns the record's bytes from the offset delta on, which are the same in any batch.
-    #[must_use]
     pub fn behind_timestamp(&self) -> &'a [u8] {
         self.behind_timestamp
     }
 
     /// Returns the headers in order, including duplicates.
-    #[must_use]
     pub fn headers(&self) -> Headers<'a> {
         Headers { left: self.header_count, cursor: Cursor::new(self.header_bytes) }
     }
@@ -180,7 +177,6 @@ impl<'a> Record<'a> {
     }
 
     /// The declared number of headers.
-    #[must_use]
     pub fn header_count(&self) -> i32 {
         self.header_count
     }
@@ -268,13 +264,11 @@ pub struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// Reads `count` records from `bytes`.
-    #[must_use]
     pub fn new(bytes: &'a [u8], count: i32) -> Self {
         Self { cursor: Cursor::new(bytes), left: count }
     }
 
     /// Whether bytes are left after the last record.
-    #[must_use]
     pub fn has_rest(&self) -> bool {
         self.cursor.remaining() != 0
     }

@@ -24,19 +24,16 @@ pub struct Batches<'a> {
 
 impl<'a> Batches<'a> {
     /// Starts iterating at the beginning of `bytes`.
-    #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, position: 0 }
     }
 
     /// Returns the total size of the batches returned so far, in bytes.
-    #[must_use]
     pub fn position(&self) -> usize {
         self.position
     }
 
     /// Returns how the sequence ended, once the iteration is over.
-    #[must_use]
     pub fn tail(&self) -> Tail {
         if self.rest.is_empty() {
             return Tail::Clean;

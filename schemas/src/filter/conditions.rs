@@ -29,14 +29,12 @@ impl FromStr for Conditions {
 
 impl Conditions {
     /// Returns the text that was parsed.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Returns whether a value meets the conditions. `None` stands for a value that is not JSON.
     /// Only objects and arrays meet any condition, even a negated one.
-    #[must_use]
     pub fn are_met_by(&self, document: Option<&RawValue>) -> bool {
         let document = document.filter(|it| it.get().trim_start().starts_with(['{', '[']));
         self.expression.as_ref().is_none_or(|it| document.is_some_and(|json| it.holds(json)))

@@ -21,7 +21,6 @@ pub struct FieldPath(Vec<String>);
 impl FieldPath {
     /// Reads a text that is nothing but a path. If it is not a valid one, only its dots have a
     /// meaning.
-    #[must_use]
     pub fn lenient(text: &str) -> Self {
         let mut scanner = Scanner::new(text);
         let parsed = Self::parse(&mut scanner).ok().filter(|_| scanner.rest.is_empty());
@@ -52,7 +51,6 @@ impl FieldPath {
     }
 
     /// Returns the field as text: a string without its quotes, and anything else as JSON.
-    #[must_use]
     pub fn text_in(&self, document: &RawValue) -> Option<String> {
         self.find(document).map(text_of)
     }

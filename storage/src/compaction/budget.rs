@@ -54,7 +54,6 @@ pub struct IoThrottle {
 
 impl IoThrottle {
     /// Creates a throttle with the given rate.
-    #[must_use]
     pub fn new(bytes_per_second: f64) -> Self {
         Self { bytes_per_second, paid_until: None }
     }

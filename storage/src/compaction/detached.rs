@@ -53,7 +53,6 @@ pub struct DetachedCompaction {
 
 impl DetachedCompaction {
     /// Begins a pass, with an offset map within the budget.
-    #[must_use]
     pub fn new(pass: DetachedPass, budget: &CompactionBudget) -> Self {
         let (entries, most) = budget.entries(pass.dirty.end.0.abs_diff(pass.dirty.start.0));
         let mut offsets = OffsetMap::new(entries, most);
@@ -100,13 +99,11 @@ impl DetachedCompaction {
     }
 
     /// The offset below which the records are clean once all results are stored.
-    #[must_use]
     pub fn clean_end(&self) -> Offset {
         self.offsets.end()
     }
 
     /// The earliest time at which another pass could remove a retained tombstone or marker.
-    #[must_use]
     pub fn next_horizon(&self) -> Option<Timestamp> {
         self.next_horizon
     }

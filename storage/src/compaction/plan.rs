@@ -61,14 +61,12 @@ pub struct CompactionAssessment {
 
 impl CompactionAssessment {
     /// Returns the fraction of bytes that has never been compacted.
-    #[must_use]
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
     /// Returns whether the log's configuration calls for a pass now.
-    #[must_use]
     pub fn is_due(&self) -> bool {
         self.cleanable_bytes > 0 && (self.is_overdue || self.is_dirty_enough)
     }

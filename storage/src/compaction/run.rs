@@ -24,7 +24,6 @@ pub struct CompactionHandle {
 
 impl Log {
     /// Returns a handle for compacting outside the partition's lock.
-    #[must_use]
     pub fn compaction(&self) -> CompactionHandle {
         CompactionHandle::new(Arc::clone(&self.state))
     }
@@ -44,19 +43,16 @@ impl CompactionHandle {
     }
 
     /// Returns the topic name.
-    #[must_use]
     pub fn topic(&self) -> &str {
         &self.state.topic
     }
 
     /// Returns the topic id.
-    #[must_use]
     pub fn topic_id(&self) -> Uuid {
         self.state.topic_id
     }
 
     /// Returns the partition index.
-    #[must_use]
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }

@@ -28,33 +28,28 @@ const MAX_NAME_BYTES: usize = 255;
 
 /// Returns whether the name of a future log fits the file name limit, which long topic names
 /// exceed.
-#[must_use]
 pub fn fits_future_name(topic: &str, partition: PartitionIndex) -> bool {
     topic.len() + 1 + partition.to_string().len() + SUFFIX_BYTES <= MAX_NAME_BYTES
 }
 
 impl LogDirectory {
     /// Returns whether the directory has the log, or a future log already renamed to it.
-    #[must_use]
     pub fn has_log(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.known.lock().contains_key(&TopicPartition::new(topic, partition))
     }
 
     /// Returns whether the directory has a future log of this topic that has not been promoted yet.
-    #[must_use]
     pub fn has_future_log(&self, topic: &str, topic_id: Uuid, partition: PartitionIndex) -> bool {
         self.future_path(topic, partition)
             .is_some_and(|path| read_topic_id(&path).ok().flatten() == Some(topic_id))
     }
 
     /// Lists the future logs in the directory.
-    #[must_use]
     pub fn future_logs(&self) -> Vec<(String, PartitionIndex)> {
         self.futures.lock().keys().map(|key| (key.topic.to_string(), key.partition)).collect()
     }
 
     /// Reads the move mark in a log's directory.
-    #[must_use]
     pub fn move_mark(&self, topic: &str, partition: PartitionIndex) -> Option<MoveMark> {
         move_progress::read_mark(&**self.disk(), &self.log_path(topic, partition))
     }

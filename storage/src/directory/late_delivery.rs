@@ -14,7 +14,6 @@ use crate::error::OpenLogError;
 
 impl LogDirectory {
     /// Lists the files with records of a previous process that their logs do not have yet.
-    #[must_use]
     pub fn undelivered_records(&self) -> Vec<UndeliveredRecords> {
         self.undelivered.list()
     }

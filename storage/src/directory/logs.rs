@@ -27,13 +27,11 @@ use crate::recovery::{self, RecoveryRules, RecoveryTarget, SafeRecoveryRules};
 
 impl LogDirectory {
     /// The number of logs in it, open or not.
-    #[must_use]
     pub fn log_count(&self) -> usize {
         self.known.lock().len()
     }
 
     /// Lists the logs in the directory.
-    #[must_use]
     pub fn partitions(&self) -> Vec<FoundPartition> {
         let mut known = self.known.lock();
         for (TopicPartition { topic, partition }, topic_id) in known.iter_mut() {
@@ -52,7 +50,6 @@ impl LogDirectory {
     }
 
     /// Lists the logs that exist but are not open.
-    #[must_use]
     pub fn unopened(&self) -> Vec<(String, PartitionIndex)> {
         let known = self.known.lock();
         let unopened = known.keys().filter(|key| self.registry.find(key).is_none());
@@ -60,7 +57,6 @@ impl LogDirectory {
     }
 
     /// Names of unknown directories. They are never touched.
-    #[must_use]
     pub fn quarantined(&self) -> &[String] {
         &self.quarantined
     }

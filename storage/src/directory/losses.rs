@@ -68,7 +68,6 @@ impl LogDirectory {
 
     /// Returns whether the previous process ended without an orderly stop, so that its write
     /// buffers and sync journals may have held the only copy of records.
-    #[must_use]
     pub fn follows_crash(&self) -> bool {
         let previous = self.previous.as_ref().filter(|it| !it.is_of_earlier_release());
         self.had_fast_writes || previous.is_some_and(|it| !it.is_synced)
@@ -76,7 +75,6 @@ impl LogDirectory {
 
     /// Returns whether the directory had no complete marks when it was opened, so that a log
     /// without any may have had records. Earlier releases have checkpoints instead.
-    #[must_use]
     pub fn lacks_marks(&self) -> bool {
         let is_earlier = self.previous.as_ref().is_some_and(|it| it.is_of_earlier_release());
         !is_earlier && !self.registry.environment.marks.was_sealed
@@ -110,7 +108,6 @@ impl LogDirectory {
     }
 
     /// Returns whether this directory has marks of a log, which a log that was copied here lacks.
-    #[must_use]
     pub fn has_marks_of(&self, log: TopicIdPartition) -> bool {
         self.registry.environment.marks.marks(log).highest().is_some()
     }
@@ -167,7 +164,6 @@ impl LogDirectory {
 
     /// The losses that the open logs have reported, now or in an earlier process. Reads one small
     /// file for each.
-    #[must_use]
     pub fn loss_reports(&self) -> Vec<LossReport> {
         let mut reports = Vec::new();
         self.registry.environment.loss_reports.lock().retain(

@@ -103,7 +103,6 @@ impl LossWitness {
 
     /// Returns whether an earlier release has opened the directory since this one did. Files that
     /// it does not know may then be outdated: discard them before the witness is replaced.
-    #[must_use]
     pub fn is_of_earlier_release(&self) -> bool {
         self.is_of_earlier_release
     }

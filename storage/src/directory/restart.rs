@@ -10,20 +10,17 @@ use crate::error::StorageError;
 
 impl LogDirectory {
     /// Returns the loss witness of the previous process, if there was one.
-    #[must_use]
     pub fn previous_witness(&self) -> Option<&LossWitness> {
         self.previous.as_ref()
     }
 
     /// Returns whether a broker of this directory was registered before, or may have been.
-    #[must_use]
     pub fn may_have_registered(&self) -> bool {
         self.has_damaged_witness || self.previous.as_ref().is_some_and(|it| it.broker_epoch.0 >= 0)
     }
 
     /// Returns whether the page cache that held the previous process's unsynced pages has survived.
     /// Also true for a directory that Milena has not used before, which has lost nothing either.
-    #[must_use]
     pub fn is_same_kernel(&self) -> bool {
         let witness = self.witness.lock();
         self.previous.as_ref().is_none_or(|previous| previous.is_of_same_kernel(&witness))
@@ -31,7 +28,6 @@ impl LogDirectory {
 
     /// Returns whether the previous process has left a witness, and either synced all its records
     /// or left them in a page cache that has survived.
-    #[must_use]
     pub fn has_kept_records(&self) -> bool {
         let witness = self.witness.lock();
         self.previous.as_ref().is_some_and(|previous| previous.has_kept_records_for(&witness))
@@ -39,7 +35,6 @@ impl LogDirectory {
 
     /// Returns whether the system reports which page cache holds the directory. If not, a kill is
     /// treated as a machine restart, and unsynced data may be lost.
-    #[must_use]
     pub fn is_kernel_known(&self) -> bool {
         self.is_kernel_known
     }
@@ -50,7 +45,6 @@ impl LogDirectory {
     /// The same page cache is not enough: the kernel may have failed to write a page, which it
     /// reports at the next sync of the file. So logs that end in unsynced records are synced first,
     /// and a failure takes the directory offline.
-    #[must_use]
     pub fn is_lossless_restart(&self) -> bool {
         self.has_kept_records() && self.registry.sync(false).is_ok() && !self.is_offline()
     }
@@ -71,7 +65,6 @@ impl LogDirectory {
 
     /// Returns the incarnation id that the previous process was about to register with, if it
     /// exited before receiving its epoch and nothing has been lost since.
-    #[must_use]
     pub fn unconfirmed_incarnation(&self) -> Option<Uuid> {
         self.witness.lock().incarnation_id
     }

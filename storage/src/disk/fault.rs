@@ -112,13 +112,11 @@ enum StepAdmission {
 
 impl FaultDisk {
     /// Creates a disk without faults.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Steps taken so far.
-    #[must_use]
     pub fn steps(&self) -> u64 {
         self.state.lock().steps
     }
@@ -135,7 +133,6 @@ impl FaultDisk {
     }
 
     /// Returns whether an injected fault has crashed the process.
-    #[must_use]
     pub fn has_crashed(&self) -> bool {
         self.state.lock().crashed
     }

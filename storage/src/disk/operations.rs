@@ -59,14 +59,12 @@ const BATCH_BYTES: u64 = (1 << 20) + (128 << 10);
 impl DiskSpace {
     /// Returns the space that client records may not use, so that topics can be deleted on a full
     /// disk.
-    #[must_use]
     pub fn reserved_bytes(&self) -> u64 {
         MAX_RESERVED_BYTES.min(self.total_bytes / 64)
     }
 
     /// Returns whether the disk is full for clients. A batch is rejected if it does not fit outside
     /// the reserved space, and accepted again as soon as it does.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.usable_bytes < self.reserved_bytes() + BATCH_BYTES
     }

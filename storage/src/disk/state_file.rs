@@ -121,7 +121,6 @@ pub(crate) fn is_same_id(first: &[u8], second: &[u8]) -> bool {
 }
 
 /// Returns the path of the trailer of a [`Frame::Detached`].
-#[must_use]
 pub fn trailer_path(path: &Path) -> PathBuf {
     with_suffix(path, ".crc")
 }

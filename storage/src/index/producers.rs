@@ -48,14 +48,12 @@ pub struct ProducerBatch {
 
 impl ProducerBatch {
     /// Sequence of its first record.
-    #[must_use]
     pub fn first_sequence(&self) -> Sequence {
         let first = i64::from(self.last_sequence.0) - i64::from(self.offset_delta);
         Sequence((first & 0x7fff_ffff) as i32)
     }
 
     /// Offset of its first record.
-    #[must_use]
     pub fn first_offset(&self) -> Offset {
         self.last_offset.plus(-i64::from(self.offset_delta))
     }

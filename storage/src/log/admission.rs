@@ -86,7 +86,6 @@ impl From<BatchError> for AppendError {
 
 impl AppendError {
     /// Converts a parse error to the append error for it.
-    #[must_use]
     pub fn not_a_batch(error: BatchError) -> Self {
         match error {
             // Old formats that are no longer accepted (KIP-724) and truncated batches are invalid;

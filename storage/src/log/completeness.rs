@@ -96,7 +96,6 @@ impl Log {
     }
 
     /// Returns why the log may have lost records, or `None` if its files show no loss.
-    #[must_use]
     pub fn incomplete(&self) -> Option<IncompleteLog> {
         self.incomplete
     }
@@ -173,7 +172,6 @@ impl Log {
     }
 
     /// Whether the gap that was found when the log was opened is still there. May read the disk.
-    #[must_use]
     pub fn has_gap(&self) -> bool {
         let Some(gap) = self.incomplete.and_then(|incomplete| incomplete.gap) else { return false };
         let end = self.log_end_offset();
@@ -186,7 +184,6 @@ impl Log {
 
     /// Returns the former log start offset, if the first segments were missing when the log was
     /// opened.
-    #[must_use]
     pub fn missing_start(&self) -> Option<Offset> {
         self.incomplete?.gap.filter(|gap| *gap < self.opened_start)
     }
@@ -222,13 +219,11 @@ impl Log {
     }
 
     /// Returns the directory that holds the log's files.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.state.directory
     }
 
     /// Returns the path of the file that [`Log::report_loss`] writes.
-    #[must_use]
     pub fn loss_report_path(&self) -> PathBuf {
         self.state.directory.join(LOST_RECORDS)
     }

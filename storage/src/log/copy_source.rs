@@ -46,7 +46,6 @@ impl LogState {
 impl Log {
     /// Returns the value stored by [`set_copy_source`](Self::set_copy_source). A damaged file
     /// counts as a copy with unknown source and end.
-    #[must_use]
     pub fn copy_source(&self) -> Option<CopySource> {
         self.state.copy_source()
     }

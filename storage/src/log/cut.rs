@@ -21,13 +21,11 @@ pub struct ProducerSnapshot(ProducerStateManager);
 
 impl ProducerSnapshot {
     /// Decodes the result of [`ProducerSnapshot::encode`]; `None` if it is damaged.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         window::decode(bytes).map(Self)
     }
 
     /// Encodes the last five batches and the open transaction of each producer, with a checksum.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         window::encode(&self.0)
     }
@@ -45,7 +43,6 @@ impl ProducerSnapshot {
     }
 
     /// Returns the producers, ordered by id.
-    #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.0.active()
     }

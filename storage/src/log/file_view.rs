@@ -25,13 +25,11 @@ pub struct FileView {
 impl FileView {
     /// Wraps the records of a read at `from`. They should be committed: truncating records that
     /// were sent copies the rest of their segment.
-    #[must_use]
     pub fn new(reader: Arc<LogReader>, from: Offset, records: Bytes) -> Self {
         Self { reader, from, records }
     }
 
     /// Whether `bytes` start within the memory of the records.
-    #[must_use]
     pub fn contains(&self, bytes: &[u8]) -> bool {
         self.records.as_ptr_range().contains(&bytes.as_ptr())
     }

@@ -71,7 +71,6 @@ impl FlushHandle {
     }
 
     /// Returns the journal that [`Self::flush_together`] would use, if there is one now.
-    #[must_use]
     pub fn journal(&self) -> Option<JournalId> {
         let state = self.place.load();
         let journal = &state.environment.sync_journal;
@@ -80,7 +79,6 @@ impl FlushHandle {
 
     /// Makes all records of several logs durable with one sync of each journal. Blocks. Returns for
     /// each log whether that succeeded; the others need [`Self::flush`].
-    #[must_use]
     pub fn flush_together<'a>(handles: impl IntoIterator<Item = &'a Self>) -> Vec<bool> {
         let add = |handle: &Self| {
             let state = Arc::clone(&handle.place.load());
@@ -98,7 +96,6 @@ impl FlushHandle {
     }
 
     /// Returns the offset below which everything is durable.
-    #[must_use]
     pub fn flushed_offset(&self) -> Offset {
         self.place.load().durable_end()
     }

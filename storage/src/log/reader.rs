@@ -61,7 +61,6 @@ pub struct ReadLimit {
 
 impl ReadLimit {
     /// Creates a limit for all batches below `upper`, up to `max_bytes` but at least one.
-    #[must_use]
     pub fn new(upper: Offset, max_bytes: usize) -> Self {
         Self { upper, max_bytes, at_least_one_batch: true, skips_empty: false }
     }
@@ -140,7 +139,6 @@ impl LogReader {
     }
 
     /// Whether [`Self::admit`] converts batches of this codec to another one.
-    #[must_use]
     pub fn recompresses(&self, codec: Compression) -> bool {
         let compression = self.place.load().config.load().compression;
         matches!(compression, LogCompression::Fixed(target, _) if target != codec)
@@ -162,7 +160,6 @@ impl LogReader {
     }
 
     /// Returns the log's current offsets.
-    #[must_use]
     pub fn offsets(&self) -> LogOffsets {
         let state = self.place.load();
         let local_start_offset = state.log_start();
@@ -177,7 +174,6 @@ impl LogReader {
 
     /// Returns the offset below which the remote tier is known to have this log's records, or
     /// `None` if the log is not tiered.
-    #[must_use]
     pub fn uploaded_end(&self) -> Option<Offset> {
         let remote = &self.place.load().remote;
         remote.is_tiered().then(|| remote.uploaded_end())
@@ -185,28 +181,24 @@ impl LogReader {
 
     /// Returns whether a tiered log lacks the stored start of both tiers. The remote tier may then
     /// have records below its log start offset that were never deleted.
-    #[must_use]
     pub fn is_start_assumed(&self) -> bool {
         self.place.load().remote.assumes_start()
     }
 
     /// Returns whether this log is individually offline, because another program truncated one of
     /// its files.
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         self.place.load().has_failed()
     }
 
     /// Returns whether this log is written faster than its disk takes the records. Producers that
     /// wait until that ends keep the log from overflowing into the page cache.
-    #[must_use]
     pub fn is_congested(&self) -> bool {
         let state = self.place.load();
         state.environment.write_buffer.is_congested() && state.active().is_buffered()
     }
 
     /// Returns the total size of the log's batches, in bytes.
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.place.load().size_bytes()
     }
@@ -262,7 +254,6 @@ impl LogReader {
     /// Returns whether reading at `from` may block, on the disk or on checksum verification. If so,
     /// use [`read_blocking`](Self::read_blocking) on a blocking thread. Data appended by this
     /// process or read recently counts as being in memory.
-    #[must_use]
     pub fn may_block(&self, from: Offset, limit: ReadLimit) -> bool {
         let state = self.place.load();
         if from >= limit.upper.min(state.log_end()) {
@@ -277,7 +268,6 @@ impl LogReader {
 
     /// Returns the size of the batches between two offsets, for deciding whether a fetch has enough
     /// data to respond.
-    #[must_use]
     pub fn bytes_between(&self, from: Offset, upper: Offset) -> u64 {
         let state = self.place.load();
         state.bytes_between(from, upper.min(state.log_end())).unwrap_or(0)
@@ -347,7 +337,6 @@ impl LogReader {
     /// - the largest epoch of this log that is not above `epoch`, and its end;
     /// - if all epochs of this log are newer, `epoch` and the start of the first of them;
     /// - `None` if all are older, or if there are none.
-    #[must_use]
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let state = self.place.load();
         let epochs = state.epochs.read();
@@ -355,21 +344,18 @@ impl LogReader {
     }
 
     /// The newest leader epoch that wrote to the log.
-    #[must_use]
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         let state = self.place.load();
         state.epochs.read().latest()
     }
 
     /// Returns all leader epochs still in the log.
-    #[must_use]
     pub fn epochs(&self) -> Vec<EpochEntry> {
         let state = self.place.load();
         state.epochs.read().entries().to_vec()
     }
 
     /// The epoch in which an offset was written, −1 if unknown.
-    #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         let state = self.place.load();
         state.epochs.read().epoch_at(offset)
@@ -377,7 +363,6 @@ impl LogReader {
 
     /// Aborted transactions with records in `from..upper`. May block. If an index cannot be
     /// verified, its file is used as it is; use [`aborted_in`](Self::aborted_in) to serve records.
-    #[must_use]
     pub fn aborted_transactions(&self, from: Offset, upper: Offset) -> Vec<AbortedTransaction> {
         let search = AbortedSearch { from, upper, records: None };
         let verified = self.place.read(|state| search.run(state));
@@ -399,7 +384,6 @@ impl LogReader {
 
     /// Like [`aborted_in`](Self::aborted_in), for a thread that must not block: returns `None` if
     /// an index must be verified first.
-    #[must_use]
     pub fn aborted_in_memory(
         &self,
         slice: &ReadSlice,

@@ -9,7 +9,6 @@ use crate::log::reader::{first_record, records};
 
 /// Returns the batches that a consumer at `from` gets with
 /// [`ReadLimit::skips_empty`](crate::ReadLimit::skips_empty); `None` if none has a record for it.
-#[must_use]
 pub fn skip_empty(batches: &Bytes, from: Offset) -> Option<Bytes> {
     let mut position = 0;
     for batch in Batches::new(batches) {
@@ -22,7 +21,6 @@ pub fn skip_empty(batches: &Bytes, from: Offset) -> Option<Bytes> {
 }
 
 /// Finds the first record of a batch from offset `from` on whose timestamp is at least `least`.
-#[must_use]
 pub fn find_record(
     batch: &Batch<'_>,
     from: Offset,

@@ -33,7 +33,6 @@ impl Log {
     }
 
     /// Returns the end of the [reserved offsets](Self::reserve_offsets), if there are any.
-    #[must_use]
     pub fn reserved_end(&self) -> Option<Offset> {
         self.reserved_end
     }

@@ -96,31 +96,26 @@ impl Log {
     }
 
     /// Returns the topic name.
-    #[must_use]
     pub fn topic(&self) -> &str {
         &self.state.topic
     }
 
     /// The topic's id.
-    #[must_use]
     pub fn topic_id(&self) -> Uuid {
         self.state.topic_id
     }
 
     /// Returns the partition index.
-    #[must_use]
     pub fn partition(&self) -> PartitionIndex {
         self.state.partition
     }
 
     /// Creates a reader. Any number of readers may be used, on any thread.
-    #[must_use]
     pub fn reader(&self) -> Arc<LogReader> {
         Arc::new(LogReader::new(Arc::clone(&self.place)))
     }
 
     /// Returns a handle for waiting for durability outside the partition's lock.
-    #[must_use]
     pub fn flush_handle(&self) -> FlushHandle {
         FlushHandle::new(Arc::clone(&self.place))
     }
@@ -134,7 +129,6 @@ impl Log {
     }
 
     /// Returns the offset below which everything is durable.
-    #[must_use]
     pub fn flushed_offset(&self) -> Offset {
         self.state.durable_end()
     }
@@ -151,31 +145,26 @@ impl Log {
     }
 
     /// Returns the first readable offset, in the remote tier if the log has one.
-    #[must_use]
     pub fn log_start_offset(&self) -> Offset {
         self.state.earliest_offset()
     }
 
     /// Returns the first offset on the disk.
-    #[must_use]
     pub fn local_start_offset(&self) -> Offset {
         self.state.log_start()
     }
 
     /// Returns the offset after the last record.
-    #[must_use]
     pub fn log_end_offset(&self) -> Offset {
         self.state.log_end()
     }
 
     /// Returns the offset after the last committed record, as set by the caller.
-    #[must_use]
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark()
     }
 
     /// The newest leader epoch in the log.
-    #[must_use]
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.read().latest()
     }
@@ -195,19 +184,16 @@ impl Log {
     }
 
     /// Returns the records lost when the log was opened, or `None` if all were readable.
-    #[must_use]
     pub fn damage(&self) -> Option<&LogDamage> {
         self.state.damage.as_ref()
     }
 
     /// Damage that was repaired without a loss when the log was opened, one sentence each.
-    #[must_use]
     pub fn repairs_at_open(&self) -> &[String] {
         &self.state.repairs
     }
 
     /// Returns the current configuration.
-    #[must_use]
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.config.load_full()
     }
@@ -219,19 +205,16 @@ impl Log {
     }
 
     /// Returns the log's active producers, ordered by id.
-    #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.state.tail.lock().producers.active()
     }
 
     /// Whether a producer has a transaction open here, in this epoch.
-    #[must_use]
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.state.tail.lock().producers.has_open_transaction(id, epoch)
     }
 
     /// Returns whether the log has state for a producer.
-    #[must_use]
     pub fn knows_producer(&self, id: ProducerId) -> bool {
         self.state.tail.lock().producers.knows(id)
     }
@@ -244,14 +227,12 @@ impl Log {
     }
 
     /// Returns the offset of a producer's newest record, if it has one in its current epoch.
-    #[must_use]
     pub fn last_offset_of(&self, id: ProducerId) -> Option<Offset> {
         self.state.tail.lock().producers.last_offset_of(id)
     }
 
     /// Returns the first offset of the oldest transaction that is open, or whose marker may be
     /// among damaged batches. The last stable offset is the minimum of this and the high watermark.
-    #[must_use]
     pub fn first_open_transaction_offset(&self) -> Option<Offset> {
         self.state.tail.lock().producers.first_undecided_offset()
     }
@@ -395,7 +376,6 @@ impl Log {
     }
 
     /// Returns the epoch that [`Self::set_followed_epoch`] stored, or −1.
-    #[must_use]
     pub fn followed_epoch(&self) -> LeaderEpoch {
         self.state.tail.lock().mark.followed_epoch
     }
@@ -423,7 +403,6 @@ impl Log {
     }
 
     /// Returns a handle for advancing the log start outside the partition's lock.
-    #[must_use]
     pub fn start_handle(&self) -> StartHandle {
         StartHandle::new(Arc::clone(&self.place))
     }

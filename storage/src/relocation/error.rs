@@ -18,7 +18,6 @@ pub enum MoveError {
 
 impl MoveError {
     /// Whether the same call may succeed later.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Log(ReadError::Storage(error)) | Self::Target(error) => error.is_transient(),

@@ -147,14 +147,12 @@ impl LogRelocation {
     }
 
     /// Returns the number of offsets that the copy still lacks.
-    #[must_use]
     pub fn offset_lag(&self) -> i64 {
         let start = self.source.log_start();
         self.source.log_end().0.saturating_sub(self.end().max(start).0).max(0)
     }
 
     /// Estimates the number of bytes left to copy.
-    #[must_use]
     pub fn bytes_left(&self) -> u64 {
         let end = self.end();
         let begun = match &self.form {

@@ -40,7 +40,6 @@ pub struct LogVerifier {
 
 impl LogVerifier {
     /// Reads the checkpoints of a data directory. Missing ones count as empty.
-    #[must_use]
     pub fn new(data_directory: &Path) -> Self {
         let kernel = KernelIdentity { boot: String::new(), mount: 0 };
         Self { checkpoints: CheckpointStore::load(data_directory.to_owned(), kernel) }

@@ -67,7 +67,6 @@ impl SegmentScrub {
     }
 
     /// The segment's base offset.
-    #[must_use]
     pub fn base_offset(&self) -> Offset {
         self.segment.base_offset
     }
@@ -82,14 +81,12 @@ impl SegmentScrub {
     }
 
     /// Whether the whole segment is scanned.
-    #[must_use]
     pub fn is_done(&self) -> bool {
         self.scan.is_done()
     }
 
     /// Records the result once the scan [is done](Self::is_done), and returns the damage. Damage
     /// is reported to [`LogDirectory::take_suspected_logs`](crate::LogDirectory).
-    #[must_use]
     pub fn finish(self) -> Vec<DamagedRange> {
         let Self { state, segment, mut scan, is_sealed, truncation_count } = self;
         let mut missing_witnesses = scan.take_missing_witnesses();

@@ -117,7 +117,6 @@ impl LogRepair {
     }
 
     /// The same repair under other rules, for the simulation.
-    #[must_use]
     pub fn with_rules<R: RepairRules>(self) -> LogRepair<R> {
         let Self { state, rules, truncation_count, next, segments, scope, .. } = self;
         LogRepair { state, rules, truncation_count, next, segments, scope, safety: PhantomData }
@@ -172,7 +171,6 @@ impl<R: RepairRules> LogRepair<R> {
     }
 
     /// The offset to fetch next; `None` once the repair has all batches.
-    #[must_use]
     pub fn next_offset(&self) -> Option<Offset> {
         Some(self.next.max(self.state.log_start())).filter(|next| *next < self.rules.offsets.end)
     }
@@ -395,7 +393,6 @@ impl<R: RepairRules> LogRepair<R> {
 
     /// Whether [`commit`](Self::commit) would make progress. A part of a range is enough in a log
     /// that is not compacted: the rest may come from a replica that needs this part first.
-    #[must_use]
     pub fn can_commit(&self) -> bool {
         self.next_offset().is_none()
             || self.next > self.rules.offsets.start && !self.state.may_be_compacted()
@@ -403,14 +400,12 @@ impl<R: RepairRules> LogRepair<R> {
 
     /// Whether a [`LogMerge`](crate::LogMerge) may finish what this repair has begun, but cannot
     /// commit.
-    #[must_use]
     pub fn is_partial(&self) -> bool {
         self.next > self.rules.offsets.start && !self.can_commit()
     }
 
     /// Returns whether the new segment has reached `segment.bytes`, so that the repair should be
     /// committed and continue in another segment.
-    #[must_use]
     pub fn is_segment_full(&self) -> bool {
         let limit = u64::from(self.state.config.load().segment_bytes);
         let is_full = |it: &SegmentRewrite| it.replaced.is_empty() && it.inserted_bytes >= limit;

@@ -19,13 +19,11 @@ pub struct RecordId {
 
 impl RecordId {
     /// Encodes the id as a record value.
-    #[must_use]
     pub fn value(self) -> String {
         format!("{}:{}", self.writer, self.number)
     }
 
     /// Parses a record value. Returns `None` if no writer could have produced it.
-    #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let (writer, number) = std::str::from_utf8(value).ok()?.split_once(':')?;
         Some(Self { writer: writer.parse().ok()?, number: number.parse().ok()? })
@@ -103,7 +101,6 @@ impl RunHistory {
         *earliest = start.max(*earliest);
     }
 
-    #[must_use]
     pub fn into_observations(self) -> ClientObservations {
         self.0.take()
     }

@@ -59,7 +59,6 @@ pub struct ProcessStatus {
 }
 
 /// Returns the host name of a node.
-#[must_use]
 pub fn name(node: usize) -> String {
     format!("broker-{}", node + 1)
 }
@@ -131,19 +130,16 @@ impl SimulatedHost {
         Ok(Self { node, root, disk, starts, stops, ended, life, status, rng, history })
     }
 
-    #[must_use]
     pub fn status(&self) -> std::cell::Ref<'_, ProcessStatus> {
         self.status.borrow()
     }
 
     /// Returns whether the node has a process.
-    #[must_use]
     pub fn is_up(&self) -> bool {
         self.life == HostState::Up
     }
 
     /// Returns the data directory.
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }

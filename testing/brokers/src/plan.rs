@@ -94,13 +94,11 @@ pub enum Fault {
 pub type ScheduledFault = (Duration, Fault);
 
 /// Returns whether all topics of a seed have `flush.messages=1`. Otherwise only one has.
-#[must_use]
 pub fn syncs_every_record(seed: u64) -> bool {
     seed % 5 == 3
 }
 
 /// Returns the fault schedule of a seed.
-#[must_use]
 pub fn faults_for_seed(seed: u64) -> Vec<ScheduledFault> {
     let mut planner = FaultPlanner {
         rng: Rng::new(seed),

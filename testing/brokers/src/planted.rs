@@ -39,13 +39,11 @@ impl PlantedBug {
 
     /// Returns whether brokers tolerate the bug, so that no check can find it: a voter detects that
     /// it has lost metadata, and does not vote until it has caught up.
-    #[must_use]
     pub fn is_survived(self) -> bool {
         self == Self::UnsyncedMetadataCounts
     }
 
     /// Returns a seed that exposes the bug quickly, or would if brokers did not tolerate it.
-    #[must_use]
     pub fn revealing_seed(self) -> u64 {
         match self {
             Self::RetriesWithoutSequences
@@ -60,7 +58,6 @@ impl PlantedBug {
     }
 
     /// Returns a short description.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::AcknowledgedByLeader => "acknowledge before the high watermark",

@@ -54,7 +54,6 @@ impl Default for RunProgress {
 }
 
 impl RunProgress {
-    #[must_use]
     pub fn phase(&self) -> RunPhase {
         self.phase.get()
     }
@@ -64,7 +63,6 @@ impl RunProgress {
     }
 
     /// Returns when the node last reported all replicas in sync.
-    #[must_use]
     pub fn last_in_sync_at(&self, node: usize) -> Duration {
         self.sound_at.get()[node]
     }

@@ -7,7 +7,6 @@ use crate::input::FuzzInput;
 use crate::target::TargetKind;
 
 /// Returns the corpus of a target.
-#[must_use]
 pub fn corpus_inputs(kind: TargetKind) -> Vec<FuzzInput> {
     let text = match kind {
         TargetKind::Frame => include_str!("../corpus/frame.txt"),
@@ -22,7 +21,6 @@ pub fn corpus_inputs(kind: TargetKind) -> Vec<FuzzInput> {
 }
 
 /// Parses one line.
-#[must_use]
 pub fn parse(line: &str) -> Option<FuzzInput> {
     let (which, hex) = line.trim().split_once(' ')?;
     let digits = hex.as_bytes().chunks(2);

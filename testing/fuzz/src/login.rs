@@ -58,7 +58,6 @@ impl LoginState {
     ///
     /// # Panics
     /// When the fixtures are broken.
-    #[must_use]
     pub fn new() -> Self {
         let keys = TOKENS.lines().next().unwrap_or_default();
         let salted = MECHANISM.salted_password("pencil", b"salt", MIN_ITERATIONS);
@@ -82,7 +81,6 @@ impl LoginState {
     }
 
     /// Returns valid messages as initial inputs.
-    #[must_use]
     pub fn messages(&self) -> Vec<FuzzInput> {
         let unsigned = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6MjAwMH0.";
         let mut inputs = vec![
@@ -162,7 +160,6 @@ fn unsigned_token(_: &LoginState, message: &[u8]) -> Result<bool, String> {
 }
 
 /// Returns valid files as initial inputs.
-#[must_use]
 pub fn files() -> Vec<FuzzInput> {
     let keys = TOKENS.lines().next().unwrap_or_default();
     let authorities = CertificateStore::read(CERTIFICATE).unwrap_or_default().0;
@@ -183,7 +180,6 @@ pub fn files() -> Vec<FuzzInput> {
 }
 
 /// Reads a file. Returns whether it was accepted.
-#[must_use]
 pub fn read_file(input: &FuzzInput) -> bool {
     FILES.get(input.message_index).is_some_and(|read| read(&input.bytes))
 }

@@ -54,7 +54,6 @@ pub fn print_input_on_panic() {
 }
 
 /// Formats an input as one line of a corpus file: the message index, then the bytes in hex.
-#[must_use]
 pub fn format_input(input: &FuzzInput) -> String {
     input.bytes.iter().fold(format!("{} ", input.message_index), |mut line, byte| {
         // Writing into a string cannot fail.

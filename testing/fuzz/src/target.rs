@@ -104,7 +104,6 @@ impl TargetKind {
     pub const CANARIES: [Self; 3] = [Self::CanaryPanic, Self::CanaryMemory, Self::CanaryChange];
 
     /// Returns the name used on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Frame => "frame",
@@ -126,7 +125,6 @@ impl TargetKind {
         }
     }
 
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::without_canaries().chain(Self::CANARIES).find(|kind| kind.name() == name)
     }
@@ -148,7 +146,6 @@ pub struct FuzzTarget {
 
 impl FuzzTarget {
     /// Prepares a target.
-    #[must_use]
     pub fn new(kind: TargetKind) -> Self {
         let shapes: Vec<Shape> = match kind {
             TargetKind::Requests => api::ALL.iter().map(|api| api.request).collect(),
@@ -174,7 +171,6 @@ impl FuzzTarget {
     }
 
     /// Returns the initial inputs, which are all valid.
-    #[must_use]
     pub fn seeds(&self, seed: u64) -> Vec<FuzzInput> {
         let mut random = Rng::from_state(seed);
         let plain = |bytes: Vec<u8>| FuzzInput { message_index: 0, bytes };

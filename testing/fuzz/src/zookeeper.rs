@@ -10,7 +10,6 @@ use milena_zookeeper::{Client, Now, Recovered, Replay, Server, ServerSettings, d
 use crate::input::FuzzInput;
 
 /// Returns valid conversations: a connect request, then one or several requests.
-#[must_use]
 pub fn conversations() -> Vec<FuzzInput> {
     let path = "/a";
     let create =
@@ -61,7 +60,6 @@ pub fn conversations() -> Vec<FuzzInput> {
 }
 
 /// Decodes every frame as a server and as a client would. Returns whether all are valid requests.
-#[must_use]
 pub fn decode(bytes: &[u8]) -> bool {
     let mut rest = BytesMut::from(bytes);
     let Ok(Some(first)) = split_frame(&mut rest, MAX_FRAME_BYTES) else { return false };

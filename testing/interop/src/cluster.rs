@@ -62,7 +62,6 @@ impl MilenaCluster {
     }
 
     /// Returns the number of nodes, which is also the default replication factor.
-    #[must_use]
     pub fn node_count(&self) -> usize {
         self.nodes.len()
     }

@@ -34,26 +34,22 @@ pub struct KafkaTools {
 
 impl KafkaTools {
     /// Creates a launcher with this class path and class archive option.
-    #[must_use]
     pub fn new(class_path: String, archive: String) -> Self {
         Self { class_path, archive }
     }
 
     /// Prepares a tool by its main class.
-    #[must_use]
     pub fn tool(&self, class: &str) -> ExternalProgram {
         self.program(class, TOOL_LIMIT)
     }
 
     /// Prepares a program by its main class, with a time limit.
-    #[must_use]
     pub fn program(&self, class: &str, limit: Duration) -> ExternalProgram {
         let name = class.rsplit('.').next().unwrap_or(class);
         ExternalProgram::new("java", limit).args(self.arguments(class)).display_name(name)
     }
 
     /// Builds the command for a long-running program by its main class.
-    #[must_use]
     pub fn service(&self, class: &str) -> Command {
         let mut command = Command::new("java");
         command.args(self.arguments(class)).stdin(Stdio::null());

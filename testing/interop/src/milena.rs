@@ -103,7 +103,6 @@ impl MilenaNode {
         Err(TaskError::new(format!("the broker did not start:\n{log}")))
     }
 
-    #[must_use]
     pub fn process_id(&self) -> u32 {
         self.process.id()
     }

@@ -114,13 +114,11 @@ pub fn first_timestamp(text: &str) -> TaskResult<&str> {
 }
 
 /// Returns the lines of the records from the first call of [`fill`].
-#[must_use]
 pub fn first_filling(text: &str) -> String {
     text.split_inclusive('\n').take(FILLING).collect()
 }
 
 /// Summarises a text as its length and hash, for comparisons.
-#[must_use]
 pub fn digest(text: &str) -> String {
     // FNV-1a, 64 bits.
     let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

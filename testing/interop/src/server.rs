@@ -68,7 +68,6 @@ impl TestServer {
         Ok(Self { process, _scratch: scratch })
     }
 
-    #[must_use]
     pub fn default_replication_factor(&self) -> usize {
         match &self.process {
             ServerProcess::Cluster(cluster) => cluster.node_count(),
@@ -77,7 +76,6 @@ impl TestServer {
     }
 
     /// Returns the bootstrap servers.
-    #[must_use]
     pub fn address(&self) -> &str {
         match &self.process {
             ServerProcess::Milena(milena) => &milena.address,

@@ -65,7 +65,6 @@ pub struct ExplorationReport {
 
 impl ExplorationReport {
     /// Summarises the result in a few words.
-    #[must_use]
     pub fn outcome(&self) -> String {
         match &self.verdict {
             ModelVerdict::Holds => "holds".to_owned(),
@@ -77,7 +76,6 @@ impl ExplorationReport {
     }
 
     /// Returns whether the correct design holds, or a faulty one violates the expected property.
-    #[must_use]
     pub fn is_as_claimed(&self) -> bool {
         match (&self.verdict, self.refuted_by) {
             (ModelVerdict::Holds, None) => true,

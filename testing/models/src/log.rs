@@ -24,24 +24,20 @@ pub struct Log {
 
 impl Log {
     /// Returns the offset after the last record.
-    #[must_use]
     pub fn end_offset(&self) -> u8 {
         self.end_offset
     }
 
     /// Returns the epoch of the last record, or 0 if the log is empty.
-    #[must_use]
     pub fn last_epoch(&self) -> u8 {
         self.records().last().map_or(0, |record| record.epoch)
     }
 
-    #[must_use]
     pub fn records(&self) -> &[Record] {
         &self.records[..usize::from(self.end_offset)]
     }
 
     /// Returns the record at an offset.
-    #[must_use]
     pub fn get(&self, offset: u8) -> Option<Record> {
         self.records().get(usize::from(offset)).copied()
     }
@@ -72,13 +68,11 @@ impl Log {
     }
 
     /// Returns whether `other` is a prefix of this log.
-    #[must_use]
     pub fn starts_with(&self, other: &Self) -> bool {
         self.records().starts_with(other.records())
     }
 
     /// Returns the highest epoch in the log that is not above the given one, and its end offset.
-    #[must_use]
     pub fn end_of(&self, epoch: u8) -> (u8, u8) {
         let below = self.records().iter().take_while(|record| record.epoch <= epoch);
         below.fold((0, 0), |(_, end_offset), record| (record.epoch, end_offset + 1))
@@ -86,7 +80,6 @@ impl Log {
 
     /// Returns whether a log with this last epoch and end offset is a prefix of this one, judging
     /// by epochs alone.
-    #[must_use]
     pub fn continues(&self, last_epoch: u8, end_offset: u8) -> bool {
         let (epoch, end) = self.end_of(last_epoch);
         epoch == last_epoch && end_offset <= end

@@ -63,7 +63,6 @@ fn explore<M>(
 }
 
 /// Returns the election models with the correct rules.
-#[must_use]
 pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
     let three =
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
@@ -84,7 +83,6 @@ pub fn elections(size: ExplorationSize) -> Vec<ElectionModel> {
 }
 
 /// Returns the faulty election models, each with a scope that exposes the fault.
-#[must_use]
 pub fn wrong_elections() -> Vec<ElectionModel> {
     let three =
         ElectionScope { voters: 3, others: 0, epochs: 2, records: 0, crashes: 0, changes: 0 };
@@ -159,7 +157,6 @@ fn two_changes_at_once() -> Vec<ElectionAction> {
 }
 
 /// Returns the replication models with the correct rules.
-#[must_use]
 pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
     let right = |scope| ReplicationModel {
         design: replication::ReplicationDesign::Permission,
@@ -199,7 +196,6 @@ pub fn replications(size: ExplorationSize) -> Vec<ReplicationModel> {
 }
 
 /// Returns the faulty replication models, each with a scope that exposes the fault.
-#[must_use]
 pub fn wrong_replications() -> Vec<ReplicationModel> {
     use replication::{ReplicationDesign, ReplicationScope};
     let two = ReplicationScope { records: 1, ..two_replicas() };
@@ -322,7 +318,6 @@ fn truncated_and_back() -> Vec<replication::ReplicationAction> {
 }
 
 /// Returns the transaction models with the correct rules.
-#[must_use]
 pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
     let right = |(producers, transactions, crashes)| TransactionModel {
         design: transaction::TransactionDesign::Permission,
@@ -337,7 +332,6 @@ pub fn transactions(size: ExplorationSize) -> Vec<TransactionModel> {
 }
 
 /// Returns the faulty transaction models, each with a scope that exposes the fault.
-#[must_use]
 pub fn wrong_transactions() -> Vec<TransactionModel> {
     use transaction::{TransactionDesign, TransactionScope};
     let wrong = |design, (producers, transactions, crashes)| TransactionModel {
@@ -355,7 +349,6 @@ pub fn wrong_transactions() -> Vec<TransactionModel> {
 }
 
 /// Returns the models of the loss witness with the correct rules, for each kind of system.
-#[must_use]
 pub fn restarts(size: ExplorationSize) -> Vec<RestartModel> {
     let changes = if size == ExplorationSize::Quick { 2 } else { 5 };
     [(true, true), (true, false), (false, true), (false, false)]
@@ -367,7 +360,6 @@ pub fn restarts(size: ExplorationSize) -> Vec<RestartModel> {
 }
 
 /// Returns the faulty models of the loss witness.
-#[must_use]
 pub fn wrong_restarts() -> Vec<RestartModel> {
     let scope = RestartScope { has_unique_mounts: false, has_file_system_id: true, changes: 1 };
     [
@@ -387,7 +379,6 @@ pub fn wrong_restarts() -> Vec<RestartModel> {
 }
 
 /// Returns the models of Ben-Or's consensus with the correct rules.
-#[must_use]
 pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
     let rounds = if size == ExplorationSize::Large { 3 } else { 2 };
     let right = |coin| ConsensusModel {
@@ -399,7 +390,6 @@ pub fn consensuses(size: ExplorationSize) -> Vec<ConsensusModel> {
 }
 
 /// Returns the faulty models of Ben-Or's consensus.
-#[must_use]
 pub fn wrong_consensuses() -> Vec<ConsensusModel> {
     use consensus::ConsensusDesign;
     let wrong = |design| ConsensusModel { design, coin: CoinKind::Local, scope: three_voters() };
@@ -417,7 +407,6 @@ fn three_voters() -> consensus::ConsensusScope {
 }
 
 /// Returns the models of tiered storage with the correct rules.
-#[must_use]
 pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
     let two = two_tiered_leaders();
     let mut scopes = vec![two];
@@ -431,7 +420,6 @@ pub fn tiers(size: ExplorationSize) -> Vec<TierModel> {
 }
 
 /// Returns the faulty models of tiered storage.
-#[must_use]
 pub fn wrong_tiers() -> Vec<TierModel> {
     let two = two_tiered_leaders();
     let compacted = TierScope { epochs: 1, is_compacted: true, ..two };

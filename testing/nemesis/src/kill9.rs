@@ -24,7 +24,6 @@ const PARTITIONS: u32 = 4;
 const SEGMENT: &str = "log.segment.bytes=1048576";
 
 /// Plans `rounds` kills of a node, using the `foreign` producer or else librdkafka.
-#[must_use]
 pub fn plan(
     broker: BrokerProgram,
     foreign: Option<ProducerCommand>,

@@ -22,13 +22,11 @@ const MOUNTS_AND_NETWORK: &str = "mounts,network";
 const PARTS: &str = "link add name bridge type bridge\nlink add name node type veth";
 
 /// Returns whether this process was started by [`enter`].
-#[must_use]
 pub fn is_entered() -> bool {
     std::env::var_os(MARK).is_some()
 }
 
 /// Returns whether this process has its own, empty network namespace.
-#[must_use]
 pub fn has_network() -> bool {
     std::env::var_os(MARK).is_some_and(|mark| mark == OsStr::new(MOUNTS_AND_NETWORK))
 }
@@ -50,14 +48,12 @@ pub fn check_mounts() -> io::Result<()> {
 }
 
 /// Wraps a command so that it sees the same files through new mounts, as a new container does.
-#[must_use]
 pub fn in_new_mounts(program: &Command) -> Command {
     before(unshare(false), program)
 }
 
 /// Re-executes this process in a new mount namespace and, optionally, a new network namespace.
 /// Returns only on failure.
-#[must_use]
 pub fn enter(with_network: bool) -> io::Error {
     let program = match std::env::current_exe() {
         Ok(program) => program,
@@ -82,7 +78,6 @@ pub fn make_network(file: &Path, lines: &[String]) -> io::Result<()> {
 }
 
 /// Wraps a command so that it runs in the network namespace bound to `file`.
-#[must_use]
 pub fn inside(file: &Path, program: &Command) -> Command {
     let mut nsenter = tool::find("nsenter");
     nsenter.arg(option(file));

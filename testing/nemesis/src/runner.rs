@@ -175,7 +175,6 @@ impl FaultRunner {
 }
 
 /// Formats a one-line progress message for a fault.
-#[must_use]
 pub fn describe_round(round: &FaultRound) -> String {
     let seconds = |from: u64, to: u64| to.saturating_sub(from) as f64 / 1e9;
     let after = |at: Option<HistoryInstant>| match at {

@@ -9,7 +9,6 @@ use std::process::{Command, Stdio};
 const ROOT_PATH_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// Builds the command for a tool, even if it is only in root's `PATH`.
-#[must_use]
 pub fn find(name: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = std::env::split_paths(&path).chain(ROOT_PATH_DIRECTORIES.map(PathBuf::from));

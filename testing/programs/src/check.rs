@@ -17,7 +17,6 @@ pub struct TaskError(String);
 pub type TaskResult<T = ()> = Result<T, TaskError>;
 
 impl TaskError {
-    #[must_use]
     pub fn new(what: impl Into<String>) -> Self {
         Self(what.into())
     }
@@ -44,13 +43,11 @@ pub struct CheckReporter {
 
 impl CheckReporter {
     /// Creates a reporter for a suite that runs concurrently with others.
-    #[must_use]
     pub fn of(suite: &str) -> Self {
         Self { passed: 0, prefix: format!("{suite}: ") }
     }
 
     /// Returns the number of checks that passed.
-    #[must_use]
     pub fn passed(&self) -> usize {
         self.passed
     }
@@ -137,7 +134,6 @@ fn mismatch(name: &str, expected: &str, actual: &str) -> TaskError {
 }
 
 /// Shortens a text to its beginning and end.
-#[must_use]
 pub fn abbreviate(text: &str) -> String {
     let text = text.trim_end();
     let count = text.chars().count();

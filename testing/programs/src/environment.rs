@@ -41,7 +41,6 @@ impl TestEnvironment {
     }
 
     /// Returns the directory of a suite's programs and settings.
-    #[must_use]
     pub fn sources(&self, suite: &str) -> PathBuf {
         self.root.join("testing/interop").join(suite)
     }
@@ -70,7 +69,6 @@ pub struct ScratchDirectory {
 }
 
 impl ScratchDirectory {
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -67,7 +67,6 @@ impl NodeProcess {
         Some(addresses)
     }
 
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.0.id()
     }

@@ -39,7 +39,6 @@ pub fn copy_jars(pom: &Path, directory: &Path) -> TaskResult<String> {
 }
 
 /// Returns the file that pins the versions of Kafka and its jars.
-#[must_use]
 pub fn pom(place: &TestEnvironment) -> PathBuf {
     place.sources("kafka").join("pom.xml")
 }

@@ -5,7 +5,6 @@ use std::sync::Mutex;
 use std::thread;
 
 /// Returns the number of threads that this machine can run in parallel.
-#[must_use]
 pub fn available_cores() -> NonZero<usize> {
     thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN)
 }

@@ -39,7 +39,6 @@ impl std::ops::AddAssign for ProgramOutput {
 
 impl ProgramOutput {
     /// Returns stdout and stderr, shortened.
-    #[must_use]
     pub fn summary(&self) -> String {
         format!("{}\n{}", abbreviate(&self.stdout), abbreviate(&self.stderr))
     }

@@ -8,13 +8,11 @@ pub struct Rng(u64);
 
 impl Rng {
     /// Creates a generator from a seed, which is scrambled first.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(INCREMENT) ^ 0x5851_f42d_4c95_7f2d)
     }
 
     /// Creates a generator with exactly this state.
-    #[must_use]
     pub fn from_state(state: u64) -> Self {
         Self(state)
     }

@@ -61,7 +61,6 @@ impl PartitionCheck {
     }
 
     /// The time as of which the partition is complete; −1 if that is unknown or it is damaged.
-    #[must_use]
     pub fn complete_at(&self, checkpoints: &Checkpoints) -> Timestamp {
         let intact = self.manifest.as_ref().filter(|_| self.damage.is_empty());
         intact.map_or(Timestamp::NONE, |manifest| checkpoints.complete_at(manifest))
@@ -168,7 +167,6 @@ pub async fn verify_partition(
 }
 
 /// Describes a partition of a tiered topic that has left no trace in the bucket.
-#[must_use]
 pub fn missing_manifest(partition: TierPartition) -> String {
     let key = layout::manifest_key(partition);
     format!("{key} is missing: the partition was deleted from the bucket, or is not uploaded yet")

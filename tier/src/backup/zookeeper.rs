@@ -22,7 +22,6 @@ pub enum TreeCheck {
 
 impl TreeCheck {
     /// The time as of which the tree is complete, −1 if that is unknown; `None` if there is none.
-    #[must_use]
     pub fn complete_at(&self, checkpoints: &Checkpoints) -> Option<Timestamp> {
         let tree = match self {
             Self::Unused => return None,

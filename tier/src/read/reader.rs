@@ -66,14 +66,12 @@ impl Source {
 
 impl TierReader {
     /// Creates a reader that holds at most `budget_bytes`, or two batches if those are larger.
-    #[must_use]
     pub fn new(store: Arc<dyn Store>, budget_bytes: u64) -> Self {
         let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
         Self { store, cache: Arc::new(Cache::new(budget_bytes)), requests }
     }
 
     /// The memory of cached blocks, running requests, and slices that have not been dropped.
-    #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.cache.used_bytes()
     }

@@ -31,7 +31,6 @@ pub struct StoreCounts {
 
 impl StoreCounts {
     /// The number of requests that had a definite result.
-    #[must_use]
     pub fn responses(&self) -> u64 {
         [self.get, self.put, self.delete, self.list].iter().map(|it| it.requests - it.errors).sum()
     }
@@ -45,7 +44,6 @@ pub struct CountedStore {
 }
 
 impl CountedStore {
-    #[must_use]
     pub fn new(inner: Arc<dyn Store>) -> Self {
         Self { inner: Mutex::new(inner), counts: Mutex::default() }
     }
@@ -59,7 +57,6 @@ impl CountedStore {
         Arc::clone(&self.inner.lock())
     }
 
-    #[must_use]
     pub fn counts(&self) -> StoreCounts {
         *self.counts.lock()
     }

@@ -72,7 +72,6 @@ impl StoreUrl {
 
     /// Whether both may lead to the same objects, however they are spelled. One store can have
     /// several endpoints, so these do not tell buckets apart. Blocks.
-    #[must_use]
     pub fn may_equal(&self, other: &Self) -> bool {
         match (&self.location, &other.location) {
             (Location::Directory(left), Location::Directory(right)) => {

@@ -81,7 +81,6 @@ impl MemoryStore {
     }
 
     /// All objects by key.
-    #[must_use]
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.objects.lock().clone()
     }

@@ -97,7 +97,6 @@ impl ReleaseBuild {
 }
 
 /// Returns the architecture name used in Debian packages and images.
-#[must_use]
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

@@ -61,7 +61,6 @@ impl FileTree {
         Ok(())
     }
 
-    #[must_use]
     pub fn contains_path(&self, path: &str) -> bool {
         self.entries.contains_key(path)
     }
@@ -93,7 +92,6 @@ impl FileTree {
     }
 
     /// Returns the total size of all files.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.files().map(|(_, bytes)| bytes.len()).sum()
     }

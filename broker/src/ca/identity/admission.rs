@@ -35,7 +35,6 @@ pub fn admit_key(files: &SecureFiles, node: i32, key: &str) -> Result<(), Author
 }
 
 /// The key that is admitted for a node. The admission of this node's own key does not expire.
-#[must_use]
 pub fn admitted_key(files: &SecureFiles, node: i32) -> Option<String> {
     let path = files.admission(node);
     let age = fs::metadata(&path).ok()?.modified().ok()?.elapsed().unwrap_or_default();

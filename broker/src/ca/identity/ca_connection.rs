@@ -73,13 +73,11 @@ impl CaConnection {
     }
 
     /// The protocol that the server has chosen.
-    #[must_use]
     pub fn protocol(&self) -> Option<&[u8]> {
         self.0.conn.alpn_protocol()
     }
 
     /// The server's certificate.
-    #[must_use]
     pub fn server(&self) -> Option<NodeCertificate> {
         NodeCertificate::from_der(self.0.conn.peer_certificates()?.first()?)
     }

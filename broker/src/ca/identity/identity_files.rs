@@ -109,13 +109,11 @@ impl IdentityFiles<'_> {
     }
 
     /// This CA with its key, if the node has it.
-    #[must_use]
     pub fn authority(self, ca: &CaCertificate) -> Option<Authority> {
         Authority::read(&ca.certificate, &text::read(self.0.authority_key()).ok()?).ok()
     }
 
     /// The keys of trusted CAs that this node has, in PEM.
-    #[must_use]
     pub fn ca_keys(self, state: &CaState) -> String {
         state.trusted().filter_map(|ca| self.authority(ca)).map(|ca| ca.key_pem()).collect()
     }
@@ -155,7 +153,6 @@ impl IdentityFiles<'_> {
     }
 
     /// Whether `authority.key` exists, and cannot be read or has anything but valid keys.
-    #[must_use]
     pub fn is_ca_key_damaged(self) -> bool {
         let stored = read_optional(&self.0.authority_key());
         !stored.is_ok_and(|text| text.is_none_or(|text| has_only_ca_keys(&text)))

@@ -59,7 +59,6 @@ pub fn redeem_shared_token(files: &SecureFiles, secret: &JoinSecret) -> Result<S
 }
 
 /// Encodes the outcome of [`redeem_shared_token`].
-#[must_use]
 pub fn shared_join_response(outcome: &Result<String, String>) -> Vec<u8> {
     match outcome {
         Ok(text) => [&[GRANTED], text.as_bytes()].concat(),

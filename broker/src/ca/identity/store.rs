@@ -55,7 +55,6 @@ pub fn read(files: &SecureFiles) -> Result<Authority, AuthorityFileError> {
 }
 
 /// The names under which clients reach this node, the configured ones first.
-#[must_use]
 pub fn certificate_hosts(config: &Config) -> Vec<String> {
     let advertised = config.advertised_listeners.values().map(|endpoint| endpoint.host.clone());
     let listeners = config.listeners.iter().map(|listener| listener.host.clone());
@@ -113,7 +112,6 @@ impl NewAdministrator {
     }
 
     /// Returns the administrator that this node has yet to add to the metadata, if any.
-    #[must_use]
     pub fn find(files: &SecureFiles) -> Option<Self> {
         let password = milena_auth::text::read(Self::place(files)).ok()?;
         Some(Self { password: Secret::new(password) })

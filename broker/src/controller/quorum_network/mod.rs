@@ -66,7 +66,6 @@ struct SenderTask {
 impl QuorumNetwork {
     /// Creates a network whose tasks run on the current runtime. It connects to each member on
     /// first use.
-    #[must_use]
     pub fn new(inbox: ControllerInbox, link: WireContext, config: &Config) -> Self {
         let dialer = NodeDialer::new(PeerPurpose::Quorum, config);
         Self {

@@ -28,7 +28,6 @@ pub struct Clocks {
 
 impl Clocks {
     /// Reads both clocks.
-    #[must_use]
     pub fn now() -> Self {
         Self { wall: SystemTime::now(), steady: Instant::now() }
     }
@@ -43,7 +42,6 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    #[must_use]
     pub fn new(now: Clocks) -> Self {
         Self { last: now, jump: None, pauses: VecDeque::new() }
     }

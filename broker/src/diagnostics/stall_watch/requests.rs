@@ -52,7 +52,6 @@ fn may_wait(api: ApiKey) -> bool {
 }
 
 /// Returns the stalls among the open requests, one per API and stage.
-#[must_use]
 pub fn stalls(
     open: &[OpenRequest],
     before: &[OpenRequest],

@@ -46,7 +46,6 @@ impl ThreadWatch {
 
 /// Converts stalled work into stalls. Disk stalls come first, since they cause locks to be held.
 /// Threads that wait for a lock are counted in that lock's stall.
-#[must_use]
 pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> Vec<Stall> {
     let is_waiting = |work: &ThreadWork| work.work == Work::Wait;
     let is_held = |lock| {
@@ -73,7 +72,6 @@ pub fn stalls(standing: &[(ThreadWork, Instant)], replicas: &ReplicaManager) -> 
 
 /// Describes a thread that holds a partition lock. Records are written to a memory-mapped file, so
 /// a hung disk blocks the thread even without a system call.
-#[must_use]
 pub fn locked(work: &ThreadWork, waiting: usize, replicas: &ReplicaManager) -> String {
     let all = replicas.all();
     let found = all.iter().find(|partition| partition.lock_number() == work.subject);
@@ -109,7 +107,6 @@ fn waits(count: usize) -> String {
 }
 
 /// Describes a thread that waits for the disk.
-#[must_use]
 pub fn on_disk(work: &ThreadWork) -> String {
     let file = std::fs::read_link(format!("/proc/self/fd/{}", work.subject));
     let file = file.map_or_else(|_| " a file".to_owned(), |p| format!(" {}", marked_path(&p)));
@@ -136,7 +133,6 @@ fn marked_path(path: &Path) -> String {
 }
 
 /// Formats the name and id of a thread of this process.
-#[must_use]
 pub fn thread_name(id: u32) -> String {
     let name = std::fs::read_to_string(format!("/proc/self/task/{id}/comm")).unwrap_or_default();
     format!("thread {} ({id})", name.trim())

@@ -75,7 +75,6 @@ pub struct PartitionSlot {
 
 impl ProducedBatches {
     /// Parses the batches of a request of this version.
-    #[must_use]
     pub fn parse(request: ProduceRequest, version: i16) -> Self {
         let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
         Self {
@@ -92,7 +91,6 @@ impl ProducedBatches {
     }
 
     /// Whether appending its batches may delay the other connections of this thread.
-    #[must_use]
     pub fn is_costly(&self) -> bool {
         if self.topics.iter().map(|it| it.partitions.len()).sum::<usize>() >= COSTLY_PARTITIONS {
             return true;
@@ -110,7 +108,6 @@ impl ProducedBatches {
 impl PartitionBatch {
     /// Returns the batch's sequence numbers, or `None` if it is invalid or its producer is not
     /// idempotent.
-    #[must_use]
     pub fn sequences(&self) -> Option<BatchSequences> {
         BatchSequences::of(&self.batch.as_ref().ok()?.view())
     }

@@ -67,7 +67,6 @@ struct UnverifiedPartition {
 }
 
 /// The producer of a batch that belongs to a transaction.
-#[must_use]
 pub fn producer_in_transaction(batch: &Batch<'_>) -> Option<ProducerIdentity> {
     let producer = ProducerIdentity { id: batch.producer_id(), epoch: batch.producer_epoch() };
     batch.attributes().is_transactional().then_some(producer)
@@ -87,7 +86,6 @@ fn is_verification_enabled(broker: &Broker) -> bool {
 ///
 /// Whether a request is part of a transaction follows from its batches, not from its transactional
 /// id, which a client could leave out.
-#[must_use]
 pub fn status(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -168,7 +166,6 @@ fn unopened(
 }
 
 /// Returns the sequence with which a producer may start in a partition that does not know it.
-#[must_use]
 pub fn start_of(context: &RequestContext) -> InitialSequence {
     if context.version >= FIRST_IMPLICIT { InitialSequence::Zero } else { InitialSequence::Any }
 }

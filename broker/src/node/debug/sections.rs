@@ -57,7 +57,6 @@ impl Section {
 
 impl NodeReport {
     /// Builds the report from two samples of the node. Never waits long for a lock.
-    #[must_use]
     pub fn of(broker: &Broker) -> Self {
         let (works, tasks) = (thread_work::now(), broker.diagnostics.tasks.states());
         std::thread::sleep(DEBUG_SAMPLE_INTERVAL);

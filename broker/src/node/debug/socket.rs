@@ -92,7 +92,6 @@ fn respond(mut stream: UnixStream, report: &NodeReport) -> io::Result<()> {
 }
 
 /// Whether a node uses a data directory, or did until it was killed.
-#[must_use]
 pub fn exists(directory: &Path) -> bool {
     directory.join(NAME).exists()
 }

@@ -34,13 +34,11 @@ pub struct ActiveMoves {
 
 impl ActiveMoves {
     /// Returns the unfinished moves, ordered by partition.
-    #[must_use]
     pub fn all(&self) -> Vec<Arc<ReplicaMove>> {
         self.moves.lock().values().cloned().collect()
     }
 
     /// Returns the metrics of the moves.
-    #[must_use]
     pub fn state(&self) -> DirectoryMovesState {
         let progress: Vec<_> = self.all().iter().map(|moving| moving.progress()).collect();
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);

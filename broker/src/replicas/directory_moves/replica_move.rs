@@ -60,13 +60,11 @@ impl ReplicaMove {
         }
     }
 
-    #[must_use]
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
 
     /// The directory to which it moves.
-    #[must_use]
     pub fn target(&self) -> &Arc<LogDirectory> {
         &self.target
     }
@@ -75,7 +73,6 @@ impl ReplicaMove {
         self.partition.key()
     }
 
-    #[must_use]
     pub fn progress(&self) -> MoveProgress {
         *self.progress.lock()
     }
@@ -86,7 +83,6 @@ impl ReplicaMove {
     }
 
     /// Whether it has completed or was cancelled.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(*self.stage.lock(), MoveStage::Ended)
     }
@@ -195,7 +191,6 @@ impl ReplicaMove {
     }
 
     /// The directory that the metadata has to name before the copy takes over.
-    #[must_use]
     pub fn target_id(&self) -> Uuid {
         self.target.id()
     }

@@ -199,7 +199,6 @@ impl FetchSession {
         }
     }
 
-    #[must_use]
     pub fn id(&self) -> i32 {
         self.id
     }

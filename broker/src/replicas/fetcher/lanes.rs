@@ -71,7 +71,6 @@ impl FetcherLane {
         }
     }
 
-    #[must_use]
     pub fn key(&self) -> LaneKey {
         self.key
     }
@@ -88,7 +87,6 @@ impl FetcherLane {
 impl FetcherManager {
     /// Creates a manager without lanes. There will be at most `count` per leader, and as many again
     /// for partitions whose records are synced and for those that the balancer copies.
-    #[must_use]
     pub fn new(count: u32) -> Self {
         Self {
             count: AtomicU32::new(count.max(1)),
@@ -132,7 +130,6 @@ impl FetcherManager {
     }
 
     /// Returns the lane that fetches a partition, if any does.
-    #[must_use]
     pub fn lane_of(&self, id: TopicIdPartition) -> Option<LaneKey> {
         self.places.lock().of.get(&id).copied()
     }
@@ -177,7 +174,6 @@ impl FetcherManager {
     }
 
     /// Whether any partition is fetched.
-    #[must_use]
     pub fn has_any(&self) -> bool {
         !self.places.lock().of.is_empty()
     }
@@ -223,7 +219,6 @@ impl FetcherManager {
     }
 
     /// How many lanes there are.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.places.lock().lanes.len()
     }

@@ -53,7 +53,6 @@ pub struct FetchRules {
 
 impl FetchRules {
     /// Reads the settings from the configuration.
-    #[must_use]
     pub fn new(config: &Config) -> Self {
         Self {
             max_wait: config.get(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),

@@ -11,7 +11,6 @@ use crate::system::thread_work::Work;
 
 impl Partition {
     /// Returns the condition for acknowledging everything now in the log.
-    #[must_use]
     pub fn acknowledgement_of_all(&self) -> AckRequirement {
         let leading_since = self.leadership.own_since();
         let end = self.reader.offsets().log_end_offset;
@@ -19,7 +18,6 @@ impl Partition {
     }
 
     /// Whether an append can be acknowledged now.
-    #[must_use]
     pub fn counts(&self, acknowledgement: &AckRequirement) -> bool {
         // The order matters: the log accepts another leader's records only after this broker has
         // stopped leading.

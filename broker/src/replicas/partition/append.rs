@@ -69,7 +69,6 @@ impl Partition {
     }
 
     /// Whether the log knows this producer. An unknown producer may start with any sequence.
-    #[must_use]
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.state.lock(Work::Append).log.knows_producer(producer)
     }
@@ -81,7 +80,6 @@ impl Partition {
     }
 
     /// Whether this producer has a transaction open here.
-    #[must_use]
     pub fn has_open_transaction(&self, producer: ProducerIdentity) -> bool {
         self.state
             .lock(Work::CheckTransaction)
@@ -98,7 +96,6 @@ impl Partition {
     }
 
     /// Whether the coordinator's verification under this guard is still valid.
-    #[must_use]
     pub fn is_verified(&self, producer: ProducerIdentity, guard: VerificationGuard) -> bool {
         self.state.lock(Work::CheckTransaction).transactions.holds(producer, guard)
     }

@@ -28,7 +28,6 @@ pub(crate) enum NextLeader {
 
 impl Partition {
     /// Whether its log may lack committed records, so that it must not lead.
-    #[must_use]
     pub fn may_lack_records(&self) -> bool {
         self.may_lack_records.load(Ordering::Acquire)
     }

@@ -80,7 +80,6 @@ impl Partition {
 
     /// The end of the records that are committed and synced here and, if this broker leads, that
     /// all its followers have. The cleaners of other replicas keep tombstones from there on.
-    #[must_use]
     pub fn replicated_end(&self) -> Offset {
         let Some(state) = self.state.lock_unless_stuck(Work::Describe) else { return Offset::ZERO };
         let own = state.log.high_watermark().min(state.log.flushed_offset());

@@ -21,7 +21,6 @@ const SYNC_AGAIN: Duration = Duration::from_millis(100);
 
 impl Partition {
     /// Returns what to fetch from the leader next, and when.
-    #[must_use]
     pub fn plan_next_fetch(&self) -> NextFetch {
         let now = self.context.clock().now();
         let offsets = self.reader.offsets();
@@ -196,14 +195,12 @@ impl Partition {
 
     /// Returns the lag behind the leader's acknowledged offsets, or `None` if the partition follows
     /// no leader, the leader has not reported yet, or the lock is stuck.
-    #[must_use]
     pub fn fetch_lag(&self) -> Option<i64> {
         let state = self.state.lock_unless_stuck(Work::Follow)?;
         state.following()?.lag(state.log.log_end_offset())
     }
 
     /// Returns the error that keeps it from following its leader, if any.
-    #[must_use]
     pub fn failure(&self) -> Option<ErrorCode> {
         self.state.lock_unless_stuck(Work::Follow)?.following()?.failed
     }

@@ -50,7 +50,6 @@ impl Partition {
     }
 
     /// Whether acknowledgements wait for this follower, in which case it is never throttled.
-    #[must_use]
     pub fn gates_high_watermark(&self, follower: NodeId) -> bool {
         let state = self.state.lock_unless_stuck(Work::ServeFollower);
         state.is_some_and(|state| state.leader().is_ok_and(|it| it.is_waited_for(follower)))
@@ -58,7 +57,6 @@ impl Partition {
 
     /// Returns the replica from which a consumer should read this offset, if not this one
     /// (KIP-392).
-    #[must_use]
     pub fn preferred_replica(
         &self,
         fetch_offset: Offset,
@@ -98,7 +96,6 @@ impl Partition {
 
     /// Returns the followers that acknowledgements are waiting for, and how long each has lagged.
     /// Empty if another thread holds the partition lock.
-    #[must_use]
     pub fn awaited_followers(&self) -> Vec<(NodeId, Duration)> {
         let Some(state) = self.state.try_lock(Work::Describe) else { return Vec::new() };
         let Ok(leader) = state.leader() else { return Vec::new() };
@@ -115,7 +112,6 @@ impl Partition {
 
     /// Returns the followers that have lagged for longer than `after`, with their lag in offsets
     /// and its duration. Empty if another thread holds the partition lock.
-    #[must_use]
     pub fn slow_followers(&self, after: Duration) -> Vec<(NodeId, i64, Duration)> {
         let Some(state) = self.state.try_lock(Work::Describe) else { return Vec::new() };
         let Ok(leader) = state.leader() else { return Vec::new() };
@@ -131,7 +127,6 @@ impl Partition {
 
     /// The partition as its leader sees it; none where this broker does not lead it, or its lock
     /// is stuck.
-    #[must_use]
     pub fn lead_view(&self) -> Option<LeadView> {
         let state = self.state.lock_unless_stuck(Work::ServeFollower)?;
         let leader = state.leader().ok()?;

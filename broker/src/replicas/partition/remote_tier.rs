@@ -18,20 +18,17 @@ use crate::system::thread_work::Work;
 
 impl Partition {
     /// The flags that it shares with its tiering task.
-    #[must_use]
     pub fn tier(&self) -> &TierLink {
         &self.tier
     }
 
     /// Whether the record at an offset has left the disk, and must be read from the remote tier.
-    #[must_use]
     pub fn is_only_remote(&self, offset: Offset) -> bool {
         let offsets = self.reader.offsets();
         (offsets.log_start_offset..offsets.local_start_offset).contains(&offset)
     }
 
     /// The leader epoch, if this broker leads.
-    #[must_use]
     pub fn own_epoch(&self) -> Option<LeaderEpoch> {
         // Without the lock, the epoch could be that of the next leader.
         let state = self.state.lock_unless_stuck(Work::Describe)?;
@@ -39,13 +36,11 @@ impl Partition {
     }
 
     /// The end that the log had when this broker last began to lead.
-    #[must_use]
     pub fn leadership_start(&self) -> Offset {
         self.leadership.epoch_start()
     }
 
     /// Whether the topic is tiered, as far as this replica has been told.
-    #[must_use]
     pub fn is_tiered(&self) -> bool {
         self.reader.uploaded_end().is_some() && !self.tier.is_switched_off()
     }
@@ -61,7 +56,6 @@ impl Partition {
     }
 
     /// Whether the log is empty and knows of no earlier record.
-    #[must_use]
     pub fn is_blank(&self) -> bool {
         is_blank(&self.state.lock(Work::Describe).log)
     }
@@ -77,7 +71,6 @@ impl Partition {
 
     /// The producers whose open transaction began before the first record on the disk. Only decided
     /// transactions are uploaded, so unless records were deleted, this log lacks their markers.
-    #[must_use]
     pub fn transactions_open_before_disk(&self) -> Vec<ActiveProducer> {
         let log = &self.state.lock(Work::Describe).log;
         let is_early =
@@ -89,7 +82,6 @@ impl Partition {
     }
 
     /// The log, for moving its start outside the partition's lock.
-    #[must_use]
     pub fn start_handle(&self) -> StartHandle {
         self.state.lock(Work::Delete).log.start_handle()
     }

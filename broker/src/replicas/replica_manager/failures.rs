@@ -41,13 +41,11 @@ impl ReplicaManager {
     }
 
     /// The data directories that could not be opened at start.
-    #[must_use]
     pub fn unusable_directories(&self) -> &[StorageFailure] {
         &self.directories.failures.unusable_directories
     }
 
     /// All data directories and single logs that are offline.
-    #[must_use]
     pub fn storage_failures(&self) -> Vec<StorageFailure> {
         let mut failures = self.unusable_directories().to_vec();
         failures.extend(self.all_directories().flat_map(|directory| directory.failures()));

@@ -118,7 +118,6 @@ impl ReplicaManager {
     }
 
     /// Whether a replica of this broker may need the logs of its followers.
-    #[must_use]
     pub fn may_compare_logs(&self) -> bool {
         self.incomplete.has_any()
     }
@@ -171,7 +170,6 @@ impl ReplicaManager {
     }
 
     /// The partitions that have lost records here, or are unavailable because they may have.
-    #[must_use]
     pub fn losses(&self) -> ReplicaLosses {
         let image = self.image();
         let name = |key: &TopicIdPartition| {

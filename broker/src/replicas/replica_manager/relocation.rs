@@ -16,7 +16,6 @@ use super::ReplicaManager;
 
 impl ReplicaManager {
     /// The moves between directories that are under way.
-    #[must_use]
     pub fn moves(&self) -> &ActiveMoves {
         &self.moves
     }
@@ -106,7 +105,6 @@ impl ReplicaManager {
     }
 
     /// Whether the metadata has a replica in this directory, or names no directories yet.
-    #[must_use]
     pub fn is_named(&self, partition: &Partition, directory: Uuid) -> bool {
         let image = self.image();
         let topic = image.topic_by_id(partition.topic_id());

@@ -19,7 +19,6 @@ use crate::telemetry::names::TruncatedList;
 
 /// The changes in the records of one decision, which was made on `image`. Partitions are summed up
 /// by topic.
-#[must_use]
 pub fn changes_in(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<AuditedChange> {
     let mut partitions = partitions_by_topic(records);
     let mut changes: Vec<AuditedChange> =

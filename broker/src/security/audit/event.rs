@@ -98,26 +98,22 @@ pub struct AuditedChange {
 
 impl AuditedChange {
     /// Creates a change, truncating long texts.
-    #[must_use]
     pub fn new(resource: String, change: impl Into<String>) -> Self {
         Self { resource: shortened(resource), change: shortened(change.into()) }
     }
 
     /// Creates a change of the cluster as a whole.
-    #[must_use]
     pub fn of_cluster(change: impl Into<String>) -> Self {
         Self::new(resource(AclResourceType::Cluster, CLUSTER_NAME), change)
     }
 }
 
 /// Formats a resource as in ACLs: `TOPIC:LITERAL:orders`.
-#[must_use]
 pub fn resource(kind: AclResourceType, name: &str) -> String {
     format!("{kind}:{}:{name}", AclPatternType::Literal)
 }
 
 /// Truncates a text to the maximum length.
-#[must_use]
 pub fn shortened(mut text: String) -> String {
     if text.len() > MAX_TEXT_BYTES {
         text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
@@ -151,7 +147,6 @@ enum EventDetails<'a> {
 
 impl AuditEvent {
     /// An event about a request.
-    #[must_use]
     pub fn new(at: Timestamp, origin: RequestOrigin<'_>, deed: AuditedDeed) -> Self {
         let principal = shortened(origin.requester.principal.to_string());
         let event = Self::without_request(at, principal, origin.requester.address, deed);
@@ -168,7 +163,6 @@ impl AuditEvent {
     }
 
     /// The event as a JSON object in one line.
-    #[must_use]
     pub fn to_json(&self, node: NodeId) -> String {
         let (event, details) = match &self.deed {
             AuditedDeed::Denied { operation, resource, rule, repeated } => {

@@ -9,7 +9,6 @@ const MAX_LISTED: usize = 2_000;
 
 /// Merges client lists, the longest waits first. A client that has sent metrics to several brokers
 /// appears once, with its latest ones.
-#[must_use]
 pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec<ClientSummary> {
     let mut measured: BTreeMap<String, ClientSummary> = BTreeMap::new();
     let mut others: BTreeMap<(String, String), ClientSummary> = BTreeMap::new();
@@ -49,7 +48,6 @@ pub fn merge_clients(lists: impl IntoIterator<Item = Vec<ClientSummary>>) -> Vec
 
 /// The clients of a cluster, from the lists of its brokers. Those without a connection have ended,
 /// although their metrics are still known.
-#[must_use]
 pub fn connected_clients(
     lists: impl IntoIterator<Item = Vec<ClientSummary>>,
 ) -> Vec<ClientSummary> {
@@ -59,7 +57,6 @@ pub fn connected_clients(
 }
 
 /// Merges the client details from several brokers, keeping the latest for each client.
-#[must_use]
 pub fn merge_details(lists: impl IntoIterator<Item = Vec<ClientDetails>>) -> Vec<ClientDetails> {
     let mut clients: BTreeMap<Option<String>, ClientDetails> = BTreeMap::new();
     for client in lists.into_iter().flatten() {

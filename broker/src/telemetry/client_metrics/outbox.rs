@@ -39,7 +39,6 @@ impl MetricsOutbox {
     }
 
     /// Whether metrics are collected.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
     }
@@ -93,7 +92,6 @@ impl MetricsOutbox {
     }
 
     /// The number of undelivered messages since startup.
-    #[must_use]
     pub fn lost(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }

@@ -39,7 +39,6 @@ impl ClientMetrics {
 
     /// Returns the metrics requested from a client; `otherwise` is the interval if no subscription
     /// matches.
-    #[must_use]
     pub fn wanted_of(
         &self,
         client: &ClientAttributes<'_>,
@@ -87,7 +86,6 @@ impl ClientMetrics {
     }
 
     /// The clients that have sent metrics.
-    #[must_use]
     pub fn list(&self) -> Vec<ClientSummary> {
         let reports = self.table.lock().reports(self.clock.now());
         let summary = |(id, age, report): &(Uuid, Duration, Arc<ClientReport>)| {
@@ -97,7 +95,6 @@ impl ClientMetrics {
     }
 
     /// Returns all metrics of the clients with this client id or instance id.
-    #[must_use]
     pub fn details(&self, client: &str) -> Vec<ClientDetails> {
         let reports = self.table.lock().reports(self.clock.now());
         let requested = reports.iter().filter(|(id, _, report)| {
@@ -107,7 +104,6 @@ impl ClientMetrics {
     }
 
     /// Returns at most `limit` series for the metrics page.
-    #[must_use]
     pub fn series(&self, limit: usize) -> ClientSeries {
         let now = self.clock.now();
         let (reports, clients) = {

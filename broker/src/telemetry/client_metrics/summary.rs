@@ -175,7 +175,6 @@ impl ClientFigures {
 
     /// How long the client waits for brokers and quotas. Fetches do not count, because they wait
     /// for new records.
-    #[must_use]
     pub fn wait_ms(&self) -> f64 {
         let waits = [self.produce_latency_ms, self.queue_time_ms, self.commit_latency_ms];
         let longest = waits.into_iter().flatten().fold(0.0, f64::max);
@@ -183,7 +182,6 @@ impl ClientFigures {
     }
 
     /// Returns the broker with the highest latency.
-    #[must_use]
     pub fn slowest_broker(&self) -> Option<BrokerLatency> {
         let by_latency = |one: &&BrokerLatency, other: &&BrokerLatency| {
             one.latency_ms.total_cmp(&other.latency_ms)

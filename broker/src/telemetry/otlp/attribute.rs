@@ -3,13 +3,11 @@
 use serde_json::{Value, json};
 
 /// A string attribute.
-#[must_use]
 pub fn attribute(key: &str, value: &str) -> Value {
     json!({ "key": key, "value": { "stringValue": value } })
 }
 
 /// An integer attribute, which OTLP writes as a string.
-#[must_use]
 pub fn number(key: &str, value: i64) -> Value {
     json!({ "key": key, "value": { "intValue": value.to_string() } })
 }

@@ -40,7 +40,6 @@ pub struct Sampler {
 
 impl Sampler {
     /// A sampler that samples the first request, unless the ratio is 0.
-    #[must_use]
     pub fn new(Sampling { ratio, parent_rule }: Sampling) -> Self {
         Self { share: (ratio * WHOLE as f64) as u64, parent_rule, sum: AtomicU64::new(0) }
     }
@@ -51,7 +50,6 @@ impl Sampler {
     }
 
     /// Whether a request gets a span in the trace of this parent.
-    #[must_use]
     pub fn joins(&self, parent: &TraceParent) -> bool {
         match self.parent_rule {
             ParentRule::JoinRecorded | ParentRule::Follow => parent.is_recorded,
@@ -60,7 +58,6 @@ impl Sampler {
     }
 
     /// Whether a request whose parent is not joined may still start a trace of its own.
-    #[must_use]
     pub fn ignores_other_parents(&self) -> bool {
         self.parent_rule == ParentRule::JoinRecorded
     }

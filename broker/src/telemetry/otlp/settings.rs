@@ -109,7 +109,6 @@ impl OtlpSettings {
     }
 
     /// The resource that describes this node, in OTLP's JSON form.
-    #[must_use]
     pub fn resource(&self, cluster_id: &str, node_id: i32) -> Value {
         let node_id = node_id.to_string();
         let mut attributes = BTreeMap::from([

@@ -86,7 +86,6 @@ pub struct FinishedSpan {
 
 impl OpenSpan {
     /// Starts a span, as the child of another application's span if there is one.
-    #[must_use]
     pub fn begin(
         name: String,
         kind: SpanKind,
@@ -150,7 +149,6 @@ impl Drop for SpanRecorder {
 
 impl FinishedSpan {
     /// Converts the span, its stages and its entries in producers' traces to OTLP.
-    #[must_use]
     pub fn to_messages(&self) -> Vec<Value> {
         let span = &self.span;
         let mut messages = Vec::new();

@@ -35,13 +35,11 @@ impl SpanId {
     }
 
     /// The span in hexadecimal digits.
-    #[must_use]
     pub fn span_hex(&self) -> String {
         format!("{:016x}", self.span)
     }
 
     /// The fields `traceId` and `spanId`.
-    #[must_use]
     pub fn to_message(self) -> Value {
         json!({ "traceId": format!("{:032x}", self.trace), "spanId": self.span_hex() })
     }

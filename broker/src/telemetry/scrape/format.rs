@@ -14,7 +14,6 @@ pub enum ExpositionFormat {
 impl ExpositionFormat {
     /// The format that an `Accept` header prefers, chosen as by Prometheus' own libraries.
     /// [`ExpositionFormat::Text`] if the header names neither.
-    #[must_use]
     pub fn accepted(header: &str) -> Self {
         let mut wanted: Vec<(u16, Self)> = header.split(',').filter_map(read_range).collect();
         // The sort is stable, so of equal weights the first counts.
@@ -23,7 +22,6 @@ impl ExpositionFormat {
     }
 
     /// The media type of a page in this format.
-    #[must_use]
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Text => "text/plain; version=0.0.4; charset=utf-8",

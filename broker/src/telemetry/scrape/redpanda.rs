@@ -22,7 +22,6 @@ const LOW_SPACE_PARTS: u64 = 20;
 
 impl Metrics {
     /// The page of the metrics that dashboards for Redpanda know.
-    #[must_use]
     pub fn encode_for_redpanda(&self, state: NodeState, format: ExpositionFormat) -> String {
         text_of(RedpandaCollector(self.collector(state)), format)
     }

@@ -19,7 +19,6 @@ pub enum PlanScope {
 }
 
 /// Plans the moves for a cluster. The same model gives the same plan.
-#[must_use]
 pub fn plan(model: &ClusterModel, scope: PlanScope) -> BalancePlan {
     let mut layout = Layout::new(model);
     safety::evacuate(&mut layout);

@@ -15,7 +15,6 @@ use crate::tier::{self, DeletedTopic, SavedTopic};
 impl Controller {
     /// Creates those of the topics that do not exist, with as many of their replicas as there are
     /// brokers.
-    #[must_use]
     pub fn restore_topics(
         &self,
         topics: &[SavedTopic],

@@ -7,7 +7,6 @@ use crate::configs::AssignorKind;
 impl AssignorKind {
     /// Computes the target assignment. Each partition of a topic with subscribers goes to one of
     /// them.
-    #[must_use]
     pub fn assign(self, spec: &GroupSpec<'_>) -> GroupAssignment {
         match self {
             Self::Uniform => uniform::assign(spec),

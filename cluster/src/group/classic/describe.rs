@@ -7,7 +7,6 @@ use super::group::{ClassicGroup, ClassicGroupState};
 impl ClassicGroup {
     /// Describes the group. The members' metadata and assignments are included only if it is
     /// stable.
-    #[must_use]
     pub fn describe(&self) -> DescribeGroupsGroup {
         let is_stable = self.state == ClassicGroupState::Stable;
         let protocol = self.protocol.clone().filter(|_| is_stable).unwrap_or_default();

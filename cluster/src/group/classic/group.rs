@@ -44,7 +44,6 @@ pub enum ClassicGroupState {
 
 impl ClassicGroupState {
     /// The name in Kafka's APIs.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -98,13 +97,11 @@ pub struct ClassicGroup {
 
 impl ClassicGroup {
     /// A group without members.
-    #[must_use]
     pub fn new(id: Text, now: Timestamp) -> Self {
         Self { id, since: now, ..Self::default() }
     }
 
     /// Restores a group from its record. [`ClassicGroup::loaded`] then starts the sessions.
-    #[must_use]
     pub fn restore(id: Text, stored: GroupMetadataValue) -> Self {
         let protocol = stored.protocol.filter(|protocol| !protocol.is_empty());
         let state = match (stored.members.is_empty(), &stored.leader) {
@@ -161,65 +158,54 @@ impl ClassicGroup {
         }
     }
 
-    #[must_use]
     pub fn state(&self) -> ClassicGroupState {
         self.state
     }
 
     /// When it entered its state.
-    #[must_use]
     pub fn since(&self) -> Timestamp {
         self.since
     }
 
-    #[must_use]
     pub fn protocol_type(&self) -> Option<&Text> {
         self.protocol_type.as_ref()
     }
 
     /// Whether the log has a record of the group.
-    #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.is_recorded
     }
 
     /// Whether it has no members, and none are about to join.
-    #[must_use]
     pub fn is_deserted(&self) -> bool {
         self.state == ClassicGroupState::Empty && self.members.is_empty() && self.pending.is_empty()
     }
 
     /// Whether it has members, in any state.
-    #[must_use]
     pub fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
 
     /// Returns the generation id, which increases with each rebalance.
-    #[must_use]
     pub fn generation(&self) -> i32 {
         self.generation
     }
 
-    #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
     /// Whether its members are consumers, so that the coordinator can parse their subscriptions.
-    #[must_use]
     pub fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
     /// Whether a member subscribes to the topic; none if the coordinator cannot know.
-    #[must_use]
     pub fn subscribes(&self, topic: &str) -> Option<bool> {
         Some(self.subscribed.as_ref()?.contains(topic))
     }
 
     /// Returns the group's next timer deadline.
-    #[must_use]
     pub fn next_due_at(&self) -> Option<MonotonicTime> {
         self.next_due_at
     }

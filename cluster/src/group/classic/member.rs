@@ -47,7 +47,6 @@ impl ClassicGroupMember {
     }
 
     /// Its metadata for a protocol.
-    #[must_use]
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|known| known.name == *protocol);
         known.map(|known| known.metadata.clone()).unwrap_or_default()
@@ -55,7 +54,6 @@ impl ClassicGroupMember {
 
     /// When it is removed. A member with a pending request is alive, except a new one whose longer
     /// timeout has passed.
-    #[must_use]
     pub fn gone_at(&self) -> Option<MonotonicTime> {
         let waits = self.joining.is_some() || self.syncing.is_some();
         (self.is_new || !waits).then_some(self.expires_at)

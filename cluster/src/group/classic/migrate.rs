@@ -13,7 +13,6 @@ use crate::time::{ClockReading, MonotonicTime};
 
 impl ClassicGroup {
     /// The group in the form that both protocols share; none if its members are not consumers.
-    #[must_use]
     pub fn to_neutral(&self) -> Option<NeutralGroup> {
         let members = self.members.iter().map(|(id, member)| NeutralMember {
             id: id.clone(),
@@ -34,7 +33,6 @@ impl ClassicGroup {
 
     /// Creates a classic group from a consumer group. It has no leader yet, so that it also
     /// rebalances after a crash; [`ClassicGroup::restart_rebalance`] starts that.
-    #[must_use]
     pub fn of_neutral(id: Text, neutral: NeutralGroup, now: ClockReading) -> Self {
         let mut group = Self::new(id, now.wall);
         group.state = ClassicGroupState::Stable;
@@ -64,7 +62,6 @@ impl ClassicGroup {
     }
 
     /// The content of the record of a group that has not started its first rebalance.
-    #[must_use]
     pub fn stored_without_leader(&self) -> GroupMetadataValue {
         let stored = self.stored(|_, member| member.assignment.clone());
         GroupMetadataValue { leader: None, ..stored }

@@ -22,7 +22,6 @@ const CONSUMER: i8 = 1;
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// Describes the group for ConsumerGroupDescribe, without the caller's authorized operations
     /// and without deleted topics.
-    #[must_use]
     pub fn describe(
         &self,
         topics: &MetadataImage,
@@ -65,7 +64,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     /// Whether a member subscribes to a topic. Then its offsets cannot be deleted
     /// (GROUP_SUBSCRIBED_TO_TOPIC) and do not expire.
-    #[must_use]
     pub fn subscribes(&self, topic: &str) -> bool {
         self.subscription_counts.has_name(topic)
             || self.expressions.values().any(|expression| expression.topics.contains(topic))
@@ -73,7 +71,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     /// The tombstones that delete the group. The caller checks first that it is
     /// [deserted](Self::is_deserted).
-    #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         records.delete_members(self.members.keys(), self.targets.keys());

@@ -29,7 +29,6 @@ pub enum ConsumerGroupState {
 
 impl ConsumerGroupState {
     /// The name in Kafka's APIs.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -91,7 +90,6 @@ pub struct ConsumerGroup<R: ConsumerGroupRules = Kip848Rules> {
 
 impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// A group without any state.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -110,26 +108,22 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         }
     }
 
-    #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
     }
 
     /// The group epoch; 0 if nothing is recorded.
-    #[must_use]
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
     /// The group epoch for which the target assignment was computed.
-    #[must_use]
     pub fn assignment_epoch(&self) -> i32 {
         self.assignment_epoch
     }
 
     /// Returns whether the log has records of the group; if not, the group may be dropped. In a
     /// compacted log, any of its records can come first.
-    #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
             || self.assignment_epoch > 0
@@ -139,19 +133,16 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// Whether it has no members.
-    #[must_use]
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
     }
 
-    #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
     /// Returns whether the next decision will re-evaluate regular expressions against the metadata
     /// at this offset.
-    #[must_use]
     pub fn has_stale_expressions(&self, metadata: Offset) -> bool {
         !self.expressions.is_empty() && self.volatile_state.compared_with != Some(metadata)
     }
@@ -161,18 +152,15 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
         self.members.values()
     }
 
-    #[must_use]
     pub fn member(&self, id: &str) -> Option<&ConsumerGroupMember> {
         self.members.get(id)
     }
 
     /// The target assignment of a member.
-    #[must_use]
     pub fn target(&self, member_id: &str) -> Option<&PartitionsByTopic> {
         self.targets.get(member_id)
     }
 
-    #[must_use]
     pub fn state(&self) -> ConsumerGroupState {
         let reached = |member: &ConsumerGroupMember| member.is_reconciled_to(self.assignment_epoch);
         if self.members.is_empty() {
@@ -187,7 +175,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// The owner of a partition, which may still have to revoke it.
-    #[must_use]
     pub fn owner(&self, topic: Uuid, partition: PartitionIndex) -> Option<&Text> {
         self.owners.get(&topic)?.get(&partition)
     }

@@ -35,7 +35,6 @@ const MEMBERS_NAME_THEMSELVES: i16 = 1;
 
 impl GroupError {
     /// The heartbeat response for this error.
-    #[must_use]
     pub fn to_response(&self) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse {
             error_code: self.code,

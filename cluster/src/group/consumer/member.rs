@@ -64,7 +64,6 @@ pub struct ConsumerGroupMember {
 
 impl ConsumerGroupMember {
     /// A member without any metadata.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self { id, rebalance_timeout_ms: -1, previous_epoch: -1, ..Self::default() }
     }
@@ -83,13 +82,11 @@ impl ConsumerGroupMember {
     }
 
     /// How long it may take to revoke partitions.
-    #[must_use]
     pub fn rebalance_timeout(&self) -> Duration {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
     }
 
     /// Whether it has reached an assignment epoch and has all its partitions there.
-    #[must_use]
     pub fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
@@ -104,7 +101,6 @@ impl ConsumerGroupMember {
     }
 
     /// The epoch in which it was assigned a partition that it still owns.
-    #[must_use]
     pub fn assigned_in(&self, topic: Uuid, partition: PartitionIndex) -> Option<i32> {
         let find = |owned: &OwnedPartitions| owned.get(&topic)?.get(&partition).copied();
         find(&self.assigned).or_else(|| find(&self.pending))

@@ -126,7 +126,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     /// classic one: its [`tombstones`](Self::tombstones) and the record of the classic group are
     /// appended together. For use after loading; when members leave, use
     /// [`to_classic_after`](Self::to_classic_after).
-    #[must_use]
     pub fn wants_downgrade(&self, settings: &ConsumerGroupSettings) -> bool {
         settings.migration.downgrades()
             && !self.is_deserted()
@@ -135,7 +134,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     /// The classic group that remains after these records if they remove the last member with the
     /// consumer protocol.
-    #[must_use]
     pub fn to_classic_after(
         &self,
         records: &[CoordinatorRecord],
@@ -168,7 +166,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
 
     /// Converts the group to a classic one, which rebalances at once. The members' partitions
     /// become the assignment of its last generation.
-    #[must_use]
     pub fn to_classic(&self, topics: &MetadataImage) -> NeutralGroup {
         let members: Vec<NeutralMember> =
             self.members().map(|member| downgraded(member, topics)).collect();

@@ -259,7 +259,6 @@ impl<R: ConsumerGroupRules> ConsumerGroup<R> {
     }
 
     /// The assignor that most members prefer.
-    #[must_use]
     pub fn assignor(&self, settings: &ConsumerGroupSettings) -> AssignorKind {
         preferred(&self.members.iter().collect(), settings)
     }

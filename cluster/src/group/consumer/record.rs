@@ -62,7 +62,6 @@ pub enum ConsumerGroupRecord {
 
 impl ConsumerGroupRecord {
     /// Decodes a record; none if it is of another type or malformed.
-    #[must_use]
     pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (kind, rest) = split(key)?;
         Some(match kind {
@@ -77,7 +76,6 @@ impl ConsumerGroupRecord {
         })
     }
 
-    #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
             Self::Group(key, _) => &key.group_id,

@@ -17,7 +17,6 @@ pub struct ConsumerGroupSettings {
 
 impl ConsumerGroupSettings {
     /// The assignor for groups whose members have no preference.
-    #[must_use]
     pub fn default_assignor(&self) -> AssignorKind {
         self.assignors.first().copied().unwrap_or(AssignorKind::Uniform)
     }

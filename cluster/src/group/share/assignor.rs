@@ -32,7 +32,6 @@ pub struct ShareGroupSpec<'a> {
 
 /// Computes the assignment. Each partition of a topic with subscribers goes to at least one of
 /// them, and each member gets a partition of each set of topics that it shares with others.
-#[must_use]
 pub fn assign(spec: &ShareGroupSpec<'_>) -> GroupAssignment {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (at, member) in spec.members.values().enumerate() {

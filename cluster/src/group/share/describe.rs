@@ -18,7 +18,6 @@ const SIMPLE: Text = Text::from_static("simple");
 impl ShareGroup {
     /// Describes the group for ShareGroupDescribe, without the caller's authorized operations and
     /// without deleted topics.
-    #[must_use]
     pub fn describe(&self, topics: &MetadataImage) -> ShareGroupDescribeGroup {
         ShareGroupDescribeGroup {
             group_id: self.id.clone(),
@@ -33,14 +32,12 @@ impl ShareGroup {
 
     /// Returns a record that removes deleted topics from the group's state, or nothing if there are
     /// none.
-    #[must_use]
     pub fn forget_gone_topics(&self, topics: &MetadataImage) -> Vec<CoordinatorRecord> {
         let mut states = self.states.clone().unwrap_or_default();
         if states.forget_gone(topics) { self.states_record(&states) } else { Vec::new() }
     }
 
     /// The tombstones that delete the group.
-    #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         records.delete_members(self.members.keys(), self.targets.keys());

@@ -22,7 +22,6 @@ pub enum ShareGroupState {
 
 impl ShareGroupState {
     /// The name in Kafka's APIs.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -70,7 +69,6 @@ pub struct ShareGroup {
 
 impl ShareGroup {
     /// A group without any state.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -85,26 +83,22 @@ impl ShareGroup {
         }
     }
 
-    #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
     }
 
     /// The group epoch; 0 if nothing is recorded.
-    #[must_use]
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
     /// The group epoch for which the target assignment was computed.
-    #[must_use]
     pub fn assignment_epoch(&self) -> i32 {
         self.assignment_epoch
     }
 
     /// Returns whether the log has records of the group; if not, the group may be dropped. In a
     /// compacted log, any of its records can come first.
-    #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
             || self.assignment_epoch > 0
@@ -114,12 +108,10 @@ impl ShareGroup {
     }
 
     /// Whether it has no members, and none wait to join.
-    #[must_use]
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty() && self.volatile_state.waiting.is_empty()
     }
 
-    #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
@@ -129,30 +121,25 @@ impl ShareGroup {
         self.members.values()
     }
 
-    #[must_use]
     pub fn member(&self, id: &str) -> Option<&ShareGroupMember> {
         self.members.get(id)
     }
 
     /// The target assignment of a member.
-    #[must_use]
     pub fn target(&self, member_id: &str) -> Option<&PartitionsByTopic> {
         self.targets.get(member_id)
     }
 
-    #[must_use]
     pub fn state(&self) -> ShareGroupState {
         if self.members.is_empty() { ShareGroupState::Empty } else { ShareGroupState::Stable }
     }
 
     /// The partitions with a state; none if nothing is recorded.
-    #[must_use]
     pub fn states(&self) -> Option<&PartitionStates> {
         self.states.as_ref()
     }
 
     /// Whether a member subscribes to a topic.
-    #[must_use]
     pub fn subscribes(&self, topic: &str) -> bool {
         self.members.values().any(|member| member.topics.contains(topic))
     }

@@ -26,14 +26,12 @@ use crate::group::request::GroupRequestContext;
 const MAX_MEMBER_ID: usize = 36;
 
 /// Returns whether `id` is a valid member id in share group requests.
-#[must_use]
 pub fn is_member_id(id: &str) -> bool {
     !id.is_empty() && id.encode_utf16().count() <= MAX_MEMBER_ID
 }
 
 impl GroupError {
     /// The heartbeat response of a share group for this error.
-    #[must_use]
     pub fn to_share_response(&self) -> ShareGroupHeartbeatResponse {
         ShareGroupHeartbeatResponse {
             error_code: self.code,

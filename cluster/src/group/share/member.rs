@@ -28,7 +28,6 @@ pub struct ShareGroupMember {
 
 impl ShareGroupMember {
     /// A member without any metadata.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self { id, previous_epoch: -1, ..Self::default() }
     }

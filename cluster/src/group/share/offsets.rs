@@ -256,7 +256,6 @@ impl ShareGroup {
     }
 
     /// Returns whether the group has been empty for longer than its retention.
-    #[must_use]
     pub fn is_expired(&self, now: Timestamp, settings: &ShareGroupSettings) -> bool {
         let Some(retention) = settings.retention.filter(|_| self.is_deserted()) else {
             return false;

@@ -50,7 +50,6 @@ pub enum ShareGroupRecord {
 
 impl ShareGroupRecord {
     /// Decodes a record; none if it is of another type or malformed.
-    #[must_use]
     pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (kind, rest) = split(key)?;
         Some(match kind {
@@ -64,7 +63,6 @@ impl ShareGroupRecord {
         })
     }
 
-    #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
             Self::Member(key, _) => &key.group_id,

@@ -38,7 +38,6 @@ pub struct PartitionStates {
 
 impl PartitionStates {
     /// Whether there is nothing to record.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.initializing.is_empty() && self.initialized.is_empty() && self.deleting.is_empty()
     }

@@ -47,7 +47,6 @@ impl ShareGroup {
     }
 
     /// When the next tick is due.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let responses_at = self.volatile_state.waiting.iter().map(|member| member.until).min();
         self.volatile_state

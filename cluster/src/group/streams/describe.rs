@@ -25,7 +25,6 @@ const STICKY: Text = Text::from_static("sticky");
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// Describes the group for StreamsGroupDescribe, without the caller's authorized operations.
-    #[must_use]
     pub fn describe(&self, topics: &MetadataImage) -> StreamsGroupDescribeGroup {
         let topology = self.topology.as_ref();
         let resolved = topology.and_then(|it| partition_counts::resolve(it, topics).ok());
@@ -78,7 +77,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 
     /// The tombstones that delete the group. The caller checks first that it is
     /// [deserted](Self::is_deserted).
-    #[must_use]
     pub fn tombstones(&self) -> Vec<CoordinatorRecord> {
         let mut records = record_builder(&self.id);
         self.members.keys().for_each(|id| records.delete_member(id));

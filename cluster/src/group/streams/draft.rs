@@ -82,7 +82,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
 
     /// Whether the next decision resolves the topology again, with the metadata at this offset, or
     /// may copy and assign many tasks.
-    #[must_use]
     pub fn is_costly(&self, metadata: Offset) -> bool {
         let state = &self.volatile_state;
         let tasks = state.resolved.iter().flat_map(|resolved| resolved.tasks.values());

@@ -33,7 +33,6 @@ pub enum StreamsGroupState {
 
 impl StreamsGroupState {
     /// The name in Kafka's APIs.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -104,7 +103,6 @@ pub struct StreamsGroup<R: StreamsGroupRules = Kip1071Rules> {
 
 impl<R: StreamsGroupRules> StreamsGroup<R> {
     /// A group without any state.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self {
             id,
@@ -122,20 +120,17 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
         }
     }
 
-    #[must_use]
     pub fn id(&self) -> &Text {
         &self.id
     }
 
     /// The group epoch; 0 if nothing is recorded.
-    #[must_use]
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
     /// Returns whether the log has records of the group; if not, the group may be dropped. In a
     /// compacted log, any of its records can come first.
-    #[must_use]
     pub fn is_recorded(&self) -> bool {
         self.epoch > 0
             || self.assignment_epoch > 0
@@ -145,28 +140,23 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     }
 
     /// Whether it has no members.
-    #[must_use]
     pub fn is_deserted(&self) -> bool {
         self.members.is_empty()
     }
 
-    #[must_use]
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    #[must_use]
     pub fn member(&self, id: &str) -> Option<&StreamsGroupMember> {
         self.members.get(id)
     }
 
     /// The target tasks of a member.
-    #[must_use]
     pub fn target(&self, member_id: &str) -> Option<&TargetTasks> {
         self.targets.get(member_id)
     }
 
-    #[must_use]
     pub fn state(&self) -> StreamsGroupState {
         let reached = |member: &StreamsGroupMember| member.is_reconciled_to(self.assignment_epoch);
         let topology_epoch = self.topology.as_ref().map(|topology| topology.epoch);
@@ -184,7 +174,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     }
 
     /// Whether the members read a topic.
-    #[must_use]
     pub fn subscribes(&self, topic: &str) -> bool {
         let subtopologies = self.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut sources = subtopologies.flat_map(super::topology::sources);

@@ -39,7 +39,6 @@ pub struct StreamsHeartbeatResult {
 
 impl GroupError {
     /// The heartbeat response of a streams group for this error.
-    #[must_use]
     pub fn to_streams_response(&self) -> StreamsGroupHeartbeatResponse {
         StreamsGroupHeartbeatResponse {
             error_code: self.code,

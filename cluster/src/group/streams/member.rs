@@ -50,7 +50,6 @@ pub struct StreamsGroupMember {
 
 impl StreamsGroupMember {
     /// A member without any metadata.
-    #[must_use]
     pub fn new(id: Text) -> Self {
         Self { id, rebalance_timeout_ms: -1, previous_epoch: -1, ..Self::default() }
     }
@@ -68,13 +67,11 @@ impl StreamsGroupMember {
     }
 
     /// Returns how long it may take to revoke tasks.
-    #[must_use]
     pub fn rebalance_timeout(&self) -> Duration {
         Duration::from_millis(u64::try_from(self.rebalance_timeout_ms).unwrap_or(0))
     }
 
     /// Whether it has reached an assignment epoch and has all its tasks there.
-    #[must_use]
     pub fn is_reconciled_to(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
@@ -85,7 +82,6 @@ impl StreamsGroupMember {
     }
 
     /// Returns the member's process id. A member without one counts as its own process.
-    #[must_use]
     pub fn process(&self) -> &Text {
         if self.process_id.is_empty() { &self.id } else { &self.process_id }
     }

@@ -53,7 +53,6 @@ pub enum StreamsGroupRecord {
 
 impl StreamsGroupRecord {
     /// Decodes a record; none if it is of another type or malformed.
-    #[must_use]
     pub fn read(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let (kind, rest) = split(key)?;
         Some(match kind {
@@ -67,7 +66,6 @@ impl StreamsGroupRecord {
         })
     }
 
-    #[must_use]
     pub fn group_id(&self) -> &Text {
         match self {
             Self::Group(key, _) => &key.group_id,

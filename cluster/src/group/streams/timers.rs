@@ -56,7 +56,6 @@ impl<R: StreamsGroupRules> StreamsGroup<R> {
     }
 
     /// When the next tick is due.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let gathered_at = self.volatile_state.gathers_until.map(|(at, _)| at);
         self.volatile_state

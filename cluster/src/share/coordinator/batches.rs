@@ -10,7 +10,6 @@ use crate::share::state::StateBatch;
 
 /// Merges two lists of batches, which may be unsorted and overlap. The result is sorted, does not
 /// overlap, has no equal neighbours, and begins at `start` or later.
-#[must_use]
 pub fn merge(old: &[StateBatch], new: &[StateBatch], start: Option<Offset>) -> Vec<StateBatch> {
     let mut merged = merge_ordered(&ordered(old), &ordered(new));
     if let Some(start) = start {

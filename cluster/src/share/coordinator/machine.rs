@@ -77,7 +77,6 @@ type Decision = Result<(Option<CoordinatorRecord>, ShareState), ErrorCode>;
 
 impl ShareCoordinator {
     /// A coordinator without states, which leads its partition in this epoch.
-    #[must_use]
     pub fn new(
         settings: ShareCoordinatorSettings,
         partition: PartitionIndex,

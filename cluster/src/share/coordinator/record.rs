@@ -40,7 +40,6 @@ pub enum ShareStateEvent {
 }
 
 /// The record of a snapshot.
-#[must_use]
 pub fn snapshot(
     key: &SharePartitionKey,
     snapshot: &ShareSnapshot,
@@ -62,7 +61,6 @@ pub fn snapshot(
 }
 
 /// The record of a change since the snapshot with this epoch.
-#[must_use]
 pub fn update(
     key: &SharePartitionKey,
     snapshot_epoch: i32,
@@ -82,7 +80,6 @@ pub fn update(
 }
 
 /// The record that deletes a state.
-#[must_use]
 pub fn tombstone(key: &SharePartitionKey) -> CoordinatorRecord {
     CoordinatorRecord { key: snapshot_key(key), value: None }
 }
@@ -94,7 +91,6 @@ fn snapshot_key(key: &SharePartitionKey) -> Bytes {
 }
 
 /// The share partition in a record's key; none if the type of the key is unknown.
-#[must_use]
 pub fn share_partition(key: &[u8]) -> Option<SharePartitionKey> {
     let (kind, key) = split(key)?;
     // Both types of keys have the same fields.
@@ -104,7 +100,6 @@ pub fn share_partition(key: &[u8]) -> Option<SharePartitionKey> {
 }
 
 /// Decodes a record; none if its type or version is unknown, and for tombstones of updates.
-#[must_use]
 pub fn read(replayed: &ReplayedRecord<'_>) -> Option<(SharePartitionKey, ShareStateEvent)> {
     let key = share_partition(replayed.key)?;
     let event = if replayed.key.starts_with(&SNAPSHOT.to_be_bytes()) {

@@ -24,7 +24,6 @@ pub enum AcknowledgeType {
 
 impl AcknowledgeType {
     /// The type with this number.
-    #[must_use]
     pub fn from_number(number: i8) -> Option<Self> {
         match number {
             0 => Some(Self::Gap),

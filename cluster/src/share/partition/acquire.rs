@@ -46,7 +46,6 @@ impl<R: ShareRules> SharePartition<R> {
     /// Returns the first available offset, or the first new one if the lock limit allows it.
     /// `upper` is the exclusive limit up to which the group may read. Returns `None` if there is
     /// nothing to deliver.
-    #[must_use]
     pub fn next_offset(&self, upper: Offset) -> Option<Offset> {
         let again = self.ranges.first_available();
         again.or(self.new_offset()).filter(|offset| *offset < upper)
@@ -58,7 +57,6 @@ impl<R: ShareRules> SharePartition<R> {
 
     /// Returns the range to read for a member. It ends early if other members hold the records that
     /// follow.
-    #[must_use]
     pub fn next_range(
         &self,
         now: MonotonicTime,

@@ -19,7 +19,6 @@ pub struct DeadLetters {
 
 impl DeadLetters {
     /// Returns the headers of one record's dead letter, as Apache Kafka writes them.
-    #[must_use]
     pub fn headers(
         &self,
         key: &SharePartitionKey,
@@ -48,7 +47,6 @@ pub enum DeadLetterCause {
 
 impl DeadLetterCause {
     /// Returns Apache Kafka's message for the cause.
-    #[must_use]
     pub const fn text(self) -> &'static str {
         match self {
             Self::Rejected => "Offset rejected by client.",

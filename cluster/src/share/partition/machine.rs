@@ -55,7 +55,6 @@ impl<R: ShareRules> SharePartition<R> {
     /// Starts delivering. Records that were still in flight under the previous leader are delivered
     /// again. The caller must then step with [`ShareInput::Tick`], because the previous leader may
     /// have left dead letters to write.
-    #[must_use]
     pub fn begin(begin: SharePartitionStart) -> Self {
         let SharePartitionStart { state, start, log, settings } = begin;
         let mut ranges = DeliveryRanges::starting_at(start.max(log.start).min(log.end));
@@ -118,38 +117,32 @@ impl<R: ShareRules> SharePartition<R> {
     }
 
     /// When the driver has to step with [`ShareInput::Tick`] unless another input comes first.
-    #[must_use]
     pub fn deadline(&self) -> Option<MonotonicTime> {
         let lock = self.ranges.next_lock().map(|(until, _)| until);
         lock.into_iter().chain(self.stored.retry_at()).chain(self.letters.retry_at()).min()
     }
 
     /// The first offset that is not finished.
-    #[must_use]
     pub fn start(&self) -> Offset {
         self.ranges.start()
     }
 
     /// The first offset that was never delivered.
-    #[must_use]
     pub fn end(&self) -> Offset {
         self.ranges.end()
     }
 
     /// Returns the number of records that members currently hold.
-    #[must_use]
     pub fn acquired_records(&self) -> i64 {
         self.ranges.totals().acquired
     }
 
     /// The number of records waiting to be dead-lettered.
-    #[must_use]
     pub fn archiving_records(&self) -> i64 {
         self.ranges.totals().archiving
     }
 
     /// Returns whether all changes are stored.
-    #[must_use]
     pub fn is_stored(&self) -> bool {
         self.stored.is_complete()
     }

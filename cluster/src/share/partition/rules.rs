@@ -10,70 +10,59 @@ use crate::time::MonotonicTime;
 /// The rules of a share partition.
 pub trait ShareRules {
     /// Returns whether `member` may acknowledge a record that `holder` has acquired.
-    #[must_use]
     fn is_holder(holder: &Text, member: &Text) -> bool {
         holder == member
     }
 
     /// Returns whether a record with this delivery count is not delivered again after it is
     /// released.
-    #[must_use]
     fn is_spent(delivery_count: i16, limit: i16) -> bool {
         delivery_count >= limit
     }
 
     /// Returns whether new records may be delivered while `unfinished` records are in flight.
-    #[must_use]
     fn has_room(unfinished: i64, limit: i64) -> bool {
         unfinished < limit
     }
 
     /// Returns whether a lock has expired.
-    #[must_use]
     fn is_over(until: MonotonicTime, now: MonotonicTime) -> bool {
         until <= now
     }
 
     /// Whether a write contained an acknowledgement that waits for write number `awaited`.
-    #[must_use]
     fn is_written(awaited: u64, written: u64) -> bool {
         awaited == written
     }
 
     /// Returns whether an invalid acknowledgement fails all others for the partition in its
     /// request.
-    #[must_use]
     fn is_all_or_nothing() -> bool {
         true
     }
 
     /// Whether the stored start may pass a record.
-    #[must_use]
     fn may_pass(is_finished: bool) -> bool {
         is_finished
     }
 
     /// Whether a member that has left loses the records that it holds.
-    #[must_use]
     fn frees_records_of_former_members() -> bool {
         true
     }
 
     /// Returns whether a dead letter may be written, which requires that the record is stored as no
     /// longer deliverable.
-    #[must_use]
     fn may_write_dead_letter(awaited: u64, written: u64) -> bool {
         awaited == written
     }
 
     /// Whether a record is kept as long as its dead letter cannot be written.
-    #[must_use]
     fn is_kept_without_dead_letter() -> bool {
         true
     }
 
     /// Whether a record whose acknowledgement could not be stored is still the member's.
-    #[must_use]
     fn is_kept_after_failed_write() -> bool {
         true
     }

@@ -26,7 +26,6 @@ pub struct ShareSettings {
 impl ShareSettings {
     /// Returns the effective settings of a group. A value that was set before the brokers' limits
     /// were narrowed is clamped to them.
-    #[must_use]
     pub fn of(resolver: &ConfigResolver<'_>, group: &str) -> Self {
         let locks = resolver
             .group_override(group, group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS)

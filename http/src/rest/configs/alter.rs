@@ -71,7 +71,6 @@ impl Alteration {
     }
 
     /// Creates a change that removes the value.
-    #[must_use]
     pub fn delete(name: &str) -> Self {
         Self { name: name.to_owned(), value: None, operation: Some(Verb::Delete) }
     }

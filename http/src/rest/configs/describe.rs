@@ -51,7 +51,6 @@ pub struct Synonym {
 }
 
 /// Returns the name of a source, as used in responses.
-#[must_use]
 pub fn source_name(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",
@@ -66,7 +65,6 @@ pub fn source_name(source: ConfigSource) -> &'static str {
 
 impl Config {
     /// Builds the resource for a setting.
-    #[must_use]
     pub fn of(
         call: &HttpRequestContext,
         owner: &ConfigTarget,

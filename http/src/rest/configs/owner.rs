@@ -19,7 +19,6 @@ pub enum ConfigTarget {
 
 impl ConfigTarget {
     /// Returns the resource for admin operations.
-    #[must_use]
     pub fn resource(&self) -> ConfigResource {
         match self {
             Self::Topic(name) => (&Resource::Topic(name.clone())).into(),
@@ -30,7 +29,6 @@ impl ConfigTarget {
     }
 
     /// Returns the ACL resource that controls access to these configurations.
-    #[must_use]
     pub fn acl_resource(&self) -> AclResource<'_> {
         match self {
             Self::Topic(name) => AclResource::Topic(name),
@@ -40,7 +38,6 @@ impl ConfigTarget {
     }
 
     /// Returns the path relative to the cluster.
-    #[must_use]
     pub fn path(&self) -> String {
         match self {
             Self::Topic(name) => format!("/topics/{name}/configs"),
@@ -51,7 +48,6 @@ impl ConfigTarget {
     }
 
     /// Returns Confluent's resource name for one configuration, relative to the cluster.
-    #[must_use]
     pub fn config_name(&self, config: &str) -> String {
         match self {
             Self::Topic(name) => format!("/topic={name}/config={config}"),
@@ -62,7 +58,6 @@ impl ConfigTarget {
     }
 
     /// The `kind` of one configuration.
-    #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Topic(_) => "KafkaTopicConfig",
@@ -73,7 +68,6 @@ impl ConfigTarget {
     }
 
     /// The `kind` of a list of configurations.
-    #[must_use]
     pub fn list_kind(&self) -> &'static str {
         match self {
             Self::Topic(_) => "KafkaTopicConfigList",

@@ -16,7 +16,6 @@ use crate::context::request_context::HttpRequestContext;
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maps each assigned partition to its member.
-#[must_use]
 pub fn readers(group: &DescribedGroup) -> BTreeMap<&TopicPartition, &GroupMember> {
     let members = group.members.iter();
     members.flat_map(|member| member.assigned.iter().map(move |it| (it, member))).collect()

@@ -23,7 +23,6 @@ impl Log {
     /// Returns the batches beyond the end of an [incomplete](Self::incomplete) log that its write
     /// buffer or sync journal had, in order. Only the first are sure to leave the offsets that
     /// [`Self::append_salvaged`] needs to abort the open transactions. Blocks.
-    #[must_use]
     pub fn find_salvage(&self) -> Vec<SalvagedBatches> {
         let Some(incomplete) = self.incomplete else { return Vec::new() };
         let read = |path| LogEntries::decode(&std::fs::read(path).ok()?);

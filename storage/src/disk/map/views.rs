@@ -43,7 +43,6 @@ impl Drop for SendInProgress {
 ///
 /// One atomic load unless a mapping in this process has faulted.
 #[inline]
-#[must_use]
 pub fn is_intact(bytes: &[u8]) -> bool {
     fence(Acquire);
     !registry::has_faulted_mappings()

@@ -37,7 +37,6 @@ impl BucketBug {
         Self::CompactionHidesCopy,
     ];
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::EmptyLeaderCuts => "empty-leader-cuts",
@@ -53,7 +52,6 @@ impl BucketBug {
     }
 
     /// Returns actions that reveal the bug, and the number of nodes that they need.
-    #[must_use]
     pub fn example(self) -> (&'static str, usize) {
         match self {
             Self::EmptyLeaderCuts => {

@@ -41,7 +41,6 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(8);
 /// leader may not know the end of its log yet.
 const MAX_IDLE_POLLS: u32 = 5;
 
-#[must_use]
 pub fn transactional_id(copier: usize) -> String {
     format!("copier-{copier}")
 }

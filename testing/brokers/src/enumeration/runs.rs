@@ -32,7 +32,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    #[must_use]
     pub fn has_passed(&self) -> bool {
         self.cases > 0 && self.failed == 0
     }

@@ -81,30 +81,25 @@ enum NodeProcess {
 
 impl MixedNode {
     /// Prepares a node without starting it.
-    #[must_use]
     pub fn new(id: i32, kind: BrokerKind, ports: NodePorts, directory: &Path) -> Self {
         Self { id, kind, data: directory.join(format!("node-{id}")), ports, process: None }
     }
 
     /// Returns the address for clients.
-    #[must_use]
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.client)
     }
 
     /// Returns the address for the quorum.
-    #[must_use]
     pub fn controller_address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.quorum)
     }
 
     /// Returns the node's entry in `controller.quorum.voters`.
-    #[must_use]
     pub fn voter(&self) -> String {
         format!("{}@{}", self.id, self.controller_address())
     }
 
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }

@@ -137,7 +137,6 @@ pub struct ConsensusState {
 
 impl ConsensusState {
     /// Returns the round in which the last voter decided, if all have.
-    #[must_use]
     pub fn decided_in(&self) -> Option<usize> {
         let rounds = self.voters.iter().map(|voter| voter.decided.map(|(_, round)| round));
         rounds.collect::<Option<Vec<_>>>()?.into_iter().max()
@@ -150,7 +149,6 @@ impl ConsensusState {
 
 impl ConsensusModel {
     /// Builds the initial state from the voters' input values.
-    #[must_use]
     pub fn begin(&self, values: &[bool]) -> ConsensusState {
         let voter = |value: &bool| Voter {
             value: *value,
@@ -171,13 +169,11 @@ impl ConsensusModel {
     }
 
     /// Returns the number of messages that a voter waits for.
-    #[must_use]
     pub fn required_messages(&self) -> u8 {
         self.scope.voters - self.scope.faults
     }
 
     /// Returns all messages of the voter's current phase, or `None` if it has finished.
-    #[must_use]
     pub fn available_messages(&self, state: &ConsensusState, id: u8) -> Option<MessageTally> {
         let voter = &state.voters[usize::from(id)];
         let round = state.rounds.get(voter.round)?;
@@ -201,7 +197,6 @@ impl ConsensusModel {
     }
 
     /// Returns the step of a voter that receives these messages. `heads` is the result of its coin.
-    #[must_use]
     pub fn action(
         &self,
         state: &ConsensusState,

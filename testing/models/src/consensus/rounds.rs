@@ -33,7 +33,6 @@ pub struct RoundStatistics {
 ///
 /// # Panics
 /// If a run does not terminate.
-#[must_use]
 pub fn mean_rounds(
     voters: u8,
     coin: CoinKind,

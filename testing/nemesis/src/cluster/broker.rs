@@ -24,7 +24,6 @@ pub enum BrokerProgram {
 
 impl BrokerProgram {
     /// Returns the node settings specific to this implementation.
-    #[must_use]
     pub fn settings(&self, node: &ClusterNode) -> Vec<String> {
         match self {
             Self::Milena { .. } => milena::settings(node),
@@ -45,7 +44,6 @@ impl BrokerProgram {
     }
 
     /// Builds the command that starts a node.
-    #[must_use]
     pub fn command(&self, node: &ClusterNode) -> Command {
         match self {
             Self::Milena { binary } => milena::command(binary, node),
@@ -53,7 +51,6 @@ impl BrokerProgram {
         }
     }
 
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Milena { .. } => "milena",

@@ -22,7 +22,6 @@ pub fn find_library() -> io::Result<PathBuf> {
 }
 
 /// Wraps a node's command so that it runs with the node's own clock.
-#[must_use]
 pub fn with_own_clock(library: &Path, node: &ClusterNode, program: &Command) -> Command {
     let mut command = Command::new("env");
     command

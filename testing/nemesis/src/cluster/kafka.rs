@@ -51,7 +51,6 @@ pub fn format(class_path: &str, node: &ClusterNode) -> io::Result<()> {
 }
 
 /// Builds the command that starts a node.
-#[must_use]
 pub fn command(class_path: &str, node: &ClusterNode) -> Command {
     let mut command = Command::new("java");
     command.args(HEAP).args(["-cp", class_path, "kafka.Kafka"]).arg(node.properties());

@@ -139,19 +139,16 @@ impl NodeProcesses {
         Ok(command)
     }
 
-    #[must_use]
     pub fn nodes(&self) -> &[ClusterNode] {
         &self.nodes
     }
 
     /// Returns a live view of the running nodes' process ids.
-    #[must_use]
     pub fn pids(&self) -> NodePids {
         Arc::clone(&self.ids)
     }
 
     /// Returns the bootstrap servers for clients.
-    #[must_use]
     pub fn bootstrap(&self) -> String {
         let address = |node: &ClusterNode| node.client_address().to_string();
         self.nodes.iter().chain(&self.spare).map(address).collect::<Vec<_>>().join(",")
@@ -278,7 +275,6 @@ impl NodeProcesses {
     }
 
     /// Returns the last lines of a node's output.
-    #[must_use]
     pub fn log_tail(&self, id: NodeId) -> String {
         const LINES: usize = 15;
         let Some(node) = self.nodes.iter().find(|node| node.id == id) else {

@@ -31,7 +31,6 @@ pub fn binary(given: Option<&Path>) -> io::Result<PathBuf> {
 }
 
 /// Builds the command that starts a node.
-#[must_use]
 pub fn command(binary: &Path, node: &ClusterNode) -> Command {
     let mut command = Command::new(binary);
     command.args(["serve", "--log-level", "info", "--config"]).arg(node.properties());
@@ -39,7 +38,6 @@ pub fn command(binary: &Path, node: &ClusterNode) -> Command {
 }
 
 /// Returns the settings specific to Milena.
-#[must_use]
 pub fn settings(node: &ClusterNode) -> Vec<String> {
     vec![format!("http.listeners=http://127.0.0.1:{}", node.http_port)]
 }

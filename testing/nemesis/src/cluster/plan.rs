@@ -40,7 +40,6 @@ pub struct ClusterNode {
 
 impl ClusterNode {
     /// Returns the address advertised to clients.
-    #[must_use]
     pub fn client_address(&self) -> SocketAddrV4 {
         match self.gateway_port {
             Some(port) => SocketAddrV4::new(Ipv4Addr::LOCALHOST, port),
@@ -49,7 +48,6 @@ impl ClusterNode {
     }
 
     /// Returns the address advertised to the metadata quorum.
-    #[must_use]
     pub fn controller_address(&self) -> SocketAddrV4 {
         SocketAddrV4::new(self.address, self.controllers.advertised)
     }
@@ -62,19 +60,16 @@ impl ClusterNode {
     }
 
     /// Returns the data directory.
-    #[must_use]
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
     /// Returns the path of the settings file.
-    #[must_use]
     pub fn properties(&self) -> PathBuf {
         self.directory.join("server.properties")
     }
 
     /// Returns the path of the file that receives the node's output.
-    #[must_use]
     pub fn log(&self) -> PathBuf {
         self.directory.join("log")
     }

@@ -36,7 +36,6 @@ impl ChildProcess {
     }
 
     /// Returns the process id.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -143,7 +142,6 @@ pub fn with_parent_death_signal(program: &Command) -> io::Result<Command> {
 }
 
 /// Execs a program that is killed when `parent` exits. Returns only on failure.
-#[must_use]
 pub fn exec_with_parent_death_signal(parent: u32, program: &[OsString]) -> io::Error {
     let Some((name, arguments)) = program.split_first() else {
         return io::Error::other("no program is named");

@@ -19,7 +19,6 @@ pub enum QuorumKind {
 }
 
 /// Renders a node's settings file. `more` holds additional lines.
-#[must_use]
 pub fn text(
     node: &ClusterNode,
     nodes: &[ClusterNode],
@@ -76,7 +75,6 @@ pub fn text(
 }
 
 /// Returns `min.insync.replicas` for a cluster of this many nodes.
-#[must_use]
 pub fn min_in_sync(nodes: usize) -> usize {
     if nodes < 3 { 1 } else { 2 }
 }

@@ -37,7 +37,6 @@ impl ClientIdentity {
     }
 
     /// The settings of a node that accepts these clients. They replace those of a plain node.
-    #[must_use]
     pub fn node_settings(&self, node: &ClusterNode) -> String {
         let (host, nodes) = (node.address, node.controllers.port);
         format!(

@@ -60,7 +60,6 @@ impl ObjectStore {
     }
 
     /// Returns the settings with which nodes use the bucket.
-    #[must_use]
     pub fn node_settings(&self) -> Vec<String> {
         access_settings(self.port).into_iter().chain(FREQUENT_TASKS.map(String::from)).collect()
     }
@@ -124,7 +123,6 @@ impl ObjectStore {
     }
 
     /// The port of the server on loopback.
-    #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -138,7 +136,6 @@ impl ObjectStore {
 }
 
 /// Returns the settings with which a node reaches the bucket through a port on loopback.
-#[must_use]
 pub fn access_settings(port: u16) -> [String; 3] {
     [
         format!("milena.tier.url={}", url(port)),

@@ -53,7 +53,6 @@ pub struct ClusterWatcher {
 
 impl ClusterWatcher {
     /// Starts polling each node about a topic, for as long as the runtime lives.
-    #[must_use]
     pub fn begin(runtime: &Handle, nodes: &[ClusterNode], topic: &str, slowdown: u32) -> Self {
         let watch = Self::default();
         watch.update_addresses(nodes);
@@ -85,13 +84,11 @@ impl ClusterWatcher {
     }
 
     /// Returns the current views.
-    #[must_use]
     pub fn views(&self) -> BTreeMap<NodeId, ClusterView> {
         self.views.lock().clone()
     }
 
     /// Returns the quorum leader that most nodes report, ignoring the view of `except`.
-    #[must_use]
     pub fn controller(&self, except: Option<NodeId>) -> Option<NodeId> {
         let mut named: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (id, view) in &*self.views.lock() {
@@ -105,7 +102,6 @@ impl ClusterWatcher {
     }
 
     /// Returns the partitions that a node leads, according to its own view or else another node's.
-    #[must_use]
     pub fn led_by(&self, id: NodeId) -> Vec<i32> {
         let views = self.views.lock();
         let Some(view) = views.get(&id).or_else(|| views.values().next()) else {
@@ -116,7 +112,6 @@ impl ClusterWatcher {
     }
 
     /// Returns the partitions that a node follows.
-    #[must_use]
     pub fn followed_by(&self, id: NodeId) -> Vec<i32> {
         let views = self.views.lock();
         let partitions = views.values().next().map(|view| view.partitions.as_slice());
@@ -126,7 +121,6 @@ impl ClusterWatcher {
     }
 
     /// Returns the leader of a partition.
-    #[must_use]
     pub fn leader(&self, index: i32) -> Option<NodeId> {
         let views = self.views.lock();
         let partitions = views.values().flat_map(|view| &view.partitions);
@@ -134,7 +128,6 @@ impl ClusterWatcher {
     }
 
     /// Returns whether a node responds, and all other responding nodes report its replicas in sync.
-    #[must_use]
     pub fn is_in_sync(&self, id: NodeId) -> bool {
         let views = self.views.lock();
         let mut others = views.iter().filter(|(other, _)| views.len() == 1 || **other != id);
@@ -147,7 +140,6 @@ impl ClusterWatcher {
 
     /// Returns whether this many nodes respond, agree on all leaders, and report every replica in
     /// sync.
-    #[must_use]
     pub fn is_fully_replicated(&self, nodes: usize) -> bool {
         let views = self.views.lock();
         let is_whole = |view: &ClusterView| {

@@ -9,7 +9,6 @@ use crate::network::link::LinkQuality;
 
 /// Returns the network disturbance for a fault on a node. Cuts do not affect clients; loss and
 /// delay do.
-#[must_use]
 pub fn disturbance(
     kind: Kind,
     victim: NodeId,

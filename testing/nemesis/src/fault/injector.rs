@@ -55,7 +55,6 @@ pub struct FaultInjector {
 
 impl FaultInjector {
     /// Creates an injector with no active fault.
-    #[must_use]
     pub fn new(
         members: NodeProcesses,
         store: Option<ObjectStore>,
@@ -178,7 +177,6 @@ impl FaultInjector {
         self.kill(node)
     }
 
-    #[must_use]
     pub fn node_ids(&self) -> Vec<NodeId> {
         self.members.nodes().iter().map(|node| node.id).collect()
     }

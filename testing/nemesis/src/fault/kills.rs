@@ -20,7 +20,6 @@ pub struct KillSchedule {
 }
 
 impl KillSchedule {
-    #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         Self { random: Rng::from_state(seed) }
     }

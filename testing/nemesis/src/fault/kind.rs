@@ -65,51 +65,43 @@ pub enum Kind {
 
 impl Kind {
     /// Returns whether this is a network fault.
-    #[must_use]
     pub fn is_of_network(self) -> bool {
         matches!(self, Self::Partition | Self::Oneway | Self::Bridge | Self::Loss | Self::Delay)
     }
 
     /// Returns whether the fault damages files.
-    #[must_use]
     pub fn is_damage(self) -> bool {
         matches!(self, Self::Damage | Self::KillAllDamage | Self::StopAllDamage)
     }
 
     /// Returns whether the fault needs proxies between the nodes. Without them, packets can be
     /// dropped but not delayed.
-    #[must_use]
     pub fn needs_proxies(self) -> bool {
         self == Self::Delay
     }
 
     /// Returns whether the fault may make a node exit on its own, as a disk failure does.
-    #[must_use]
     pub fn may_end_nodes(self) -> bool {
         matches!(self, Self::DiskFull | Self::Fsync | Self::NodeRemove)
     }
 
     /// Whether it needs nodes that run with `--secure`.
-    #[must_use]
     pub fn needs_secure(self) -> bool {
         matches!(self, Self::CaRotate | Self::NodeRemove)
     }
 
     /// Returns whether the fault hits the object store instead of a node.
-    #[must_use]
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::StoreKill | Self::StorePause)
     }
 
     /// Returns whether the fault needs a quorum whose voters and addresses can change.
-    #[must_use]
     pub fn needs_dynamic_quorum(self) -> bool {
         matches!(self, Self::Wipe | Self::Address | Self::Voter)
     }
 
     /// Returns whether a three-node cluster must survive `second` while this fault is active on
     /// another node.
-    #[must_use]
     pub fn can_overlap(self, second: Self) -> bool {
         let destroys = |kind: Self| kind.is_damage() || matches!(kind, Self::Wipe | Self::Fsync);
         // The previous release does not repair damage, two voters have no replica to spare, and a
@@ -143,7 +135,6 @@ impl Kind {
     }
 
     /// Returns the name used on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",

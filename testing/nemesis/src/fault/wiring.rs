@@ -59,14 +59,12 @@ impl NetworkMode {
     }
 
     /// Selects the mode for nodes without their own network namespaces.
-    #[must_use]
     pub fn on_loopback(faults: &[Kind]) -> Self {
         let is_disturbed = faults.iter().any(|kind| kind.is_of_network());
         if is_disturbed { Self::Proxies } else { Self::Loopback }
     }
 
     /// Returns the name used in reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Loopback => "loopback",

@@ -21,7 +21,6 @@ const MAX_POLL: usize = 50;
 const BEHIND: usize = 500;
 
 /// Generates a correct history of this many operations, followed by the final read.
-#[must_use]
 pub fn history(seed: u64, operations: usize) -> Vec<ClientOperation> {
     let mut world = HistoryGenerator {
         random: Rng::from_state(seed),

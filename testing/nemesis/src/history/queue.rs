@@ -67,7 +67,6 @@ impl QueueRecorder {
     }
 
     /// Returns all deliveries so far, combined with these dead letters.
-    #[must_use]
     pub fn history(&self, letters: Vec<DeadLetter>) -> QueueHistory {
         QueueHistory { deliveries: self.0.lock().clone(), letters }
     }

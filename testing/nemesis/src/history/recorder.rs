@@ -51,20 +51,17 @@ impl Default for HistoryRecorder {
 
 impl HistoryRecorder {
     /// Returns the time since the start of the history.
-    #[must_use]
     pub fn now(&self) -> HistoryInstant {
         let elapsed = self.shared.began.elapsed().as_nanos();
         HistoryInstant(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
     /// Converts a wall-clock time, in nanoseconds since the Unix epoch.
-    #[must_use]
     pub fn instant_at(&self, wall: u64) -> HistoryInstant {
         HistoryInstant(wall.saturating_sub(self.shared.wall_clock_start))
     }
 
     /// Creates a recorder for a new client.
-    #[must_use]
     pub fn client_recorder(&self) -> ClientRecorder {
         let process = ClientProcess(self.shared.processes.fetch_add(1, Ordering::Relaxed));
         ClientRecorder { recorder: self.clone(), process, last: HistoryInstant::default() }
@@ -75,7 +72,6 @@ impl HistoryRecorder {
     }
 
     /// Returns the keys that have an acknowledged record.
-    #[must_use]
     pub fn acknowledged(&self) -> BTreeSet<PartitionKey> {
         let operations = self.shared.operations.lock();
         let succeeded = operations.iter().filter(|one| one.outcome == OperationOutcome::Ok);
@@ -83,7 +79,6 @@ impl HistoryRecorder {
     }
 
     /// Takes all operations recorded so far.
-    #[must_use]
     pub fn take(&self) -> Vec<ClientOperation> {
         std::mem::take(&mut *self.shared.operations.lock())
     }
@@ -91,7 +86,6 @@ impl HistoryRecorder {
 
 impl ClientRecorder {
     /// Returns the client whose operations are recorded.
-    #[must_use]
     pub fn process(&self) -> ClientProcess {
         self.process
     }

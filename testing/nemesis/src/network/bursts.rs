@@ -40,7 +40,6 @@ pub struct LossInjector {
 impl LossInjector {
     /// Starts bursts that take up this percentage of the time. `open(false)` drops every packet,
     /// `open(true)` none.
-    #[must_use]
     pub fn begin(
         percent: u64,
         random: Rng,

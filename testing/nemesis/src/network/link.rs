@@ -40,26 +40,22 @@ pub struct LinkQuality {
 }
 
 impl LinkQuality {
-    #[must_use]
     pub fn cut() -> Self {
         Self { is_cut: true, ..Self::default() }
     }
 
     /// Returns a link with 5 to 30 percent loss.
-    #[must_use]
     pub fn lossy(random: &mut Rng) -> Self {
         Self { loss_percent: 5 + random.below(26), ..Self::default() }
     }
 
     /// Returns a link with a delay of 20 to 200 ms, and up to as much jitter.
-    #[must_use]
     pub fn slow(random: &mut Rng) -> Self {
         let delay = Duration::from_millis(20 + random.below(181));
         Self { delay, jitter: delay, ..Self::default() }
     }
 
     /// Draws the latency of one packet.
-    #[must_use]
     pub fn latency(&self, random: &mut Rng) -> Duration {
         let jitter = u64::try_from(self.jitter.as_micros()).unwrap_or(u64::MAX);
         let mut latency = self.delay + Duration::from_micros(random.below(jitter));
@@ -86,7 +82,6 @@ pub struct LinkTable {
 
 impl LinkTable {
     /// Subscribes to the quality of the link from one end to another.
-    #[must_use]
     pub fn get(&self, from: LinkEnd, to: LinkEnd) -> watch::Receiver<LinkQuality> {
         self.links.lock().entry((from, to)).or_default().subscribe()
     }

@@ -9,7 +9,6 @@ use crate::cluster::plan::NodeId;
 
 /// Identifies the end that connected from `port` to `listener`, both on this machine: one of
 /// `processes`, or else a client.
-#[must_use]
 pub fn connection_owner(port: u16, listener: u16, processes: &BTreeMap<NodeId, u32>) -> LinkEnd {
     // Java uses IPv6 sockets even for IPv4.
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];

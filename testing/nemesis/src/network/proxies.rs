@@ -21,7 +21,6 @@ pub struct ProxyNetwork {
 
 impl ProxyNetwork {
     /// Starts a proxy in front of each listener, for as long as the runtime lives.
-    #[must_use]
     pub fn begin(runtime: &Handle, members: &NodeProcesses, random: &mut Rng) -> Self {
         let links = LinkTable::default();
         let mut is_up = BTreeMap::new();

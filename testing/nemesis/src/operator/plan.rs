@@ -187,7 +187,6 @@ impl Plan {
 
     /// Returns the settings of a node, but for those of the store. Its addresses are those for
     /// clients and for the quorum.
-    #[must_use]
     pub fn node_settings(
         &self,
         node: usize,

@@ -60,7 +60,6 @@ pub struct RunOutcome {
 
 impl RunOutcome {
     /// Returns whether no acknowledged record was lost and the cluster recovered from every fault.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         self.verdict.is_good()
             && self.queue.as_ref().is_none_or(QueueVerdict::is_good)
@@ -74,7 +73,6 @@ impl RunOutcome {
     }
 
     /// Counts the times that a node exited under a fault that does not justify it.
-    #[must_use]
     pub fn crashes(&self) -> usize {
         let crashed = self.rounds.iter().filter(|round| !round.kind.may_end_nodes());
         crashed.map(|round| round.ended.len()).sum()
@@ -82,7 +80,6 @@ impl RunOutcome {
 }
 
 /// Counts the records that producers gave up on, or that were acknowledged without an offset.
-#[must_use]
 pub fn count_unconfirmed(history: &[ClientOperation]) -> usize {
     let is_unconfirmed = |operation: &&ClientOperation| match &operation.action {
         ClientAction::Send(send) => {

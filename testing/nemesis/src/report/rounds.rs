@@ -38,7 +38,6 @@ pub struct FaultRound {
 
 impl FaultRound {
     /// Returns when the cluster recovered, or else when the fault was healed.
-    #[must_use]
     pub fn end(&self) -> HistoryInstant {
         self.whole.unwrap_or(self.healed)
     }

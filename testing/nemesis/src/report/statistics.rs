@@ -26,7 +26,6 @@ pub struct DurationSummary {
 
 impl DurationSummary {
     /// Summarises these durations.
-    #[must_use]
     pub fn of(mut spans: Vec<Duration>) -> Self {
         spans.sort_unstable();
         // The nearest-rank percentile.
@@ -76,7 +75,6 @@ pub struct AcknowledgementTimes {
 
 impl AcknowledgementTimes {
     /// Collects the acknowledgement times from a history, together with those of metadata changes.
-    #[must_use]
     pub fn of(history: &[ClientOperation], changes: Vec<HistoryInstant>) -> Self {
         let mut records: BTreeMap<PartitionKey, Vec<HistoryInstant>> = BTreeMap::new();
         for operation in history.iter().filter(|one| one.outcome == OperationOutcome::Ok) {
@@ -89,7 +87,6 @@ impl AcknowledgementTimes {
     }
 
     /// Computes the statistics for each kind of fault.
-    #[must_use]
     pub fn metrics(&self, rounds: &[FaultRound]) -> BTreeMap<Kind, RecoveryStats> {
         let mut by_kind: BTreeMap<Kind, Vec<&FaultRound>> = BTreeMap::new();
         for round in rounds {

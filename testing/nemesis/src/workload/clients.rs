@@ -43,7 +43,6 @@ pub struct ClientThreads {
 
 impl ClientThreads {
     /// Starts the clients. `rate` is the total produce rate, in records per second.
-    #[must_use]
     pub fn start(
         settings: &ClientSettings,
         recorder: &HistoryRecorder,

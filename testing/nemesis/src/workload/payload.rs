@@ -3,7 +3,6 @@
 use crate::history::operation::RecordValue;
 
 /// Encodes a value as a payload of at least eight bytes.
-#[must_use]
 pub fn bytes(value: RecordValue, size: usize) -> Vec<u8> {
     let mut bytes = value.0.to_be_bytes().to_vec();
     bytes.resize(size.max(bytes.len()), b'.');
@@ -11,7 +10,6 @@ pub fn bytes(value: RecordValue, size: usize) -> Vec<u8> {
 }
 
 /// Decodes a payload. One that is too short yields the maximum value, which is never sent.
-#[must_use]
 pub fn value(payload: Option<&[u8]>) -> RecordValue {
     let named = payload.and_then(|payload| payload.first_chunk());
     RecordValue(named.map_or(u64::MAX, |named| u64::from_be_bytes(*named)))

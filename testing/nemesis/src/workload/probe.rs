@@ -31,7 +31,6 @@ pub struct ControllerProbe {
 
 impl ControllerProbe {
     /// Starts changing the config through any of the brokers, for as long as the runtime lives.
-    #[must_use]
     pub fn begin(runtime: &Handle, settings: &ClientSettings, recorder: &HistoryRecorder) -> Self {
         let probe = Self::default();
         let addresses = settings.bootstrap.split(',').map(str::to_owned).collect();
@@ -45,7 +44,6 @@ impl ControllerProbe {
     }
 
     /// Returns the times at which changes were acknowledged, in order.
-    #[must_use]
     pub fn acknowledged(&self) -> Vec<HistoryInstant> {
         self.acknowledged.lock().clone()
     }

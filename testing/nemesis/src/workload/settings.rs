@@ -42,7 +42,6 @@ impl ClientSettings {
     }
 
     /// Returns the config of an idempotent producer with acks=all.
-    #[must_use]
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.client();
         config
@@ -57,7 +56,6 @@ impl ClientSettings {
     }
 
     /// Returns the config of a consumer without a group, which must be given its start offsets.
-    #[must_use]
     pub fn consumer(&self, group: &str) -> ClientConfig {
         let mut config = self.client();
         config
@@ -72,7 +70,6 @@ impl ClientSettings {
     }
 
     /// Returns the config of a consumer group member.
-    #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.consumer(group);
         config

@@ -57,13 +57,11 @@ pub enum Anomaly {
 
 impl Anomaly {
     /// Returns whether this is a bug in the broker. Other anomalies are only reported.
-    #[must_use]
     pub fn is_violation(self) -> bool {
         !matches!(self, Self::InternalSendSkip | Self::WriteCycle | Self::MixedCycle)
     }
 
     /// Returns the name used in reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::InconsistentOffsets => "inconsistent offsets",

@@ -68,7 +68,6 @@ impl<'a> HistoryIndex<'a> {
     ///
     /// # Panics
     /// With 2³² operations or more.
-    #[must_use]
     pub fn of(history: &'a [ClientOperation]) -> Self {
         assert!(u32::try_from(history.len()).is_ok(), "a position fits 32 bits");
         let mut seen: Vec<PolledRecord> =
@@ -126,31 +125,26 @@ impl<'a> HistoryIndex<'a> {
     }
 
     /// Returns whether an operation took effect.
-    #[must_use]
     pub fn is_committed(&self, operation: u32) -> bool {
         self.committed.get(operation as usize).copied().unwrap_or(false)
     }
 
     /// Returns the operation at a position in the history.
-    #[must_use]
     pub fn operation(&self, position: u32) -> Option<&'a ClientOperation> {
         self.history.get(position as usize)
     }
 
-    #[must_use]
     pub fn is_read(&self, value: RecordValue) -> bool {
         self.read.binary_search(&value).is_ok()
     }
 
     /// Returns the write that sent the value.
-    #[must_use]
     pub fn writer(&self, value: RecordValue) -> Option<&WrittenRecord> {
         let at = self.writes.partition_point(|write| write.value < value);
         self.writes.get(at).filter(|write| write.value == value)
     }
 
     /// Returns all positions of the value, sorted by key and index.
-    #[must_use]
     pub fn positions_of(&self, value: RecordValue) -> &[ValuePosition] {
         let from = self.places.partition_point(|place| place.value < value);
         let rest = self.places.get(from..).unwrap_or_default();
@@ -159,13 +153,11 @@ impl<'a> HistoryIndex<'a> {
     }
 
     /// Returns all positions, sorted by value.
-    #[must_use]
     pub fn all_positions(&self) -> &[ValuePosition] {
         &self.places
     }
 
     /// Returns the index of an offset in the key's version order.
-    #[must_use]
     pub fn index(&self, key: PartitionKey, offset: Offset) -> Option<u32> {
         let log = self.logs.get(&key)?;
         let index = log.binary_search_by_key(&offset, |entry| entry.offset).ok()?;
@@ -173,13 +165,11 @@ impl<'a> HistoryIndex<'a> {
     }
 
     /// Returns the entry at an index of the key's version order.
-    #[must_use]
     pub fn entry(&self, key: PartitionKey, index: u32) -> Option<&LogEntry> {
         self.logs.get(&key)?.get(index as usize)
     }
 
     /// Returns the positions of all operations, sorted by client and then by invocation time.
-    #[must_use]
     pub fn in_process_order(&self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..).take(self.history.len()).collect();
         order.sort_by_key(|position| {

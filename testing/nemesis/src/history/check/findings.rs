@@ -34,7 +34,6 @@ impl AnomalyReport {
     }
 
     /// Returns how often the anomaly was found.
-    #[must_use]
     pub fn count(&self, anomaly: Anomaly) -> u64 {
         self.0.get(&anomaly).map_or(0, |found| found.count)
     }

@@ -10,7 +10,6 @@ pub struct OperationGraph {
 
 impl OperationGraph {
     /// Creates a graph with this many nodes. Self-loops are dropped.
-    #[must_use]
     pub fn new(nodes: usize, mut edges: Vec<(u32, u32)>) -> Self {
         edges.retain(|(from, to)| from != to);
         edges.sort_unstable();
@@ -35,7 +34,6 @@ impl OperationGraph {
     }
 
     /// Returns the strongly connected components with more than one node (Tarjan 1972).
-    #[must_use]
     pub fn components(&self) -> Vec<Vec<u32>> {
         let nodes = self.starts.len() - 1;
         let mut search = ComponentSearch {
@@ -55,7 +53,6 @@ impl OperationGraph {
     }
 
     /// Returns a shortest cycle through the first node of a component.
-    #[must_use]
     pub fn cycle(&self, component: &[u32]) -> Vec<u32> {
         let Some(&first) = component.first() else { return Vec::new() };
         let mut came_from = std::collections::BTreeMap::new();

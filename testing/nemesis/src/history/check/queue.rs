@@ -33,7 +33,6 @@ pub struct QueueVerdict {
 
 impl QueueVerdict {
     /// Compares a queue with the log of its topic.
-    #[must_use]
     pub fn of(facts: &HistoryIndex, queue: &QueueHistory) -> Self {
         let letters: BTreeSet<DeadLetter> = queue.letters.iter().copied().collect();
         let mut by_record: BTreeMap<(PartitionKey, Offset), Vec<&RecordDelivery>> = BTreeMap::new();
@@ -71,13 +70,11 @@ impl QueueVerdict {
     }
 
     /// Returns whether no violation was found.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         self.findings.iter().all(|(anomaly, _)| !anomaly.is_violation())
     }
 
     /// Returns the number of records that are neither accepted nor in the dead-letter queue.
-    #[must_use]
     pub fn unfinished(&self) -> u64 {
         self.findings.count(Anomaly::UnfinishedRecord)
     }

@@ -37,14 +37,12 @@ impl TableModel {
     }
 
     /// Returns the number of keys with a known state.
-    #[must_use]
     pub fn key_count(&self) -> usize {
         self.values.len()
     }
 
     /// Describes the keys that were read wrongly. `self` is the model before the read and `after`
     /// the model after it. Keys that changed in between are not checked.
-    #[must_use]
     pub fn differences(&self, after: &Self, read: &TableContents) -> BTreeMap<u64, String> {
         let stable = self.values.iter().filter(|(key, value)| after.values.get(key) == Some(value));
         let describe = |(key, expected): (&u64, &Option<u64>)| {
@@ -77,7 +75,6 @@ pub struct TableVerdict {
 
 impl TableVerdict {
     /// Returns whether the topic always matched the model.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         self.was_read_to_the_end && self.differences.is_empty()
     }

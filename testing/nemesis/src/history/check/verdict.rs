@@ -30,7 +30,6 @@ pub struct HistoryVerdict {
 
 impl HistoryVerdict {
     /// Runs all checks on a history.
-    #[must_use]
     pub fn of(history: &[ClientOperation]) -> Self {
         let mut findings = AnomalyReport::default();
         let facts = HistoryIndex::of(history);
@@ -61,7 +60,6 @@ impl HistoryVerdict {
     }
 
     /// Returns whether no violation was found.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         self.findings.iter().all(|(anomaly, _)| !anomaly.is_violation())
     }
