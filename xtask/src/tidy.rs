@@ -13,7 +13,7 @@ use crate::cycles::ModuleGraph;
 const MAX_COLUMNS: usize = 100;
 /// The only files with unsafe code.
 const UNSAFE_FILES: [&str; 4] = [
-    "storage/src/disk/map.rs",
+    "storage/src/disk/map/mod.rs",
     "storage/src/disk/map/buffer.rs",
     "storage/src/disk/map/lines.rs",
     "storage/src/disk/map/sigbus.rs",
@@ -91,6 +91,12 @@ pub fn find_violations(root: &Path) -> io::Result<Vec<String>> {
     // The rules quote what they forbid.
     for source in sources.iter().filter(|source| source.name != "xtask/src/tidy.rs") {
         file_violations(source, &mut faults);
+    }
+    for source in &sources {
+        let folder = source.name.replace(".rs", "/");
+        if sources.iter().any(|other| other.name.starts_with(&folder)) {
+            faults.push(format!("{}: move it to {folder}mod.rs", source.name));
+        }
     }
     let crates = sources.iter().filter_map(|source| Some(source.name.split_once("/src/")?.0));
     for folder in crates.collect::<BTreeSet<_>>() {
@@ -172,7 +178,7 @@ fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
                 code.trim_start().starts_with(start) || code.contains(&format!(" {start}"))
             });
         if is_unsafe && !UNSAFE_FILES.contains(&&*source.name) {
-            fault("unsafe code is allowed only in storage/src/disk/map.rs and its folder");
+            fault("unsafe code is allowed only in storage/src/disk/map");
         }
         if !in_tests && (code.contains(".unwrap()") || code.contains("todo!(")) {
             fault("unwrap and todo are allowed only in tests");

@@ -11,7 +11,7 @@ mod key_sets;
 
 /// A key set, and tokens signed by jose4j, the library that Apache Kafka uses. They were issued at
 /// 1000 s and expire at 2000 s.
-const JOSE4J: &str = include_str!("../../tests/fixtures/jose4j-tokens.txt");
+const JOSE4J: &str = include_str!("../../../tests/fixtures/jose4j-tokens.txt");
 const NOW_MS: i64 = 1_500_000;
 
 /// An identity provider with one key.
