@@ -1,0 +1,506 @@
+//! The `milena` binary: broker, controller, HTTP server and command line.
+//!
+//! Every command except `serve`, `debug`, `config explain`, `profile`, `quorum recover` and `log
+//! dump` is built on the `client` crate and works with any broker that speaks Kafka's protocol.
+
+#![forbid(unsafe_code)]
+
+mod acl;
+mod address;
+mod bench;
+mod client;
+mod cluster;
+mod config_explain;
+mod confirmation;
+mod connect;
+mod debug;
+mod denial;
+mod group;
+mod local_node;
+mod lock;
+mod log_dump;
+mod manifest;
+mod outage;
+mod output;
+mod profile;
+mod quorum;
+mod quota;
+mod secure_start;
+mod setting;
+mod shell_docs;
+mod stop_signals;
+mod table;
+mod tier;
+mod time;
+mod token;
+mod topic;
+mod txn;
+mod usage_error;
+mod user;
+mod wait_notice;
+mod watch;
+mod zookeeper;
+
+use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use crate::acl::AclCommand;
+use crate::bench::BenchCommand;
+use crate::client::ClientCommand;
+use crate::cluster::ClusterCommand;
+use crate::config_explain::ConfigExplain;
+use crate::debug::Debug;
+use crate::group::GroupCommand;
+use crate::lock::Lock;
+use crate::log_dump::LogCommand;
+use crate::manifest::apply::{self, Apply};
+use crate::manifest::export::{self, Export};
+use crate::output::{CliError, print_failure, print_stderr};
+use crate::profile::ProfileCommand;
+use crate::quorum::QuorumCommand;
+use crate::quota::QuotaCommand;
+use crate::secure_start::{FirstLogin, JoinTarget};
+use crate::shell_docs::{Completion, Man};
+use crate::stop_signals::StopSignals;
+use crate::tier::TierCommand;
+use crate::tier::restore::{self, Restore};
+use crate::token::TokenCommand;
+use crate::topic::TopicCommand;
+use crate::txn::TxnCommand;
+use crate::user::UserCommand;
+use crate::watch::Watch;
+use crate::zookeeper::ZooKeeperCommand;
+use clap::builder::FalseyValueParser;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use milena_broker::monitoring::logging;
+use milena_broker::os::{descriptors, service_manager};
+use milena_broker::server::{Node, ServeError, StartError, StartupBanner};
+use milena_broker::settings::ConfigSources;
+use milena_client::settings::ProfileName;
+use milena_http::StartupServer;
+
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// A Kafka-compatible event streaming broker. Without a command, runs a broker.
+#[derive(Debug, Parser)]
+#[command(
+    version,
+    about,
+    max_term_width = 100,
+    after_help = "\
+Examples:
+  milena
+  milena topic create orders --partitions 3
+  milena cluster health --bootstrap kafka1,kafka2
+  milena --profile prod topic list
+
+Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 conflict with another client."
+)]
+struct Line {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    serve: Serve,
+    /// The profile for commands that connect to a cluster. They accept the option too; this one
+    /// lets it precede the command name.
+    #[arg(long, value_name = "NAME", global = true, hide = true)]
+    profile: Option<ProfileName>,
+}
+
+/// The arguments that run a broker, without the other commands and without help.
+#[derive(Debug, Parser)]
+#[command(disable_help_flag = true)]
+struct ServeLine {
+    /// The word `serve`. Options may come before or after it.
+    #[arg(value_parser = ["serve"])]
+    _command: Option<String>,
+    #[command(flatten)]
+    serve: Serve,
+}
+
+impl Line {
+    /// Parses the process's arguments, or exits with help or an error. The full parser takes 0.7 MB
+    /// of memory that a broker would never release, so it runs only if the arguments do not start a
+    /// broker.
+    fn of_process() -> Self {
+        match ServeLine::try_parse() {
+            Ok(line) => Self { command: None, serve: line.serve, profile: None },
+            Err(_) => Self::parse_command().unwrap_or_else(|error| usage_error::exit(&error)),
+        }
+    }
+
+    fn parse_command() -> Result<Self, clap::Error> {
+        let matches = Self::command().try_get_matches()?;
+        denial::remember_command(&matches);
+        Self::from_arg_matches(&matches)
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a broker.
+    #[command(after_help = "\
+Examples:
+  milena serve --config server.properties
+  milena serve --secure
+  milena serve --set log.dirs=/data --join kafka1")]
+    Serve(Serve),
+    /// Run a broker in a child process, and restart it when it fails or hangs.
+    #[command(after_help = "\
+Examples:
+  milena watch -- milena serve --config server.properties
+  milena watch --patience 60 --bootstrap localhost:9093 -- milena serve --config other.properties")]
+    Watch(Watch),
+    /// Report what a broker on this machine is doing, even if it does not respond.
+    #[command(after_help = "\
+Examples:
+  milena debug
+  milena debug --pid 4711 --output report.txt")]
+    Debug(Debug),
+    /// Topics: create, list, describe, alter, delete, produce, consume, trim.
+    #[command(subcommand)]
+    Topic(TopicCommand),
+    /// Groups: list, describe with consumer lag, reset offsets, configure, delete.
+    #[command(subcommand)]
+    Group(GroupCommand),
+    /// Clients: connections, wait times and metrics.
+    #[command(subcommand)]
+    Client(ClientCommand),
+    /// Transactions: list, describe, find hanging ones, abort.
+    #[command(subcommand)]
+    Txn(TxnCommand),
+    /// Run a command while it holds a lock, and stop it before the lock can be lost.
+    #[command(after_help = "\
+Examples:
+  milena lock billing -- ./billing-service
+  milena lock backup --wait 0 --server kafka1,kafka2,kafka3 -- ./backup.sh
+
+The command gets a fencing token in MILENA_LOCK_TOKEN, and the path of its znode in
+MILENA_LOCK_ZNODE. Exit codes: that of the command, 3 if the lock is not free, 4 if it was lost.")]
+    Lock(Lock),
+    /// Run the command of `milena lock`, and kill it if that process cannot.
+    #[command(hide = true)]
+    LockGuard(lock::guard::GuardArguments),
+    /// Znodes: list, get, set, delete, watch, import from Apache ZooKeeper.
+    #[command(subcommand, visible_alias = "zk")]
+    Zookeeper(ZooKeeperCommand),
+    /// Users that authenticate with a password: add, list, remove, change the password.
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Quotas for users, client ids and IP addresses: list, set, remove.
+    #[command(subcommand)]
+    Quota(QuotaCommand),
+    /// Delegation tokens for time-limited authentication: create, list, renew, expire.
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// ACLs: list, add, remove, check permissions.
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Make topics, ACLs and quotas match a file. Deletes nothing without --prune.
+    #[command(after_help = "\
+Examples:
+  milena apply -f cluster.toml --dry-run
+  milena apply -f cluster.toml --prune acls,quotas")]
+    Apply(Apply),
+    /// Print the topics, ACLs and quotas as a file for `milena apply`.
+    #[command(after_help = "\
+Examples:
+  milena export > cluster.toml
+  milena export --only topics")]
+    Export(Export),
+    /// The cluster: health, brokers, leaders, settings, features, voters.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Profiles that store a cluster's brokers and credentials: add, list, show, use, remove.
+    #[command(subcommand)]
+    Profile(ProfileCommand),
+    /// Tiered storage: upload lag and failures, verification of a bucket.
+    #[command(subcommand)]
+    Tier(TierCommand),
+    /// Prepare an empty node to start as a cluster that is restored from a bucket.
+    #[command(after_help = "\
+Examples:
+  milena restore s3://backups/prod --dry-run
+  milena restore s3://backups/prod --log-dir /data")]
+    Restore(Restore),
+    /// Recovery of the metadata quorum after the loss of its majority.
+    #[command(subcommand)]
+    Quorum(QuorumCommand),
+    /// Inspection of log files, without a broker.
+    #[command(subcommand)]
+    Log(LogCommand),
+    /// Benchmarks for any broker that speaks Kafka's protocol.
+    #[command(subcommand)]
+    Bench(BenchCommand),
+    /// Configuration keys: meaning, value and source.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Print a script that completes commands and options in a shell.
+    #[command(after_help = "\
+Examples:
+  milena completion bash > ~/.local/share/bash-completion/completions/milena
+  milena completion fish > ~/.config/fish/completions/milena.fish")]
+    Completion(Completion),
+    /// Write a man page for each command.
+    #[command(after_help = "Example:\n  milena man ~/.local/share/man/man1")]
+    Man(Man),
+}
+
+impl Command {
+    /// Returns whether the command connects to a cluster, which a profile can select.
+    fn takes_profile(&self) -> bool {
+        !matches!(
+            self,
+            Self::Serve(_)
+                | Self::Debug(_)
+                | Self::Lock(_)
+                | Self::LockGuard(_)
+                | Self::Zookeeper(_)
+                | Self::Profile(_)
+                | Self::Quorum(_)
+                | Self::Restore(_)
+                | Self::Tier(TierCommand::Verify(_))
+                | Self::Log(_)
+                | Self::Completion(_)
+                | Self::Man(_)
+        )
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Explain one key, or all keys.
+    #[command(after_help = "\
+Examples:
+  milena config explain log.retention.hours
+  milena config explain retention.ms --bootstrap kafka1")]
+    Explain(ConfigExplain),
+}
+
+#[derive(Clone, Debug, Default, Args)]
+struct Serve {
+    /// A configuration file in the format of Kafka's server.properties.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// A setting, such as `log.dirs=/data`. Later values override earlier ones.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// The address of a node in the cluster to join, or a token that `milena cluster token` printed
+    /// there. By default, this node starts a new cluster or rejoins its existing one.
+    #[arg(long, value_name = "HOST:PORT|TOKEN", env = "MILENA_JOIN", hide_env_values = true,
+        value_parser = JoinTarget::parse)]
+    join: Option<JoinTarget>,
+    /// Encrypts all connections and requires all clients to authenticate. The first start creates
+    /// certificates and an administrator.
+    #[arg(long, env = "MILENA_SECURE", value_parser = FalseyValueParser::new())]
+    secure: bool,
+    /// The format of log lines.
+    #[arg(long, value_enum, default_value_t, global = true)]
+    log_format: LogFormat,
+    /// Which events to log, such as `info` or `milena_broker=debug`.
+    #[arg(long, value_name = "FILTER", global = true)]
+    log_level: Option<String>,
+}
+
+impl Serve {
+    /// Merges these options with those given after the command, which take precedence.
+    fn followed_by(self, later: Self) -> Self {
+        Self {
+            config: later.config.or(self.config),
+            set: [self.set, later.set].concat(),
+            join: later.join.or(self.join),
+            secure: later.secure || self.secure,
+            ..later
+        }
+    }
+}
+
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum LogFormat {
+    /// Plain text.
+    #[default]
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl From<LogFormat> for logging::LogFormat {
+    fn from(format: LogFormat) -> Self {
+        match format {
+            LogFormat::Text => Self::Text,
+            LogFormat::Json => Self::Json,
+        }
+    }
+}
+
+/// Runs the command line of this process. This is not a stable API.
+pub fn main() -> ExitCode {
+    // This allocator requests huge pages, which a small heap barely uses: 14 MB instead of 3.
+    #[cfg(target_env = "musl")]
+    let _ = nix::sys::prctl::set_thp_disable(true);
+    let began = Instant::now();
+    let line = Line::of_process();
+    if let Some(profile) = &line.profile
+        && !line.command.as_ref().is_some_and(Command::takes_profile)
+    {
+        print_failure(format_args!(
+            "this command does not connect to a cluster, so omit --profile {profile}"
+        ));
+        return ExitCode::from(2);
+    }
+    // Locked for each write only, because a broker's threads log to it too.
+    let out = || std::io::stdout().lock();
+    let result = match line.command {
+        None => serve(line.serve, began),
+        Some(Command::Serve(serve_line)) => serve(line.serve.followed_by(serve_line), began),
+        Some(Command::Config(ConfigCommand::Explain(mut explain))) => {
+            explain.config = explain.config.or(line.serve.config);
+            explain.set = [line.serve.set, explain.set].concat();
+            return exit_code_of(config_explain::run(explain, &mut out()));
+        }
+        Some(Command::Watch(_)) if has_broker_option_before("watch") => {
+            print_failure("pass the broker's options to its own command: milena watch -- milena …");
+            return ExitCode::from(2);
+        }
+        Some(Command::Watch(watch)) => return exit_code_of(watch::run(&watch)),
+        Some(Command::Debug(debug)) => return exit_code_of(debug::run(&debug, &mut out())),
+        Some(Command::Topic(command)) => return exit_code_of(topic::run(command, &mut out())),
+        Some(Command::Group(command)) => return exit_code_of(group::run(command, &mut out())),
+        Some(Command::Client(command)) => return exit_code_of(client::run(command, &mut out())),
+        Some(Command::Acl(command)) => return exit_code_of(acl::run(command, &mut out())),
+        Some(Command::Apply(command)) => return exit_code_of(apply::run(&command, &mut out())),
+        Some(Command::Export(command)) => return exit_code_of(export::run(&command, &mut out())),
+        Some(Command::Completion(shell)) => {
+            return exit_code_of(shell_docs::print_completion(&shell, Line::command(), &mut out()));
+        }
+        Some(Command::Man(man)) => {
+            return exit_code_of(shell_docs::write_man_pages(&man, Line::command(), &mut out()));
+        }
+        Some(Command::Txn(command)) => return exit_code_of(txn::run(command, &mut out())),
+        Some(Command::Lock(lock)) => {
+            return lock::run(&lock).map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
+        }
+        Some(Command::LockGuard(guard)) => {
+            let code = lock::guard::run(&guard);
+            return code.map_or_else(|error| exit_code_of(Err(error)), ExitCode::from);
+        }
+        Some(Command::Zookeeper(command)) => {
+            return exit_code_of(zookeeper::run(command, &mut out()));
+        }
+        Some(Command::User(command)) => return exit_code_of(user::run(command, &mut out())),
+        Some(Command::Quota(command)) => return exit_code_of(quota::run(command, &mut out())),
+        Some(Command::Token(command)) => return exit_code_of(token::run(command, &mut out())),
+        Some(Command::Bench(command)) => return exit_code_of(bench::run(command, &mut out())),
+        Some(Command::Log(command)) => return exit_code_of(log_dump::run(command, &mut out())),
+        Some(Command::Profile(command)) => return exit_code_of(profile::run(command, &mut out())),
+        Some(Command::Tier(command)) => return exit_code_of(tier::run(command, &mut out())),
+        Some(Command::Restore(line)) => return exit_code_of(restore::run(&line, &mut out())),
+        Some(Command::Quorum(command)) => return exit_code_of(quorum::run(command, &mut out())),
+        Some(Command::Cluster(command)) => return exit_code_of(cluster::run(command, &mut out())),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(message) => {
+            print_failure(message);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns whether a broker-only option precedes the command. The parsed values do not show this,
+/// because some may come from environment variables that are meant for a broker in another process.
+fn has_broker_option_before(command: &str) -> bool {
+    std::env::args_os().skip(1).take_while(|word| word != command).any(|word| {
+        let word = word.to_string_lossy();
+        matches!(word.split('=').next(), Some("--config" | "--set" | "--join" | "--secure"))
+    })
+}
+
+/// Returns the exit code of a client command. A closed pipe, as after `head`, is not a failure.
+fn exit_code_of(result: Result<(), CliError>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,
+        Err(error) => {
+            if !error.is_reported() {
+                print_failure(&error);
+            }
+            if let Some(file) = connect::used_file() {
+                print_stderr(format_args!("        connected with {file}"));
+            }
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+/// How long a removed node waits before it exits, so that a supervisor that keeps restarting it
+/// does not flood the log.
+const REMOVED_NODE_DELAY: Duration = Duration::from_secs(60);
+
+fn serve(line: Serve, began: Instant) -> Result<(), String> {
+    let text = |error: &dyn std::fmt::Display| error.to_string();
+    logging::init(line.log_format.into(), line.log_level.as_deref())
+        .map_err(|error| text(&error))?;
+    descriptors::raise_limit();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| text(&error))?;
+    let entered = runtime.enter();
+    let signals = StopSignals::listen().map_err(|error| text(&error))?;
+    let sources = ConfigSources::of_process(line.config, line.set);
+    let config =
+        secure_start::load(&sources, line.secure, line.join).map_err(|error| text(&error))?;
+    let first_login = FirstLogin::find(&config);
+    // Without a record, commands need --command-config, which the banner shows.
+    let _record = config.secure.as_ref().and_then(|files| local_node::register(files).ok());
+    for warning in config.warnings() {
+        warning.log();
+    }
+    let mut node = match Node::start(config, began, StartupServer::spawn) {
+        Ok(node) => node,
+        Err(StartError::Removed(removed)) => {
+            tracing::error!("{removed}");
+            if !std::io::stderr().is_terminal() {
+                std::thread::sleep(REMOVED_NODE_DELAY);
+            }
+            return Ok(());
+        }
+        Err(error) => return Err(text(&error)),
+    };
+    milena_http::serve(&mut node);
+    drop(entered);
+    let show = |screen: &StartupBanner| {
+        signals.defer_to_node();
+        service_manager::notify_ready();
+        // The node keeps running even if its output is closed.
+        let mut out = std::io::stdout();
+        let _ = write!(out, "{screen}").and_then(|()| match first_login {
+            Some(login) => write!(out, "{login}"),
+            None => Ok(()),
+        });
+        if !out.is_terminal() {
+            let _ = out.write_all(screen.kafka_start_lines().as_bytes());
+        }
+        let _ = out.flush();
+    };
+    let stop = || async {
+        signals.next().await;
+        Ok(())
+    };
+    let served = runtime.block_on(node.serve_until(stop, show));
+    // Nothing on disk depends on an orderly stop, so waiting for tasks would only delay it.
+    runtime.shutdown_background();
+    match served {
+        Err(ServeError::Removed(removed)) => {
+            tracing::error!("{removed}");
+            Ok(())
+        }
+        served => served.map_err(|error| text(&error)),
+    }
+}
