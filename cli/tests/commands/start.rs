@@ -8,6 +8,7 @@ use std::process::Command;
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch};
+use milena_harness::untested::report_untested;
 
 /// Tries to start a broker. Returns its one line of output.
 fn rejection_reason(mut command: Command, directory: &Path, settings: &[&str]) -> String {
@@ -101,7 +102,7 @@ fn a_directory_that_cannot_be_written_is_named() {
     assert_says(&rejected(&below, &[]), &["data directory", below.to_str().unwrap()]);
     // In a user namespace, the process has no privileges for this directory.
     if !Command::new("unshare").args(["--user", "true"]).status().is_ok_and(|s| s.success()) {
-        eprintln!("NOT TESTED: no user namespace can be made here");
+        report_untested("no user namespace can be made here");
         return;
     }
     let closed = directory.path().join("closed");

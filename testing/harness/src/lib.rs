@@ -8,6 +8,7 @@ mod poll;
 pub mod process;
 pub mod rest_client;
 pub mod strict_topic;
+pub mod untested;
 pub mod zookeeper_client;
 
 pub use binary::milena;

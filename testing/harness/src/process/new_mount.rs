@@ -3,6 +3,8 @@
 use std::process::Command;
 use std::sync::LazyLock;
 
+use crate::untested::report_untested;
+
 /// The options with which `unshare` works here. A user other than root needs a user namespace.
 static OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
     let works = |options: &&[&str]| {
@@ -16,8 +18,7 @@ static OPTIONS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
 /// id. Where the system forbids that, it runs in the same mount, or panics in CI.
 pub fn in_new_mount(program: &str) -> Command {
     let Some(options) = *OPTIONS else {
-        assert!(std::env::var_os("CI").is_none(), "`unshare --mount` does not work here");
-        eprintln!("NOT TESTED: a new mount, because `unshare --mount` does not work here");
+        report_untested("`unshare --mount` does not work here");
         return Command::new(program);
     };
     let mut command = Command::new("unshare");

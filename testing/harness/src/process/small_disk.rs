@@ -6,6 +6,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use crate::untested::report_untested;
+
 /// A small disk, removed on drop.
 pub struct SmallDisk {
     place: tempfile::TempDir,
@@ -13,7 +15,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Creates a disk. Returns `None` and prints the reason if the system does not allow it.
+    /// Creates a disk. If the system does not allow it, returns `None`, or panics in CI.
     pub fn make(megabytes: u32) -> Option<Self> {
         Self::mounted(&format!("mount -t tmpfs -o size={megabytes}m tmpfs \"$1\""))
     }
@@ -32,7 +34,7 @@ impl SmallDisk {
         let mut keeper = match keeper {
             Ok(keeper) => keeper,
             Err(error) => {
-                eprintln!("NOT TESTED: no small disk can be made here: unshare: {error}");
+                report_untested(&format!("no small disk can be made here: unshare: {error}"));
                 return None;
             }
         };
@@ -40,8 +42,8 @@ impl SmallDisk {
         let stdout = keeper.stdout.take().expect("a pipe");
         BufReader::new(stdout).read_line(&mut said).unwrap();
         if said.trim() != "ready" {
-            eprintln!("NOT TESTED: no small disk can be made here: users may not mount");
             keeper.wait().unwrap();
+            report_untested("no small disk can be made here: users may not mount");
             return None;
         }
         Some(Self { place, keeper })
