@@ -39,13 +39,18 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
           apt-get update
           apt-get install -y --no-install-recommends \
-            default-jdk-headless libssl-dev maven pkg-config procps python3-venv
+            btrfs-progs default-jdk-headless iproute2 libssl-dev maven nftables pkg-config procps \
+            python3-venv strace xfsprogs
       - run: .ci/run
         if: github.event_name == 'push' || github.event_name == 'pull_request'
         timeout-minutes: 60
