@@ -62,8 +62,9 @@ impl EmbeddedNode {
     /// Starts a node on a data directory, creating it if necessary, and returns once the node
     /// serves clients. On an empty directory this takes milliseconds.
     ///
-    /// `settings` are `key=value` pairs, with the keys of `docs/configuration.md`. By default the
-    /// node forms a single-node cluster, listens on a free loopback port, and does not serve HTTP.
+    /// `settings` are `key=value` pairs, with the keys of `docs/reference/configuration.md`. By
+    /// default the node forms a single-node cluster, listens on a free loopback port, and does not
+    /// serve HTTP.
     ///
     /// # Errors
     /// When a setting is not valid, or the node cannot start.

@@ -1,5 +1,5 @@
 //! Limits on the work that one request can cause in the controller or a coordinator, which each
-//! handle one request at a time. `docs/limits.md` lists them with their errors.
+//! handle one request at a time. `docs/reference/limits.md` lists them with their errors.
 
 /// The maximum number of topics, partitions, ACLs or config resources that a request may create or
 /// change. Apache Kafka's controller writes at most this many records per request.

@@ -1,4 +1,4 @@
-//! Log benchmarks, for comparison with the claims in `docs/storage-format.md`.
+//! Log benchmarks, for comparison with the claims in `docs/internals/storage-format.md`.
 //!
 //! `cargo run --release -p milena-storage --example measurements -- DIRECTORY WHAT…` where WHAT is
 //! one of: `durable` (group commit), `many` (creating, writing and reopening many partitions),

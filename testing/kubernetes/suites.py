@@ -48,7 +48,7 @@ def values(helm: Helm) -> None:
         first, second = (helm.run("template", NAME, CHART, values=valid) for _ in range(2))
         assert first == second, "the chart renders random values"
         assert "podAntiAffinity" in first, "pods on machines without a zone are not spread"
-    manual = (REPOSITORY / "docs/configuration.md").read_text()
+    manual = (REPOSITORY / "docs/reference/configuration.md").read_text()
     secrets = set(re.findall(r"^\| `(\S+)` \| password \|", manual, re.MULTILINE)) - CERTIFICATES
     assert secrets, "the manual lists no passwords"
     in_config = [({"config": {key: "a"}}, f"{key} is a secret") for key in sorted(secrets)]

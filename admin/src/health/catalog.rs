@@ -72,7 +72,7 @@ pub(super) const BUCKET_CONFLICTS: FindingKind = FindingKind {
     one: "1 partition has a second writer in the bucket",
     many: "partitions have a second writer in the bucket",
     advice: "Their uploads have stopped, and the bucket may hold another node's records. Stop any \
-             copy of this cluster. See \"Resolve a conflict\" in docs/tiered-storage.md.",
+             copy of this cluster. See \"Resolve a conflict\" in docs/operate/tiered-storage.md.",
     command: Some("milena tier status"),
 };
 
@@ -81,7 +81,7 @@ pub(super) const AWAITED_BUCKET: FindingKind = FindingKind {
     one: "1 partition is unavailable until its leader has read the bucket",
     many: "partitions are unavailable until their leaders have read the bucket",
     advice: "The leader may lack uploaded records. Fix the store or its credentials. See \"When \
-             the store fails\" in docs/tiered-storage.md.",
+             the store fails\" in docs/operate/tiered-storage.md.",
     command: Some("milena tier status"),
 };
 
@@ -117,7 +117,7 @@ pub(super) const OFFLINE_DIRECTORIES: FindingKind = FindingKind {
     one: "1 data directory is offline",
     many: "data directories are offline",
     advice: "Fix the cause or replace the disk, then restart the node. See \"A failed disk\" in \
-             docs/disk-failures.md.",
+             docs/operate/disk-failures.md.",
     command: None,
 };
 
@@ -144,7 +144,7 @@ pub(super) const ZOOKEEPER_OUTAGES: FindingKind = FindingKind {
     one: "1 node does not serve ZooKeeper clients",
     many: "nodes do not serve ZooKeeper clients",
     advice: "Fix the cause. Sessions do not expire while the service has no leader. See \
-             docs/zookeeper.md.",
+             docs/develop/zookeeper.md.",
     command: None,
 };
 

@@ -73,7 +73,7 @@ pub fn markdown() -> String {
     page.push_str("\n## Client metrics\n\n");
     page.push_str(
         "These settings define which metrics a subscription requests from clients: `milena client \
-         metrics set NAME KEY=VALUE` ([monitoring](monitoring.md#clients)).\n\n",
+         metrics set NAME KEY=VALUE` ([monitoring](../operate/monitoring.md#clients)).\n\n",
     );
     inheriting(&mut page, of_client_metrics());
     page.push_str("\n## Unsupported\n\n");

@@ -82,7 +82,7 @@ impl ControllerDriver {
                 path = %self.quorum.store.log.path().display(),
                 %error,
                 "the metadata log cannot be used, so the node exits; fix the cause or replace the \
-                 disk, then restart the node (docs/disk-failures.md)"
+                 disk, then restart the node (docs/operate/disk-failures.md)"
             );
             (self.environment.end)();
         }

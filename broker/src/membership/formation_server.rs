@@ -1,6 +1,6 @@
 //! Serves this node's vote to other new nodes on the controller listeners while it has no cluster
-//! (`docs/nodes.md`). Other clients are disconnected and retry later. With an authorizer, only
-//! super users may see the vote, because there are no ACLs yet.
+//! (`docs/internals/nodes.md`). Other clients are disconnected and retry later. With an authorizer,
+//! only super users may see the vote, because there are no ACLs yet.
 
 use std::io;
 use std::sync::Arc;

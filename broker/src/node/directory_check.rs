@@ -49,7 +49,7 @@ pub(super) fn next_step(error: &io::Error) -> String {
         ErrorKind::NotADirectory => "set log.dirs to a directory".to_owned(),
         ErrorKind::NotFound => "mount its disk, or correct log.dirs".to_owned(),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some space".to_owned(),
-        _ => "check the disk, or replace it (docs/disk-failures.md)".to_owned(),
+        _ => "check the disk, or replace it (docs/operate/disk-failures.md)".to_owned(),
     }
 }
 

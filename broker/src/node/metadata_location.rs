@@ -60,7 +60,7 @@ fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {
     match holder {
         Some(holder) if is_in_use => Err(StartError::Unsupported(format!(
             "both metadata.log.dir ({}) and {} hold a metadata log: move {} and quorum-voters out \
-             of the one that is outdated (docs/upgrade.md)",
+             of the one that is outdated (docs/operate/upgrade.md)",
             configured.display(),
             holder.display(),
             metadata_log::DIRECTORY,
@@ -69,7 +69,7 @@ fn locate_outside(config: &mut Config) -> Result<PathBuf, StartError> {
             tracing::warn!(
                 path = %holder.display(),
                 "the metadata log stays in a directory of log.dirs, because it was created there; \
-                 metadata.log.dir applies to a new node (docs/upgrade.md)"
+                 metadata.log.dir applies to a new node (docs/operate/upgrade.md)"
             );
             Ok(holder)
         }

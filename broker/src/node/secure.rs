@@ -48,7 +48,7 @@ pub enum SecureError {
     #[error(
         "--secure is for the first node of a cluster, and {} belongs to one that already has other \
          nodes; set log.dirs to an empty directory, or secure the running cluster node by node \
-         with Kafka's settings (docs/security.md)",
+         with Kafka's settings (docs/secure/security.md)",
         .0.directory().display()
     )]
     HasOpenCluster(SecureFiles),

@@ -276,7 +276,8 @@ fn check_not_tiered_by_kafka(image: &MetadataImage, is_broker: bool) -> Result<(
         None => Ok(()),
         Some(topic) => Err(StartError::Unsupported(format!(
             "Apache Kafka has tiered topic {topic}, and Milena cannot read its remote segments; \
-             copy the topic to a new cluster (docs/migration.md), or disable its remote storage \
+             copy the topic to a new cluster (docs/start/migration.md), or disable its remote \
+             storage \
              in Kafka first"
         ))),
     }

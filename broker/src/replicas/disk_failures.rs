@@ -46,14 +46,14 @@ pub(super) fn log_failure(failure: &StorageFailure) {
             operation,
             cause,
             "a data directory is offline, and other replicas take over its partitions; fix the \
-             cause or replace the disk, then restart the node (docs/disk-failures.md)"
+             cause or replace the disk, then restart the node (docs/operate/disk-failures.md)"
         ),
         FailureScope::Log => tracing::error!(
             %path,
             operation,
             cause,
             "a log is offline, and another replica takes over its partition; if it stays offline, \
-             fix the cause, then restart the node (docs/disk-failures.md)"
+             fix the cause, then restart the node (docs/operate/disk-failures.md)"
         ),
     }
 }

@@ -1,7 +1,7 @@
 //! Every API of the protocol, one row each. `CONTRIBUTING.md` says how an API is added.
 //!
 //! A row determines the accepted and advertised versions, the node that responds, the handler that
-//! `dispatch` runs, and the entry in `docs/protocol-support.md`.
+//! `dispatch` runs, and the entry in `docs/reference/protocol-support.md`.
 
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::{self, ApiKey, Request};
@@ -267,7 +267,8 @@ pub struct ServedApi {
     pub handled_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
     /// the request. The handler checks them, because it knows the resource names and how to report
-    /// a denial. The `permissions` test verifies this and generates `docs/permissions.md`.
+    /// a denial. The `permissions` test verifies this and generates
+    /// `docs/reference/permissions.md`.
     pub permissions: &'static [(AclOperation, AclResourceType)],
 }
 
@@ -398,7 +399,7 @@ mod tests {
     /// The documented versions match those that the broker serves.
     #[test]
     fn protocol_support_is_written_down() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol-support.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol-support.md");
         let mut page = HEAD.to_owned();
         for key in api::ALL.iter().map(|api| api.key) {
             let columns = find(key).map_or_else(|| "not yet | | | ".to_owned(), row);
@@ -410,6 +411,6 @@ mod tests {
             std::fs::write(path, &page).unwrap();
         }
         let written = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(written == page, "docs/protocol-support.md is stale: run with UPDATE=1");
+        assert!(written == page, "docs/reference/protocol-support.md is stale: run with UPDATE=1");
     }
 }

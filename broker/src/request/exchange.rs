@@ -172,7 +172,7 @@ pub enum RequestRejection {
     /// The request exceeds a limit on its arrays.
     #[error(
         "the {0:?} request has too many array elements, or repeats long names for too many; split \
-         it into smaller requests (see docs/limits.md)"
+         it into smaller requests (see docs/reference/limits.md)"
     )]
     TooLarge(ApiKey),
     /// The response cannot be encoded in this version.

@@ -102,7 +102,7 @@ impl<D: Disk> Disk for WatchedDisk<D> {
         tracing::warn!(
             path = %path.display(), %cause,
             "a state file cannot be used, so the node assumes the worst that it could have said; \
-             check the disk (docs/storage-format.md, \"State files\")"
+             check the disk (docs/internals/storage-format.md, \"State files\")"
         );
     }
 

@@ -1,4 +1,4 @@
-//! Generates `docs/permissions.md` from the cases tested here.
+//! Generates `docs/reference/permissions.md` from the cases tested here.
 
 use milena_broker::api::api_table;
 
@@ -54,11 +54,11 @@ fn row(case: &Case, need: &Need) -> String {
 
 #[test]
 fn the_documented_permissions_are_those_in_force() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/permissions.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/permissions.md");
     let page = page();
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).unwrap();
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(written == page, "docs/permissions.md is stale: run with UPDATE=1");
+    assert!(written == page, "docs/reference/permissions.md is stale: run with UPDATE=1");
 }

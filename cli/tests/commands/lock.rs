@@ -169,7 +169,7 @@ fn on_a_terminal_the_command_reads_it_and_its_descendants_are_killed() {
 
 /// Starts a node with the manual's `leader.sh`, and a journal with this mode of conditional append.
 fn node_with_leader_script(mode: &str) -> ZooKeeperNode {
-    let page = include_str!("../../../docs/locks.md");
+    let page = include_str!("../../../docs/develop/locks.md");
     let script = page.split("```sh\n").find(|block| block.starts_with("# leader.sh")).unwrap();
     let node = ZooKeeperNode::start();
     node.write("leader.sh", script.split("```").next().unwrap());

@@ -215,7 +215,7 @@ fn the_page_lists_what_is_served() {
     let (_, document) = rest.get("/openapi.json");
     let served: BTreeSet<String> =
         operations(&document).iter().map(|(method, path, _)| format!("{method} {path}")).collect();
-    let page = include_str!("../../../docs/rest.md");
+    let page = include_str!("../../../docs/reference/rest.md");
     let listed: BTreeSet<String> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `"))

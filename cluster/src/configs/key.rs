@@ -58,7 +58,7 @@ impl<T: ConfigValue> ConfigKey<T> {
 }
 
 /// Declares keys. Each row becomes a typed constant and an entry in the table. The doc comment of a
-/// row is also its description in `milena config explain` and `docs/configuration.md`.
+/// row is also its description in `milena config explain` and `docs/reference/configuration.md`.
 macro_rules! keys {
     ($table:ident => $($(#[doc = $doc:literal])+ $name:ident: $type:ty = $declaration:expr;)+) => {
         $(

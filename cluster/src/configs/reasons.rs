@@ -52,7 +52,7 @@ pub const NO_POLICY: &str =
     "Java classes cannot be loaded, so the policy would not be enforced; remove the key";
 /// Plug-ins that verify credentials or name users.
 pub const NO_AUTHENTICATION_PLUGIN: &str = "Java classes cannot be loaded, so this class would not \
-    authenticate clients; remove the key, and see docs/authentication.md for the built-in \
+    authenticate clients; remove the key, and see docs/secure/authentication.md for the built-in \
     mechanisms";
 /// Providers and implementations of TLS.
 pub const NO_TLS_PLUGIN: &str = "Java security providers cannot be loaded, so their checks and \

@@ -1,8 +1,8 @@
 //! The metadata quorum: KRaft (KIP-595, 630, 853, 996) as a stepped machine.
 //!
 //! [`KraftMember`] is the machine: `step(now, input, outputs)` and `deadline()`. Its only
-//! randomness comes from a seed. `docs/quorum.md` has a diagram of its roles and describes what is
-//! persisted when.
+//! randomness comes from a seed. `docs/internals/quorum.md` has a diagram of its roles and
+//! describes what is persisted when.
 
 mod addresses;
 mod batch;

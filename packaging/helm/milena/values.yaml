@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values. Those marked "fixed" cannot change after the
+# docs/start/kubernetes.md explains these values. Those marked "fixed" cannot change after the
 # installation.
 
 image:

@@ -27,9 +27,11 @@ const GUARD_START: &str = "\n# Fast writes";
 const GUARD: &str = "\n# Fast writes are in use. Before another program or an earlier release can \
                      use this\n# directory, start Milena and stop it with SIGTERM, which removes \
                      these lines.\nversion=milena-fast-writes\n";
+const UNDELIVERED_GUARD_START: &str = "\n# Files named *.undelivered";
 const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that their logs lack. \
                                  These lines are removed\n# with the last of them: see \
-                                 docs/fast-writes.md.\nversion=milena-undelivered-records\n";
+                                 docs/operate/fast-writes.md.\n\
+                                 version=milena-undelivered-records\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +84,7 @@ impl FileWitness {
 /// Returns the text of `meta.properties` as this release reads it.
 pub(crate) fn without_guard(meta: &str) -> &str {
     let meta = before_fast_writes_guard(meta);
-    meta.split_once(UNDELIVERED_GUARD).map_or(meta, |(before, _)| before)
+    meta.split_once(UNDELIVERED_GUARD_START).map_or(meta, |(before, _)| before)
 }
 
 /// Whether `meta.properties` says that a write buffer or sync journal is in use.

@@ -31,7 +31,7 @@ pub fn screenshots(
     checks: &mut CheckReporter,
 ) -> TaskResult {
     packages::ensure_program("chromium", "chromium")?;
-    run(place, "manual.js", Some(place.root.join("docs")), checks)
+    run(place, "manual.js", Some(place.root.join("docs/images")), checks)
 }
 
 fn run(

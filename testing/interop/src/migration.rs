@@ -1,6 +1,6 @@
 //! Suite `migration`: Milena replaces a node of Apache Kafka and is replaced by it again.
 //!
-//! It follows docs/migration.md. Both brokers use the same data directory and settings file.
+//! It follows docs/start/migration.md. Both brokers use the same data directory and settings file.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The bytes of everything in the bucket. `docs/storage-format.md` describes them.
+//! The bytes of everything in the bucket. `docs/internals/storage-format.md` describes them.
 
 pub(crate) mod backup;
 pub(crate) mod envelope;

@@ -29,12 +29,10 @@ pub fn add(tree: &mut FileTree, product: &ReleaseBuild, folder: &str) -> TaskRes
 fn names(root: &Path) -> TaskResult<Vec<String>> {
     let mut names =
         ["LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md"].map(str::to_owned).to_vec();
-    let entries =
-        fs::read_dir(root.join("docs")).map_err(TaskError::context("cannot list docs"))?;
-    for entry in entries.filter_map(Result::ok) {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.ends_with(".md") {
-            names.push(format!("docs/{name}"));
+    for folder in ["start", "develop", "operate", "secure", "reference", "internals"] {
+        let entries = fs::read_dir(root.join("docs").join(folder));
+        for entry in entries.map_err(TaskError::context("cannot list docs"))?.flatten() {
+            names.push(format!("docs/{folder}/{}", entry.file_name().to_string_lossy()));
         }
     }
     Ok(names)
@@ -70,11 +68,16 @@ fn linked_file(document: &str, target: &str) -> String {
     if path.is_empty() {
         return document.to_owned();
     }
-    match (document.rsplit_once('/'), path.strip_prefix("../")) {
-        (Some(_), Some(above)) => above.to_owned(),
-        (Some((folder, _)), None) => format!("{folder}/{path}"),
-        (None, _) => path.to_owned(),
+    let mut parts: Vec<&str> = document.split('/').collect();
+    parts.pop();
+    for part in path.split('/') {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
     }
+    parts.join("/")
 }
 
 #[cfg(test)]
@@ -83,13 +86,13 @@ mod tests {
 
     #[test]
     fn only_links_to_missing_files_become_text() {
-        let text = "[figures](../benches/RESULTS.md), [why](decisions/0001.md#a), [here](#disk), \
-                    [pages](compaction.md#pages), [web](https://example.org/)";
+        let text = "[figures](../../benches/RESULTS.md), [why](../decisions/0001.md#a), \
+                    [here](#disk), [pages](compaction.md#pages), [web](https://example.org/)";
         let is_missing =
             |file: &str| ["benches/RESULTS.md", "docs/decisions/0001.md"].contains(&file);
         let expected = "figures, why, [here](#disk), [pages](compaction.md#pages), \
                         [web](https://example.org/)";
-        assert_eq!(without_links("docs/sizing.md", text, is_missing), expected);
+        assert_eq!(without_links("docs/operate/sizing.md", text, is_missing), expected);
     }
 
     #[test]

@@ -603,11 +603,11 @@ fn https_has_the_settings_of_a_listener() {
 /// The configuration reference matches the code.
 #[test]
 fn configuration_page_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
     let page = markdown();
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).unwrap();
     }
     let written = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(written == page, "docs/configuration.md is stale: run with UPDATE=1");
+    assert!(written == page, "docs/reference/configuration.md is stale: run with UPDATE=1");
 }

@@ -1,5 +1,5 @@
 //! The permissions that each API requires, and the result without them: the table of
-//! `docs/protocol-support.md` as Apache Kafka enforces it.
+//! `docs/reference/protocol-support.md` as Apache Kafka enforces it.
 
 mod cluster;
 mod groups;

@@ -5,34 +5,34 @@ use super::session::Session;
 
 #[test]
 fn the_quick_start_works() {
-    Session::single_node(&[]).follow(&Page::read("docs/quick-start.md"));
+    Session::single_node(&[]).follow(&Page::read("docs/start/quick-start.md"));
 }
 
 #[test]
 fn the_command_line_examples_work() {
-    Session::single_node(&[]).follow(&Page::read("docs/command-line.md"));
+    Session::single_node(&[]).follow(&Page::read("docs/reference/command-line.md"));
 }
 
 #[test]
 fn the_topics_as_code_examples_work() {
-    Session::single_node(&[]).follow(&Page::read("docs/topics-as-code.md"));
+    Session::single_node(&[]).follow(&Page::read("docs/reference/topics-as-code.md"));
 }
 
 #[test]
 fn the_group_and_transaction_examples_work() {
     let session = Session::single_node(&[]);
-    session.follow(&Page::read("docs/groups.md"));
-    session.follow(&Page::read("docs/transactions.md"));
+    session.follow(&Page::read("docs/develop/groups.md"));
+    session.follow(&Page::read("docs/develop/transactions.md"));
 }
 
 #[test]
 fn the_conditional_append_examples_work() {
-    Session::single_node(&[]).follow(&Page::read("docs/conditional-append.md"));
+    Session::single_node(&[]).follow(&Page::read("docs/develop/conditional-append.md"));
 }
 
 #[test]
 fn the_lock_and_znode_examples_work() {
-    Session::with_zookeeper_listener().follow(&Page::read("docs/locks.md"));
+    Session::with_zookeeper_listener().follow(&Page::read("docs/develop/locks.md"));
 }
 
 #[test]
@@ -41,20 +41,20 @@ fn the_acl_and_quota_examples_work() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS",
     ]);
-    session.follow(&Page::read("docs/security.md"));
+    session.follow(&Page::read("docs/secure/security.md"));
 }
 
 #[test]
 fn the_operations_examples_work_on_the_three_node_cluster() {
     let session = Session::three_nodes();
     for page in [
-        "docs/rolling-restart.md",
-        "docs/monitoring.md",
-        "docs/durability.md",
-        "docs/dynamic-configuration.md",
-        "docs/disk-failures.md",
-        "docs/reassignment.md",
-        "docs/upgrade.md",
+        "docs/operate/rolling-restart.md",
+        "docs/operate/monitoring.md",
+        "docs/operate/durability.md",
+        "docs/operate/dynamic-configuration.md",
+        "docs/operate/disk-failures.md",
+        "docs/operate/reassignment.md",
+        "docs/operate/upgrade.md",
     ] {
         session.run_successfully("until milena cluster health; do sleep 0.1; done");
         session.follow(&Page::read(page));
@@ -66,5 +66,5 @@ fn the_decommission_example_works() {
     let mut session = Session::three_nodes();
     session.add_node();
     session.run_successfully("until milena cluster health --brokers 4; do sleep 0.1; done");
-    session.follow(&Page::read("docs/decommission.md"));
+    session.follow(&Page::read("docs/operate/decommission.md"));
 }

@@ -35,11 +35,14 @@ impl Page {
 
     pub fn all() -> Vec<Self> {
         let mut pages = Vec::new();
-        for folder in ["", "benches", "docs", "docs/decisions"] {
-            for entry in std::fs::read_dir(root().join(folder)).unwrap() {
-                let path = Path::new(folder).join(entry.unwrap().file_name());
+        let mut folders = ["", "benches", "docs"].map(PathBuf::from).to_vec();
+        while let Some(folder) = folders.pop() {
+            for entry in std::fs::read_dir(root().join(&folder)).unwrap() {
+                let path = folder.join(entry.unwrap().file_name());
                 if path.extension().is_some_and(|extension| extension == "md") {
                     pages.push(Self::read(path));
+                } else if folder.starts_with("docs") && root().join(&path).is_dir() {
+                    folders.push(path);
                 }
             }
         }

@@ -63,7 +63,7 @@ fn every_relative_link_resolves() {
 fn the_readme_links_to_every_page() {
     let readme = Page::read("README.md").text;
     let mut paths: Vec<_> = Page::all().into_iter().map(|page| page.path).collect();
-    paths.retain(|path| path.parent() == Some(Path::new("docs")));
+    paths.retain(|path| path.starts_with("docs") && !path.starts_with("docs/decisions"));
     paths.retain(|path| !readme.contains(&format!("]({})", path.display())));
     assert!(paths.is_empty(), "README.md omits {paths:?}");
 }
@@ -87,7 +87,7 @@ fn pages_named_in_the_source_code_exist() {
 #[test]
 fn troubleshooting_quotes_messages_that_the_product_prints() {
     let source = product_source();
-    let page = Page::read("docs/troubleshooting.md");
+    let page = Page::read("docs/operate/troubleshooting.md");
     let rows = page.text.lines().filter(|line| line.starts_with("| `"));
     let mut messages: Vec<&str> =
         rows.filter_map(|row| row.split(" | ").next()).flat_map(code_spans).collect();

@@ -42,7 +42,7 @@ impl Session {
 
     /// Follows "Run three nodes on one machine", including the examples that create its topic.
     pub fn three_nodes() -> Self {
-        let page = Page::read("docs/cluster-setup.md");
+        let page = Page::read("docs/operate/cluster-setup.md");
         let blocks = page.blocks();
         let recipe = blocks.iter().find(|block| block.text.contains("--voters 3")).unwrap();
         let mut session = Self::empty();

@@ -115,9 +115,9 @@ fn every_command_line_in_the_manual_parses() {
 
 #[test]
 fn the_command_line_page_lists_every_command() {
-    let documented = documented_invocations(&Page::read("docs/command-line.md"));
+    let documented = documented_invocations(&Page::read("docs/reference/command-line.md"));
     let mut commands = commands_under(&[]);
     assert!(commands.len() > 50, "found only {commands:?}");
     commands.retain(|command| !documented.contains(command));
-    assert!(commands.is_empty(), "docs/command-line.md omits {commands:?}");
+    assert!(commands.is_empty(), "docs/reference/command-line.md omits {commands:?}");
 }

@@ -1,4 +1,5 @@
-//! No request costs more than its size allows: real nodes under a memory cap (`docs/limits.md`).
+//! No request costs more than its size allows: real nodes under a memory cap
+//! (`docs/reference/limits.md`).
 
 mod capped;
 mod controller;

@@ -1,4 +1,5 @@
-//! The matrix of docs/revocation.md: each credential, each way in, and each way of ending access.
+//! The matrix of docs/secure/revocation.md: each credential, each way in, and each way of ending
+//! access.
 
 pub mod cluster;
 pub mod issuers;

@@ -1,5 +1,5 @@
 //! Files with the entries that a replay could not write to their log, one for each log.
-//! `docs/storage-format.md` has their layout.
+//! `docs/internals/storage-format.md` has their layout.
 //!
 //! A file is delivered and removed before its log is opened, so it never becomes stale. If the log
 //! rejects entries, as the replacement of a missing log does, it becomes incomplete and gets a
@@ -263,7 +263,7 @@ fn offer(
         replace_atomically(disk, &file.copy_in(log), &bytes, DurabilityLevel::PowerLoss)?;
         notes.push(format!(
             "it is opened without the records in {path}, which are damaged or do not continue its \
-             segments (docs/fast-writes.md)"
+             segments (docs/operate/fast-writes.md)"
         ));
     } else if !is_tail_lost {
         notes.push(format!("its newest records are restored from {path}"));

@@ -1,4 +1,4 @@
-//! The file of the sync journal. `docs/storage-format.md` has its layout.
+//! The file of the sync journal. `docs/internals/storage-format.md` has its layout.
 //!
 //! Between two copies of a header block it has two halves, which successive generations use in
 //! turn. A group of entries begins at a new block, so a torn write never damages an earlier one.

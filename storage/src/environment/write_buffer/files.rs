@@ -1,4 +1,4 @@
-//! The files of the write buffer. `docs/storage-format.md` has their layout.
+//! The files of the write buffer. `docs/internals/storage-format.md` has their layout.
 
 use std::fs::File;
 use std::io;

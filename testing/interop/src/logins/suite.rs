@@ -86,8 +86,8 @@ fn check_outcomes(said: &str, checks: &mut CheckReporter) -> TaskResult {
     if failures.is_empty() { Ok(()) } else { Err(TaskError::new(failures.join("\n"))) }
 }
 
-/// Checks that the authentication table in `docs/clients.md` lists only settings that the clients
-/// have used successfully here.
+/// Checks that the authentication table in `docs/develop/clients.md` lists only settings that the
+/// clients have used successfully here.
 fn check_documentation(
     place: &TestEnvironment,
     properties: &str,
@@ -97,7 +97,7 @@ fn check_documentation(
         fs::read_to_string(path)
             .map_err(TaskError::context(format!("cannot read {}", path.display())))
     };
-    let document = read(&place.root.join("docs/clients.md"))?;
+    let document = read(&place.root.join("docs/develop/clients.md"))?;
     let table = document.split("## TLS and authentication").nth(1).unwrap_or_default();
     let python = read(&place.sources("python").join("logins.py"))?;
     let go = read(&place.sources("go").join("logins/main.go"))?;
@@ -108,9 +108,11 @@ fn check_documentation(
         let settings = row.unwrap_or_default().split('`').skip(1).step_by(2);
         let settings: Vec<&str> = settings.collect();
         if settings.is_empty() {
-            return Err(TaskError::new(format!("docs/clients.md has no logins of {client}")));
+            return Err(TaskError::new(format!(
+                "docs/develop/clients.md has no logins of {client}"
+            )));
         }
-        checks.expect_contains(&format!("docs/clients.md: {client}"), &settings, source)?;
+        checks.expect_contains(&format!("docs/develop/clients.md: {client}"), &settings, source)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The authentication cases, and the error that each client reports when it is rejected.
 
-/// The clients, as their programs and `docs/clients.md` name them.
+/// The clients, as their programs and `docs/develop/clients.md` name them.
 pub(super) const CLIENTS: [&str; 6] =
     ["Java", "librdkafka", "kafka-python", "kafkajs", "franz-go", "Sarama"];
 /// The user that every successful case authenticates as.
