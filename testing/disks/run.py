@@ -290,7 +290,7 @@ def full_disk(run: Run) -> None:
 
 
 def replace_disk(run: Run, holds_metadata: bool) -> None:
-    """One of two disks of a node shuts down, and is replaced as in docs/operate/disk-failures.md."""
+    """One of two disks shuts down, and is replaced as in docs/operate/disk-failures.md."""
     first = run.add_node([run.root / "node1"])
     until("the first node is healthy", lambda: first.is_healthy(1))
     run.add_node([run.root / "node2"])
