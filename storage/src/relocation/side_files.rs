@@ -33,7 +33,7 @@ pub(super) fn copy_quarantined(source: &LogState, copy: &LogState) -> Result<(),
     Ok(())
 }
 
-/// Copies the report of lost records, the reserved offsets and the source of an unfinished initial copy.
+/// Copies the loss report, the reserved offsets and the source of an unfinished initial copy.
 pub(super) fn copy_markers(source: &LogState, copy: &LogState) -> Result<(), MoveError> {
     let environment = &copy.environment;
     for name in [LOST_RECORDS, RESERVED_OFFSETS, copy_source::FILE_NAME] {

@@ -12,19 +12,12 @@ use milena_storage::{IncompleteLog, Log};
 
 use super::super::replica_state::ReplicaState;
 use super::super::role::{FollowerState, ReplicaRole, position};
-use super::Partition;
+use super::{NextLeader, Partition};
 use crate::system::clock::WallClock;
 use crate::system::thread_work::Work;
 
 /// Ends the line of a loss that concerns the partition, and not only this replica.
 const LOST_EVERYWHERE: &str = "no replica had them";
-
-/// The replica that leads after a loss.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NextLeader {
-    This,
-    Other { skips_offsets: bool },
-}
 
 impl Partition {
     /// Whether its log may lack committed records, so that it must not lead.

@@ -53,8 +53,6 @@ mod relocation;
 mod remote_tier;
 mod role_changes;
 
-pub(crate) use completeness::NextLeader;
-
 /// A partition's identity and initial directory.
 #[derive(Clone, Debug)]
 pub struct PartitionIdentity {
@@ -96,6 +94,13 @@ pub struct Partition {
     /// Whether the log is from an earlier process, and the partition has had no leader since.
     awaits_first_leader: AtomicBool,
     state: WatchedLock<ReplicaState>,
+}
+
+/// The replica that leads after a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextLeader {
+    This,
+    Other { skips_offsets: bool },
 }
 
 impl Partition {

@@ -3,11 +3,14 @@
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::time::sleep;
-
 use super::*;
 
 const NAT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+
+/// Advances the paused clock. Unlike `tokio::time::advance`, it stops at each timer on the way.
+async fn advance_clock(by: Duration) {
+    let _ = tokio::time::timeout(by, std::future::pending::<()>()).await;
+}
 
 fn throttle() -> Arc<PasswordThrottle> {
     Arc::new(PasswordThrottle::new(Duration::from_millis(100)))
@@ -52,7 +55,7 @@ fn keep_failing(
                 if throttle.acquire(NAT, wrong).await.is_some() {
                     checks.fetch_add(1, Ordering::Relaxed);
                 }
-                sleep(Duration::from_millis(100)).await;
+                advance_clock(Duration::from_millis(100)).await;
             }
         });
     }
@@ -61,13 +64,13 @@ fn keep_failing(
 
 /// The longest wait of a correct password in a minute, after the first minute.
 async fn longest_wait(throttle: &PasswordThrottle, correct: PasswordAttempt<'_>) -> Duration {
-    sleep(Duration::from_secs(60)).await;
+    advance_clock(Duration::from_secs(60)).await;
     let (began_at, mut longest) = (Instant::now(), Duration::ZERO);
     while began_at.elapsed() < Duration::from_secs(60) {
         let sent_at = Instant::now();
         throttle.acquire(NAT, correct).await.expect("a permit").succeeded();
         longest = longest.max(sent_at.elapsed());
-        sleep(Duration::from_millis(330)).await;
+        advance_clock(Duration::from_millis(330)).await;
     }
     longest
 }
@@ -79,7 +82,7 @@ async fn guesses_slow_down_to_one_a_second_whatever_their_traits() {
         let text = format!("{index}-{round}");
         ("app".into(), text.clone(), Some(text))
     });
-    sleep(Duration::from_millis(60_500)).await;
+    advance_clock(Duration::from_millis(60_500)).await;
     assert_eq!(checks.load(Ordering::Relaxed), 10 + 60);
 }
 
@@ -139,7 +142,7 @@ async fn guessing_locks_out_neither_other_addresses_nor_known_users() {
     assert_eq!(guess(&throttle, NAT, 1..1000), 90);
     assert!(try_now(&throttle, NAT, alice).is_some());
     assert_eq!(guess(&throttle, Ipv4Addr::new(10, 0, 0, 2).into(), 0..1), 1);
-    sleep(Duration::from_secs(1)).await;
+    advance_clock(Duration::from_secs(1)).await;
     assert_eq!(guess(&throttle, NAT, 1000..2000), 10);
 }
 
