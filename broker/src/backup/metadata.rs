@@ -104,6 +104,10 @@ async fn save(
         return Ok(());
     }
     maintain(broker, Vec::new()).await;
+    if saved.is_none() && BucketOwner::of(&image).is_some() {
+        // The token takes seconds, in which the metadata to save would become outdated.
+        broker.tiering.probed_store().await?;
+    }
     let Ok(image) = controller.committed().await else { return Ok(()) };
     let Some(owner) = BucketOwner::of(&image) else { return Ok(()) };
     forget_if_lost(broker, owner, saved).await;

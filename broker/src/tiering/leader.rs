@@ -97,7 +97,7 @@ impl TierLeader {
             self.cleared_at = None;
         }
         let result = match settings {
-            Some(_) if log.partition.tier().awaited_epoch().is_some() => {
+            _ if log.partition.tier().awaited_epoch().is_some() => {
                 self.prepare_to_lead(tiering, log).await.map(|()| Duration::ZERO)
             }
             Some(settings) => self.maintain(tiering, log, settings).await,
@@ -382,6 +382,8 @@ impl TierLeader {
         }
         let (store, turn) = (&*tiering.bucket()?.store, tiering.admit(0).await);
         if !has_prefix && self.writer.is_none() && log.reload(store).await?.sequence == 0 {
+            // An empty mount point is no evidence that the partition has no objects.
+            check_owner(store, tiering.owner()).await?;
             return Ok(true);
         }
         let writer = self.claim(tiering, log).await?;
@@ -417,7 +419,13 @@ impl TierLeader {
             Some(writer) => writer,
             None if tiering.has_rival() => return Err(TieringError::SecondWriter),
             None => {
-                let (store, known) = (tiering.probed_store().await?, log.manifest());
+                let store = tiering.probed_store().await?;
+                if !tiering.holds_token() {
+                    // An empty mount point has no token, and the bucket may have returned since.
+                    check_owner(&*store, tiering.owner()).await?;
+                    tiering.probed_store().await?;
+                }
+                let known = log.manifest();
                 let stored = load_manifest(&*store, log.id(), known.as_deref()).await?;
                 // A manifest fences its writers, but nothing else guards the creation of one.
                 if stored.is_none() || known.as_ref().is_none_or(|known| known.sequence == 0) {

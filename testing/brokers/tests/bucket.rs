@@ -112,3 +112,28 @@ fn an_upload_with_a_damaged_first_offset_does_not_make_the_manifest_look_outdate
         assert_eq!(violation(&mut simulation(seed)), None);
     }
 }
+
+#[test]
+fn an_empty_leader_keeps_waiting_for_the_bucket_when_tiering_is_switched_off() {
+    let actions = "write,off,pause,on,outage,restore,off";
+    assert_eq!(violation(simulation(9414).env("BUCKET_ACTIONS", actions)), None);
+}
+
+#[test]
+fn an_empty_mount_does_not_complete_a_switch_off() {
+    let actions = "write,short-retention,off:plain,write,empty-mount,trim,trim,off,pause,\
+                   on:transactional,empty-mount";
+    assert_eq!(violation(simulation(6100).env("BUCKET_ACTIONS", actions)), None);
+}
+
+#[test]
+fn a_restarted_controller_saves_no_outdated_metadata_after_a_flush() {
+    let actions = "short-retention,off,write,write,pause,pause,kill,on";
+    assert_eq!(violation(simulation(4045).env("BUCKET_ACTIONS", actions)), None);
+}
+
+#[test]
+fn no_manifest_is_claimed_without_the_token_when_a_mount_returns() {
+    let actions = "write,empty-mount:compacted,snapshot,off";
+    assert_eq!(violation(simulation(9382).env("BUCKET_ACTIONS", actions)), None);
+}

@@ -42,7 +42,12 @@ impl ReplicaManager {
         if let Some(epoch) = hosted.tier().awaited_epoch()
             && !hosted.is_tiered()
         {
-            self.stop_awaiting_bucket(hosted, epoch);
+            if config.uses_remote_tier && hosted.is_blank() {
+                // Only the bucket knows which offsets are taken.
+                hosted.tier().note_behind(epoch);
+            } else {
+                self.stop_awaiting_bucket(hosted, epoch);
+            }
         }
     }
 
