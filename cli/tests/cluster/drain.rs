@@ -61,11 +61,11 @@ fn on_broker(id: i32) -> Resource {
 
 /// Starts a cluster at the level at which the command itself carries out a drain.
 fn filled() -> Cluster {
-    filled_with("milena.initial.version=0")
+    filled_with("milena.initial.version=0", 1000)
 }
 
 /// Starts three nodes with a topic that has two replicas and several batches per partition.
-fn filled_with(setting: &str) -> Cluster {
+fn filled_with(setting: &str, record_bytes: usize) -> Cluster {
     let mut cluster = Cluster::alone(&[setting]);
     cluster.grow(1, &[setting]);
     cluster.grow(1, &[setting]);
@@ -79,7 +79,8 @@ fn filled_with(setting: &str) -> Cluster {
         let producer = Producer::new(admin.client().clone(), ProducerOptions::default());
         for number in 0..3 * PARTITIONS {
             let partition = Some(PartitionIndex(number % PARTITIONS));
-            let record = NewRecord { partition, ..NewRecord::new(TOPIC).value(vec![7; 1000]) };
+            let record =
+                NewRecord { partition, ..NewRecord::new(TOPIC).value(vec![7; record_bytes]) };
             producer.send(record).await.unwrap().wait().await.unwrap();
         }
     });
@@ -224,21 +225,23 @@ fn a_drain_names_the_broker_that_it_waits_for_and_finds_another_one() {
 
 #[test]
 fn the_balancers_drain_names_brokers_that_are_down_and_counts_moves_in_progress() {
-    let mut cluster = filled_with("milena.balance.disk.limit.percent=100");
+    // The throttle lets the first fetch pass, so a move must need several.
+    let mut cluster = filled_with("milena.balance.disk.limit.percent=100", 900_000);
     cluster.grow(1, &[]);
+    cluster.node(4).kill();
+    cluster.until_live(&[1, 2, 3]);
     let address = cluster.node(1).address();
     let screen = tempfile::NamedTempFile::new().unwrap();
     let mut command = run_milena("cluster drain 3 --throttle 1", &address);
     let mut draining = command.stdout(screen.reopen().unwrap()).spawn().expect("it runs");
     until("something moves", || is_moving(&address));
-    cluster.node(4).kill();
     until("the broker is named", || {
         std::fs::read_to_string(screen.path()).unwrap().contains("brokers that are down: 4")
     });
     draining.kill().and_then(|()| draining.wait()).unwrap();
-    cluster.node(4).start();
+    let held = replicas(&cluster, TOPIC).iter().filter(|ids| ids.contains(&3)).count();
     let (done, output) = run("cluster drain 3 --throttle 100000000", &address);
-    assert!(done && !output.contains("; 0 partitions moved"), "{output}");
+    assert!(held > 0 && done && output.contains(&format!("; {held} partition")), "{output}");
 }
 
 /// A dead broker must not block the drain, nor lose its replicas when it may only be restarting.
