@@ -163,7 +163,10 @@ impl Client<'_> {
                 Err(error) => ResponseAction::Close(error),
             }
         });
-        let ResponseAction::Send(chunks) = response else { return None };
+        let (ResponseAction::Send(chunks) | ResponseAction::SendFiles(chunks, ..)) = response
+        else {
+            return None;
+        };
         let mut response: Bytes = chunks.concat().into();
         response.advance(4);
         Some(response)
