@@ -2,7 +2,7 @@
 
 use milena_client::ClientError;
 use milena_client::admin::{Admin, DescribedTransaction, TransactionFilter};
-use milena_cluster::transaction::TransactionState;
+use milena_coordinators::transaction::TransactionState;
 use milena_protocol::ids::{NodeId, ProducerEpoch};
 
 /// The transactions of a coordinator.

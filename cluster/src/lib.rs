@@ -1,5 +1,5 @@
-//! The cluster's decision logic: the metadata quorum, the controller, the metadata image, partition
-//! replication, groups and transactions. No IO, clock, entropy, hash order or async.
+//! The cluster's decision logic: the metadata quorum, the controller, the metadata image and
+//! partition replication. No IO, clock, entropy, hash order or async.
 //!
 //! The path of a metadata change: a method of [`controller::Controller`] returns records and a
 //! response → [`metadata::batch::encode_records_at`] encodes them → [`quorum::KraftMember`] assigns
@@ -23,8 +23,6 @@ pub mod configs;
 pub mod controller;
 pub mod coordinator;
 pub mod formation;
-pub mod group;
-pub mod key_migration;
 pub mod liveness;
 pub mod machine;
 pub mod metadata;
@@ -35,10 +33,8 @@ pub mod quota;
 pub mod reachability;
 pub mod replica;
 pub mod request_limits;
-pub mod share;
 pub mod sorted_map;
 pub mod tier;
 pub mod time;
-pub mod transaction;
 pub mod trust;
 pub mod wire;

@@ -17,16 +17,16 @@ struct MutationSuite {
 
 const SUITES: &[MutationSuite] = &[
     machine("quorum_sim", &["QUORUM"]),
-    machine("group", &["CLASSIC_GROUP", "MIGRATION", "STREAMS_GROUP"]),
-    machine("consumer_group_sim", &["CONSUMER_GROUP"]),
-    machine("transaction_sim", &["TRANSACTION"]),
-    machine("share_partition_sim", &["SHARE_PARTITION"]),
-    machine("share_sim", &["SHARE_GROUP"]),
-    machine("share_state_sim", &["SHARE_STATE"]),
+    coordinator("group", &["CLASSIC_GROUP", "MIGRATION", "STREAMS_GROUP"]),
+    coordinator("consumer_group_sim", &["CONSUMER_GROUP"]),
+    coordinator("transaction_sim", &["TRANSACTION"]),
+    coordinator("share_partition_sim", &["SHARE_PARTITION"]),
+    coordinator("share_sim", &["SHARE_GROUP"]),
+    coordinator("share_state_sim", &["SHARE_STATE"]),
     machine("replica_sim", &["REPLICA"]),
     machine("liveness_sim", &["LIVENESS"]),
     machine("controller_sim", &["CONTROLLER"]),
-    MutationSuite { seeds: 20_000, ..machine("key_migration", &["KEY_MIGRATION"]) },
+    MutationSuite { seeds: 20_000, ..coordinator("key_migration", &["KEY_MIGRATION"]) },
     MutationSuite {
         target: "repair_sim",
         package: "milena-storage",
@@ -45,6 +45,11 @@ const SUITES: &[MutationSuite] = &[
 /// The simulation of a single state machine.
 const fn machine(target: &'static str, prefixes: &'static [&'static str]) -> MutationSuite {
     MutationSuite { target, package: "milena-cluster", prefixes, seeds: 1_000 }
+}
+
+/// The simulation of a coordinator.
+const fn coordinator(target: &'static str, prefixes: &'static [&'static str]) -> MutationSuite {
+    MutationSuite { package: "milena-coordinators", ..machine(target, prefixes) }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -18,61 +18,21 @@ const UNSAFE_FILES: [&str; 4] = [
     "storage/src/disk/map/lines.rs",
     "storage/src/disk/map/sigbus.rs",
 ];
-/// The directory of each crate, with the crates of this workspace on which it may depend.
+/// The directory of each crate, with those on which it may depend, besides their own dependencies.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &[]),
-    ("storage", &["milena-protocol"]),
-    ("cluster", &["milena-protocol"]),
+    ("storage", &["protocol"]),
+    ("cluster", &["protocol"]),
+    ("coordinators", &["cluster"]),
     ("auth", &[]),
     ("schemas", &[]),
     ("zookeeper", &[]),
-    ("tier", &["milena-auth", "milena-protocol", "milena-cluster"]),
-    ("client", &["milena-auth", "milena-protocol"]),
-    ("admin", &["milena-protocol", "milena-storage", "milena-cluster", "milena-client"]),
-    (
-        "broker",
-        &[
-            "milena-auth",
-            "milena-protocol",
-            "milena-storage",
-            "milena-cluster",
-            "milena-client",
-            "milena-admin",
-            "milena-zookeeper",
-            "milena-tier",
-        ],
-    ),
-    (
-        "http",
-        &[
-            "milena-auth",
-            "milena-protocol",
-            "milena-storage",
-            "milena-cluster",
-            "milena-client",
-            "milena-admin",
-            "milena-zookeeper",
-            "milena-tier",
-            "milena-schemas",
-            "milena-broker",
-        ],
-    ),
-    (
-        "cli",
-        &[
-            "milena-auth",
-            "milena-protocol",
-            "milena-storage",
-            "milena-cluster",
-            "milena-client",
-            "milena-admin",
-            "milena-zookeeper",
-            "milena-tier",
-            "milena-schemas",
-            "milena-broker",
-            "milena-http",
-        ],
-    ),
+    ("tier", &["auth", "cluster"]),
+    ("client", &["auth", "protocol"]),
+    ("admin", &["storage", "coordinators", "client"]),
+    ("broker", &["admin", "zookeeper", "tier"]),
+    ("http", &["broker", "schemas"]),
+    ("cli", &["http"]),
 ];
 
 /// A source file.
@@ -140,7 +100,7 @@ pub fn report(root: &Path) -> io::Result<String> {
 
 fn dependency_violations(root: &Path) -> io::Result<Vec<String>> {
     let mut faults = Vec::new();
-    for (folder, allowed) in ALLOWED_DEPENDENCIES {
+    for (folder, _) in ALLOWED_DEPENDENCIES {
         let manifest = fs::read_to_string(root.join(folder).join("Cargo.toml"))?;
         let dependencies = manifest
             .split("[dev-dependencies]")
@@ -148,12 +108,17 @@ fn dependency_violations(root: &Path) -> io::Result<Vec<String>> {
             .unwrap_or_default()
             .lines()
             .filter_map(|line| line.split(['.', ' ', '=']).next())
-            .filter(|name| name.starts_with("milena-") && *name != format!("milena-{folder}"));
-        for name in dependencies.filter(|name| !allowed.contains(name)) {
+            .filter_map(|name| name.strip_prefix("milena-"));
+        for name in dependencies.filter(|name| !may_depend(folder, name)) {
             faults.push(format!("{folder}/Cargo.toml: {folder} may not depend on {name}"));
         }
     }
     Ok(faults)
+}
+
+fn may_depend(folder: &str, dependency: &str) -> bool {
+    let rows = ALLOWED_DEPENDENCIES.iter().filter(|(name, _)| *name == folder);
+    rows.flat_map(|(_, below)| *below).any(|it| *it == dependency || may_depend(it, dependency))
 }
 
 fn file_violations(source: &SourceFile, faults: &mut Vec<String>) {
@@ -251,24 +216,9 @@ impl TestRegion {
 }
 
 fn sources(root: &Path) -> io::Result<Vec<SourceFile>> {
-    let folders = [
-        "protocol",
-        "storage",
-        "cluster",
-        "auth",
-        "schemas",
-        "client",
-        "admin",
-        "broker",
-        "http",
-        "cli",
-        "zookeeper",
-        "benches",
-        "testing",
-        "xtask",
-    ];
+    let crates = ALLOWED_DEPENDENCIES.iter().map(|(folder, _)| *folder);
     let mut found = Vec::new();
-    for folder in folders {
+    for folder in crates.chain(["benches", "testing", "xtask"]) {
         collect_rust_files(&root.join(folder), &mut found)?;
     }
     found.sort();

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use milena_client::connection::Connection;
 use milena_client::{ClientError, Refused};
-use milena_cluster::transaction::TransactionState;
+use milena_coordinators::transaction::TransactionState;
 use milena_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use milena_protocol::api::list_transactions::ListTransactionsRequest;
 use milena_protocol::error_code::ErrorCode;

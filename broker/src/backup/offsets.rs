@@ -2,9 +2,9 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use milena_cluster::group::{GroupRequest, Reply};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
+use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};

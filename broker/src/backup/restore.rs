@@ -7,9 +7,9 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use milena_cluster::controller::features::FeatureUpdate;
-use milena_cluster::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_cluster::tier::{BucketOwner, SavedOffset, SavedTopic};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,

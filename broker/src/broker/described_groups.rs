@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::group::{GroupRequest, Reply};
+use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::controller::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use milena_cluster::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, Reply, TopicFilter};
 use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::group::share;
-use milena_cluster::share::partition::Acknowledgement;
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::group::share;
+use milena_coordinators::share::partition::Acknowledgement;
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use milena_cluster::transaction::{
+use milena_coordinators::transaction::{
     DeferrableRequest, ProducerRequest, TransactionRequest, TransactionResponse,
 };
 use milena_protocol::api::add_partitions_to_txn::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_cluster::group;
+use milena_coordinators::group;
 use milena_protocol::ids::NodeId;
 
 use super::typed::Config;

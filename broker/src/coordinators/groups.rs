@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
-use milena_cluster::group::{GroupCoordinator, GroupEffect, ShareStatesEffect};
-use milena_cluster::key_migration::StateKind;
+use milena_coordinators::group::{GroupCoordinator, GroupEffect, ShareStatesEffect};
+use milena_coordinators::key_migration::StateKind;
 
 use super::internal_topic::InternalTopic;
 use super::key_migration::KeyMigration;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::coordinator::CoordinatorMachine;
-use milena_cluster::group::{GroupCoordinator, GroupRequest};
-use milena_cluster::transaction::TransactionCoordinator;
+use milena_coordinators::group::{GroupCoordinator, GroupRequest};
+use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;

@@ -1,7 +1,7 @@
 //! Reads a coordinator's partition, entry by entry.
 
 use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
-use milena_cluster::key_migration::LogEntry;
+use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::ids::{Offset, Timestamp};
 use milena_protocol::record::batch::{Batch, TimestampType};
 use milena_protocol::record::compression::{Compression, decompress};

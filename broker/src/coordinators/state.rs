@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupCoordinator, ShareStatesEffect};
-use milena_cluster::transaction::TransactionCoordinator;
+use milena_coordinators::group::{GroupCoordinator, ShareStatesEffect};
+use milena_coordinators::transaction::TransactionCoordinator;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 use tokio::sync::mpsc::UnboundedReceiver;

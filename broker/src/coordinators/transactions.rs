@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::configs::broker_keys;
-use milena_cluster::key_migration::StateKind;
-use milena_cluster::transaction::{
+use milena_coordinators::key_migration::StateKind;
+use milena_coordinators::transaction::{
     TransactionCoordinator, TransactionEffect, TransactionMarkers, TransactionSettings,
 };
 use milena_protocol::record::Compression;

@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::group::GroupCoordinator;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::transaction::{
+use milena_coordinators::group::GroupCoordinator;
+use milena_coordinators::transaction::{
     self, MarkerOutcome, MarkerReport, TransactionMarkers, TransactionRequest,
 };
 use milena_protocol::api::write_txn_markers::{

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
+use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 

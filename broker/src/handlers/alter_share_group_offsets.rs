@@ -2,12 +2,12 @@
 //! (KIP-932).
 //!
 //! Topics that the client may not read are denied here; the other rules are in
-//! `milena_cluster::group::share`.
+//! `milena_coordinators::group::share`.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
 use milena_cluster::request_limits::check_partitions;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestTopic,
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition,

@@ -4,11 +4,11 @@
 //! The whole request is denied if it names a topic that the client may not describe. A regular
 //! expression does not match such topics.
 //!
-//! `milena_cluster::group::consumer` has the rules.
+//! `milena_coordinators::group::consumer` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, GroupRequestContext, TopicFilter};
+use milena_coordinators::group::{GroupRequest, GroupRequestContext, TopicFilter};
 use milena_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::delete_groups::{
     DeleteGroupsRequest, DeleteGroupsResponse, DeleteGroupsResult,
 };

@@ -2,11 +2,11 @@
 //! so that it starts over with them (KIP-932).
 //!
 //! Topics that the client may not read are denied here; the other rules are in
-//! `milena_cluster::group::share`.
+//! `milena_coordinators::group::share`.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic,

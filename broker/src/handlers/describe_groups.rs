@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::describe_groups::{
     DescribeGroupsGroup, DescribeGroupsRequest, DescribeGroupsResponse,
 };

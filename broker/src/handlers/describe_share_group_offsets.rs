@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, SharePartitions};
 use milena_cluster::request_limits::check_partitions;
-use milena_cluster::share::state::ShareStateSummary;
+use milena_coordinators::group::{GroupRequest, SharePartitions};
+use milena_coordinators::share::state::ShareStateSummary;
 use milena_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsResponse,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::transaction::{TransactionRequest, TransactionResponse};
+use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::api::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, DescribeTransactionsTransaction,
 };

@@ -1,10 +1,10 @@
 //! EndTxn (26), versions 0–5: a producer commits or aborts its transaction.
 //!
-//! `milena_cluster::transaction` has the rules.
+//! `milena_coordinators::transaction` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
+use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_protocol::error_code::ErrorCode;
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use milena_cluster::coordinator::CoordinatorMachine;
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::find_coordinator::{
     FindCoordinatorCoordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };

@@ -1,10 +1,10 @@
 //! Heartbeat (12), versions 0–4: keeps a member in its classic group.
 //!
-//! `milena_cluster::group` has the rules.
+//! `milena_coordinators::group` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::broker::Broker;

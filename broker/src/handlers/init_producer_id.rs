@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::transaction::{ProducerRequest, TransactionResponse};
+use milena_coordinators::transaction::{ProducerRequest, TransactionResponse};
 use milena_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{ProducerEpoch, ProducerId};

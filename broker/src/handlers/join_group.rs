@@ -1,10 +1,10 @@
 //! JoinGroup (11), versions 0–9: adds a member to a classic group.
 //!
-//! `milena_cluster::group` has the rules.
+//! `milena_coordinators::group` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 
 use crate::broker::Broker;

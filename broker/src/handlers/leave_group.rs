@@ -1,10 +1,10 @@
 //! LeaveGroup (13), versions 0–5: removes members from a classic group.
 //!
-//! `milena_cluster::group` has the rules.
+//! `milena_coordinators::group` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::leave_group::{LeaveGroupMember, LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::broker::Broker;

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, Reply};
 use milena_cluster::request_limits::MAX_FILTER_NAMES;
+use milena_coordinators::group::{GroupRequest, Reply};
 use milena_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use milena_protocol::error_code::ErrorCode;
 

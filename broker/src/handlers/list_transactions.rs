@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use milena_cluster::request_limits::MAX_FILTER_NAMES;
-use milena_cluster::transaction::{
+use milena_coordinators::transaction::{
     TransactionIdFilter, TransactionRequest, TransactionResponse, empty_list_response,
 };
 use milena_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, OffsetCommitResults};
 use milena_cluster::request_limits::check_partitions;
+use milena_coordinators::group::{GroupRequest, OffsetCommitResults};
 use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,

@@ -1,13 +1,13 @@
 //! OffsetDelete (47), version 0: deletes offsets of a group (KIP-496).
 //!
 //! Topics and partitions that do not exist, or may not be read, are rejected here individually; the
-//! other rules are in `milena_cluster::group`.
+//! other rules are in `milena_coordinators::group`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
 use milena_cluster::request_limits::check_partitions;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,

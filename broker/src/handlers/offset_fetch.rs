@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
 use milena_cluster::request_limits::check_partitions;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,

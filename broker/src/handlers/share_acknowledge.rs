@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::share::partition::acknowledgements;
+use milena_coordinators::share::partition::acknowledgements;
 use milena_protocol::api::share_acknowledge::{
     ShareAcknowledgeCurrentLeader, ShareAcknowledgeNodeEndpoint, ShareAcknowledgePartition,
     ShareAcknowledgePartitionResponse, ShareAcknowledgeRequest, ShareAcknowledgeResponse,

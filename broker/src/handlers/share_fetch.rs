@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::quota::QuotaKind;
-use milena_cluster::share::partition::{
+use milena_coordinators::share::partition::{
     Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, acknowledgements,
 };
 use milena_protocol::api::share_fetch::{

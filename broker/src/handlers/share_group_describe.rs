@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::share_group_describe::{
     ShareGroupDescribeGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };

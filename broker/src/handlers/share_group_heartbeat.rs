@@ -2,11 +2,11 @@
 //!
 //! The whole request is denied if it names a topic that the client may not describe.
 //!
-//! `milena_cluster::group::share` has the rules.
+//! `milena_coordinators::group::share` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, share};
+use milena_coordinators::group::{GroupRequest, share};
 use milena_protocol::api::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };

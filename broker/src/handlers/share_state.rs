@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_cluster::share::coordinator::{ShareStateApi, ShareStateRequest};
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateRequest};
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::error_code::ErrorCode;
 
 use crate::broker::Broker;

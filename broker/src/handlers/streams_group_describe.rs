@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::streams_group_describe::{
     StreamsGroupDescribeGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
     StreamsGroupDescribeSubtopology, StreamsGroupDescribeTopologyDescription,

@@ -5,12 +5,12 @@
 //! If one cannot be created, the response's status gives the reason, and the next heartbeat
 //! retries.
 //!
-//! `milena_cluster::group::streams` has the rules.
+//! `milena_coordinators::group::streams` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
-use milena_cluster::group::streams::{InternalTopicSpec, StatusCode, StreamsHeartbeatResult};
+use milena_coordinators::group::GroupRequest;
+use milena_coordinators::group::streams::{InternalTopicSpec, StatusCode, StreamsHeartbeatResult};
 use milena_protocol::api::ApiKey;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfig, CreateTopicsRequest, CreateTopicsTopic, CreateTopicsTopicResult,

@@ -1,10 +1,10 @@
 //! SyncGroup (14), versions 0–5: gives a member of a classic group its assignment.
 //!
-//! `milena_cluster::group` has the rules.
+//! `milena_coordinators::group` has the rules.
 
 use std::sync::Arc;
 
-use milena_cluster::group::GroupRequest;
+use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::broker::Broker;

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::group::{GroupRequest, OffsetCommitResults};
 use milena_cluster::request_limits::check_partitions;
+use milena_coordinators::group::{GroupRequest, OffsetCommitResults};
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
-use milena_cluster::transaction::MarkerOutcome;
+use milena_coordinators::transaction::MarkerOutcome;
 use milena_protocol::api::write_txn_markers::{
     WriteTxnMarkersMarker, WriteTxnMarkersMarkerResult, WriteTxnMarkersPartitionResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse, WriteTxnMarkersTopicResult,

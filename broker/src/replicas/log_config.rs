@@ -9,7 +9,7 @@ use milena_cluster::configs::{
 };
 use milena_cluster::metadata::image::{MetadataImage, TRANSACTIONS_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::replica::{LeaderSettings, ThrottledPartitions};
-use milena_cluster::share::coordinator as share_coordinator;
+use milena_coordinators::share::coordinator as share_coordinator;
 use milena_protocol::ids::NodeId;
 use milena_protocol::record::Compression;
 use milena_protocol::record::batch::TimestampType;

@@ -2,7 +2,7 @@
 //! is open here, and the first one if the transaction coordinator has verified it.
 
 use milena_cluster::coordinator::ProducerIdentity;
-use milena_cluster::transaction::verification::{
+use milena_coordinators::transaction::verification::{
     InitialSequence, VerificationGuard, VerificationGuards,
 };
 use milena_protocol::error_code::ErrorCode;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::{ConfigResolver, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::share::partition::ShareSettings;
+use milena_coordinators::share::partition::ShareSettings;
 use milena_protocol::ids::NodeId;
 
 use super::dead_letter_writer::DeadLetterWriter;

@@ -4,8 +4,8 @@ use std::iter::once;
 use std::sync::Arc;
 
 use milena_cluster::configs::{ShareOffsetReset, group_keys};
-use milena_cluster::share::partition::{SharePartition, SharePartitionStart};
-use milena_cluster::share::state::{SharePartitionKey, ShareState, ShareStateChange};
+use milena_coordinators::share::partition::{SharePartition, SharePartitionStart};
+use milena_coordinators::share::state::{SharePartitionKey, ShareState, ShareStateChange};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 

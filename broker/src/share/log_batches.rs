@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_cluster::share::partition::{AcquiredRange, LogBatch};
+use milena_coordinators::share::partition::{AcquiredRange, LogBatch};
 use milena_protocol::ids::Offset;
 use milena_protocol::record::Batch;
 use milena_storage::{AbortedTransaction, ReadError, ReadSlice, StorageError};

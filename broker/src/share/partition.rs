@@ -7,11 +7,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_cluster::share::partition::{
+use milena_coordinators::share::partition::{
     AcknowledgeId, Acknowledgement, AcquireMode, AcquireRequest, AcquiredRange, Acquisition,
     ShareInput, ShareOutput, SharePartition, ShareSettings,
 };
-use milena_cluster::share::state::{SharePartitionKey, ShareStateChange};
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};

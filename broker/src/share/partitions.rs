@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_admin::health::HeldLetters;
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};

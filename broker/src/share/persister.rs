@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::share::coordinator::{
+use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareStateApi, ShareStateRequest, ShareStateStart,
 };
-use milena_cluster::share::state::{
+use milena_coordinators::share::state::{
     SharePartitionKey, ShareState, ShareStateChange, ShareStateSummary,
 };
 use milena_protocol::error_code::ErrorCode;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
-use milena_cluster::share::coordinator::ShareCoordinator;
+use milena_coordinators::share::coordinator::ShareCoordinator;
 use milena_protocol::ids::NodeId;
 
 use super::context::ShareContext;

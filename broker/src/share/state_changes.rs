@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use milena_cluster::group::{
+use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
 };
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::Offset;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use milena_cluster::share::coordinator::ShareStateApi;
-use milena_cluster::share::state::SharePartitionKey;
+use milena_coordinators::share::coordinator::ShareStateApi;
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::delete_share_group_state::DeleteShareGroupStateRequest;
 use milena_protocol::api::initialize_share_group_state::InitializeShareGroupStateRequest;
 use milena_protocol::api::read_share_group_state::ReadShareGroupStateRequest;

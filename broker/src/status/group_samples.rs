@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use milena_admin::groups::lag::PartitionLag;
 use milena_client::admin::TopicPartition;
-use milena_cluster::group::{
+use milena_coordinators::group::{
     GroupProgress, GroupProgressPage, GroupRequest, Reply, SharePartitions,
 };
 use milena_protocol::codec::Text;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use milena_admin::groups::lag::PartitionLag;
 use milena_client::admin::TopicPartition;
 use milena_client::consumer::Isolation;
-use milena_cluster::group::{
+use milena_coordinators::group::{
     CommittedPosition, GroupProgress, GroupProgressPage, GroupRequest, Reply,
 };
 use milena_protocol::codec::Text;

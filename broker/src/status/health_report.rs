@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_admin::health::{
     BrokerReport, DirectoryReport, NodeObservations, RepairCounts, long_transactions_request,
 };
-use milena_cluster::transaction::{TransactionRequest, TransactionResponse};
+use milena_coordinators::transaction::{TransactionRequest, TransactionResponse};
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 

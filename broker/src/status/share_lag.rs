@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use milena_admin::groups::lag::PartitionLag;
 use milena_admin::offsets::OffsetRange;
 use milena_cluster::metadata::image::TopicImage;
-use milena_cluster::share::state::{SharePartitionKey, ShareStateSummary};
+use milena_coordinators::share::state::{SharePartitionKey, ShareStateSummary};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{Offset, PartitionIndex};

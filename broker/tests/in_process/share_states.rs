@@ -11,7 +11,7 @@ use milena_broker::server::{Node, NodeEnvironment};
 use milena_broker::settings::{Config, ConfigSources, Secret};
 use milena_cluster::controller::topics::NewTopic;
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::share::state::{
+use milena_coordinators::share::state::{
     DeliveryState, SharePartitionKey, ShareStateChange, StateBatch,
 };
 use milena_protocol::error_code::ErrorCode;

@@ -1,8 +1,8 @@
 //! The share coordinator over the network: what it keeps when its process is killed, and what it
 //! rejects.
 
-use milena_cluster::share::coordinator::{ShareStateApi, ShareStateStart};
-use milena_cluster::share::state::{
+use milena_coordinators::share::coordinator::{ShareStateApi, ShareStateStart};
+use milena_coordinators::share::state::{
     DeliveryState, SharePartitionKey, ShareState, ShareStateChange, StateBatch,
 };
 use milena_harness::process::Connection;

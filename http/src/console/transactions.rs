@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use milena_admin::transactions::{self, CoordinatedTransactions, is_open};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::DescribedTransaction;
-use milena_cluster::transaction::TransactionState;
+use milena_coordinators::transaction::TransactionState;
 use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Timestamp};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_cluster::coordinator::placement::{
     is_legacy_release, may_have_legacy_keys, paired_partition,
 };
-use milena_cluster::key_migration::{
+use milena_coordinators::key_migration::{
     CopyProgress, LogEntry, MigrationRecord, MovedKeys, StateKind, completion_record, plan_copy,
 };
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Sequence};

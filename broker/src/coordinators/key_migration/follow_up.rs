@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::coordinator::CoordinatorMachine;
-use milena_cluster::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
+use milena_coordinators::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::super::shard::CoordinatorShard;

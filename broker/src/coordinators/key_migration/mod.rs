@@ -1,5 +1,5 @@
 //! Drives the migration of groups and transactional ids from the partitions where Milena 0.1.0 kept
-//! them. The rules are in [`milena_cluster::key_migration`].
+//! them. The rules are in [`milena_coordinators::key_migration`].
 
 mod copy;
 mod follow_up;

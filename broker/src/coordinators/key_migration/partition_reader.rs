@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_client::connection::Connection;
-use milena_cluster::key_migration::LogEntry;
+use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;

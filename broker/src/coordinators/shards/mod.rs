@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use milena_cluster::coordinator::placement::{KeyPlacement, may_have_legacy_keys};
 use milena_cluster::coordinator::{CoordinatorMachine, belongs};
-use milena_cluster::key_migration::LogEntry;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_coordinators::key_migration::LogEntry;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use parking_lot::Mutex;

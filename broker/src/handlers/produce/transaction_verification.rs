@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use milena_cluster::configs::broker_keys;
 use milena_cluster::coordinator::ProducerIdentity;
-use milena_cluster::transaction::verification::{InitialSequence, VerificationGuard};
+use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::api::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };

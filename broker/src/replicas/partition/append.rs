@@ -2,7 +2,7 @@
 
 use milena_cluster::coordinator::ProducerIdentity;
 use milena_cluster::replica::LeaderInput;
-use milena_cluster::transaction::verification::{InitialSequence, VerificationGuard};
+use milena_coordinators::transaction::verification::{InitialSequence, VerificationGuard};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, ProducerId, Timestamp};
 use milena_protocol::record::Batch;

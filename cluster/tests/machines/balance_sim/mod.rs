@@ -9,7 +9,7 @@ mod world;
 
 use std::time::Duration;
 
-use crate::simulation::{self, Outcome, quietly};
+use milena_seeds::simulation::{self, Outcome, quietly};
 use world::{PlantedBug, World};
 
 /// The number of seeds in a long run.

@@ -19,8 +19,7 @@ use milena_protocol::metadata_record::{
     FeatureLevelRecord, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
 use milena_seeds::Rng;
-
-use crate::simulation::Report;
+use milena_seeds::simulation::Report;
 
 pub const GIB: u64 = 1 << 30;
 const DISK_LIMIT: f64 = 0.8;

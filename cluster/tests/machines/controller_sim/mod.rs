@@ -9,9 +9,9 @@ mod host;
 mod plan;
 mod world;
 
-use crate::simulation;
-use crate::simulation::{Outcome, quietly};
 use bugs::{ControllerBugs, NoBugs};
+use milena_seeds::simulation;
+use milena_seeds::simulation::{Outcome, quietly};
 use world::ControllerSimulation;
 
 /// The number of seeds in every `cargo test`.

@@ -6,11 +6,10 @@
 mod bugs;
 mod world;
 
-use milena_cluster::liveness::{DefaultDetectorRules, DetectorRules};
-
-use crate::simulation;
-use crate::simulation::{Outcome, quietly};
 use bugs::DriverBug;
+use milena_cluster::liveness::{DefaultDetectorRules, DetectorRules};
+use milena_seeds::simulation;
+use milena_seeds::simulation::{Outcome, quietly};
 use world::LivenessSimulation;
 
 /// The number of seeds in every `cargo test`.

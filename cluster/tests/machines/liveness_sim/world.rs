@@ -7,9 +7,9 @@ use milena_cluster::liveness::{DetectorInput, DetectorOutput, DetectorRules, Fai
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::ids::NodeId;
 use milena_seeds::Rng;
+use milena_seeds::simulation::Report;
 
 use crate::liveness_sim::bugs::DriverBug;
-use crate::simulation::Report;
 
 // All times are milliseconds.
 const STEP: u64 = 10;

@@ -5,12 +5,12 @@
 
 use milena_cluster::quorum::{KraftRules, QuorumRules};
 use milena_protocol::ids::Offset;
+use milena_seeds::simulation;
 
 use crate::quorum_sim::bugs::{JitterOfAllSlots, JitterOfOneSlot};
 use crate::quorum_sim::checks::Violation;
 use crate::quorum_sim::plan::QuorumFaultPlan;
 use crate::quorum_sim::world::World;
-use crate::simulation;
 
 /// The number of elections of each kind in every `cargo test`.
 const ELECTIONS: u64 = 100;

@@ -3,11 +3,11 @@
 use milena_cluster::quorum::{KraftRules, QuorumRules};
 use milena_protocol::ids::NodeId;
 use milena_seeds::quick_or_long;
+use milena_seeds::simulation::quietly;
 
 use crate::quorum_sim::checks::Violation;
 use crate::quorum_sim::figures::begin;
 use crate::quorum_sim::world::World;
-use crate::simulation::quietly;
 
 const SEEDS: u64 = 20;
 

@@ -11,13 +11,12 @@ mod lost_disks;
 mod plan;
 mod world;
 
+use bugs::DriverBug;
 use milena_cluster::quorum::{KraftRules, QuorumRules};
 use milena_seeds::quick_or_long;
-
-use crate::simulation;
-use crate::simulation::script;
-use crate::simulation::{Outcome, quietly};
-use bugs::DriverBug;
+use milena_seeds::simulation;
+use milena_seeds::simulation::script;
+use milena_seeds::simulation::{Outcome, quietly};
 use world::World;
 
 /// The number of seeds in every `cargo test`.

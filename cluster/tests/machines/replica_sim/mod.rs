@@ -15,13 +15,12 @@ mod power_loss;
 mod register;
 mod world;
 
-use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
-
-use crate::simulation;
-use crate::simulation::script;
-use crate::simulation::{Outcome, quietly};
 use bugs::Bug;
 use comparison::Evidence;
+use milena_cluster::replica::{KafkaReplicaRules, ReplicaRules};
+use milena_seeds::simulation;
+use milena_seeds::simulation::script;
+use milena_seeds::simulation::{Outcome, quietly};
 use world::ReplicaSimulation;
 
 /// The number of seeds in every `cargo test`.

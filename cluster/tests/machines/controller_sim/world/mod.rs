@@ -19,12 +19,12 @@ use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, Timestamp};
 use milena_seeds::Rng;
+use milena_seeds::simulation::Report;
 
 use crate::controller_sim::bugs::{ControllerBugs, DecisionKind};
 use crate::controller_sim::checks::{CheckResult, ControllerInvariants};
 use crate::controller_sim::host::{BrokerHost, PartitionKey};
 use crate::controller_sim::plan::ControllerFaultPlan;
-use crate::simulation::Report;
 
 /// The maximum extra delay of a duplicate message, in steps.
 const LATE: u64 = 100;

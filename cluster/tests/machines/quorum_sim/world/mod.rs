@@ -19,12 +19,12 @@ use milena_cluster::quorum::{
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use milena_seeds::Rng;
+use milena_seeds::simulation::Report;
 
 use crate::quorum_sim::bugs::DriverBug;
 use crate::quorum_sim::checks::{Checks, Violation};
 use crate::quorum_sim::disk::{Disk, Snapshot, Sync};
 use crate::quorum_sim::plan::QuorumFaultPlan;
-use crate::simulation::Report;
 
 /// More ticks of a node than this in one millisecond are a busy loop.
 const SPINNING: u32 = 100;

@@ -20,6 +20,7 @@ use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, Uuid};
 use milena_seeds::Rng;
+use milena_seeds::simulation::Report;
 
 use crate::replica_sim::broker::{PartitionRole, SimulatedBroker};
 use crate::replica_sim::bugs::Bug;
@@ -27,7 +28,6 @@ use crate::replica_sim::checks::{ReplicaInvariants, Violation, ensure};
 use crate::replica_sim::log::SimulatedRecord;
 use crate::replica_sim::plan::ReplicaFaultPlan;
 use crate::replica_sim::register::SimulatedController;
-use crate::simulation::Report;
 
 /// How long a follower waits for a fetch response, in milliseconds.
 const TIMEOUT: u64 = 150;

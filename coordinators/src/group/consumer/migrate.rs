@@ -1,0 +1,270 @@
+//! Conversion between classic and consumer groups that have members.
+//!
+//! A classic group becomes a consumer group when a member joins with the consumer protocol. The
+//! other members keep their partitions and the classic protocol until they are restarted. A
+//! consumer group becomes a classic group when its last member with the consumer protocol leaves
+//! and others remain.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_cluster::coordinator::CoordinatorRecord;
+use milena_cluster::coordinator::record;
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::time::ClockReading;
+use milena_protocol::codec::{Reader, Text};
+use milena_protocol::consumer_protocol::{
+    ConsumerProtocolAssignment, ConsumerProtocolAssignmentTopicPartition,
+    ConsumerProtocolSubscription,
+};
+use milena_protocol::coordinator_record::consumer_group::ConsumerGroupMetadataValue;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{PartitionIndex, Uuid};
+use milena_protocol::message::Message;
+
+use super::group::ConsumerGroup;
+use super::member::{ClassicMember, ClassicProtocol, ConsumerGroupMember, OwnedPartitions};
+use super::record::{
+    ConsumerGroupRecord, current_value, member_value, record_builder, target_value,
+};
+use super::rules::ConsumerGroupRules;
+use super::settings::ConsumerGroupSettings;
+use crate::group::assignor::PartitionsByTopic;
+use crate::group::decision::GroupError;
+use crate::group::membership::{MemberState, MetadataHash, to_millis};
+
+/// A group in the form that both protocols share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NeutralGroup {
+    /// The generation or group epoch.
+    pub generation: i32,
+    /// The classic protocol in use, which is the name of the assignor.
+    pub protocol: Option<Text>,
+    pub members: Vec<NeutralMember>,
+}
+
+/// A member in the form that both protocols share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NeutralMember {
+    pub id: Text,
+    /// The instance id of a static member.
+    pub instance_id: Option<Text>,
+    pub client_id: Text,
+    pub client_host: Text,
+    /// The member is removed after being inactive for this long.
+    pub session_timeout: Duration,
+    /// How long it may take to join a new generation.
+    pub rebalance_timeout: Duration,
+    /// The protocols that it supports, in order of preference, with its metadata for each.
+    pub protocols: Vec<ClassicProtocol>,
+    /// Its encoded assignment; empty if it has none.
+    pub assignment: Bytes,
+}
+
+impl<R: ConsumerGroupRules> ConsumerGroup<R> {
+    /// The records that turn a classic group into a consumer group. They follow the classic group's
+    /// tombstone in the same batch, and are replayed into a new group, whose timers
+    /// [`loaded`](Self::loaded) then starts.
+    ///
+    /// # Errors
+    /// GROUP_ID_NOT_FOUND (69) if the migration policy does not allow it, the group is too large,
+    /// its members are not consumers, or their assignor sends them additional data, as that of
+    /// Kafka Streams does.
+    pub fn from_classic(
+        id: &Text,
+        classic: &NeutralGroup,
+        now: ClockReading,
+        topics: &MetadataImage,
+        settings: &ConsumerGroupSettings,
+    ) -> Result<Vec<CoordinatorRecord>, GroupError> {
+        let reject = |why: &str| {
+            let message = format!("Group {id} is not a consumer group: {why}.");
+            GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+        };
+        if !settings.migration.upgrades() {
+            return Err(reject(
+                "group.consumer.migration.policy does not allow upgrading classic groups",
+            ));
+        }
+        if classic.members.len() > settings.membership.max_size {
+            return Err(reject("it has too many members"));
+        }
+        // Epoch 0 means none; a group without a generation starts with 1.
+        let epoch = classic.generation.max(1);
+        let mut taken = BTreeSet::new();
+        let mut members = Vec::with_capacity(classic.members.len());
+        for member in &classic.members {
+            let member = upgraded(member, classic.protocol.as_ref(), epoch, topics, &mut taken);
+            members.push(member.ok_or_else(|| {
+                reject("its members are not consumers, or use a custom assignor")
+            })?);
+        }
+        if members.iter().map(ConsumerGroupMember::metadata_bytes).sum::<usize>()
+            > settings.membership.max_bytes
+        {
+            return Err(reject("the metadata of its members is too large"));
+        }
+        let names: BTreeSet<&Text> = members.iter().flat_map(|member| &member.topics).collect();
+        let metadata_hash = MetadataHash::of(None, &names, topics).hash;
+        let mut records = record_builder(id);
+        members.iter().for_each(|member| records.member(&member.id, &member_value(member)));
+        records.group(&ConsumerGroupMetadataValue { epoch, metadata_hash });
+        for member in &members {
+            let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
+                (*topic, owned.keys().copied().collect())
+            };
+            let target: PartitionsByTopic = member.assigned.iter().map(each).collect();
+            records.target(&member.id, &target_value(&target));
+        }
+        records.assignment(epoch, now.wall);
+        members.iter().for_each(|member| records.current(&member.id, &current_value(member)));
+        Ok(records.list)
+    }
+
+    /// Whether only members of the classic protocol are left, so that the group has to become a
+    /// classic one: its [`tombstones`](Self::tombstones) and the record of the classic group are
+    /// appended together. For use after loading; when members leave, use
+    /// [`to_classic_after`](Self::to_classic_after).
+    pub fn wants_downgrade(&self, settings: &ConsumerGroupSettings) -> bool {
+        settings.migration.downgrades()
+            && !self.is_deserted()
+            && self.members().all(|member| member.classic.is_some())
+    }
+
+    /// The classic group that remains after these records if they remove the last member with the
+    /// consumer protocol.
+    pub fn to_classic_after(
+        &self,
+        records: &[CoordinatorRecord],
+        topics: &MetadataImage,
+        settings: &ConsumerGroupSettings,
+    ) -> Option<NeutralGroup>
+    where
+        R: Clone,
+    {
+        let gone = |record: &CoordinatorRecord| match ConsumerGroupRecord::read(
+            &record.key,
+            record.value.as_deref(),
+        )? {
+            ConsumerGroupRecord::Member(key, None) => Some(key.member_id),
+            _ => None,
+        };
+        let tombstones = records.iter().filter(|record| record.value.is_none());
+        let gone: BTreeSet<Text> = tombstones.filter_map(gone).collect();
+        let stays = |member: &&ConsumerGroupMember| !gone.contains(&member.id);
+        // Usually other members with the consumer protocol remain, and nothing has to be copied.
+        if gone.is_empty() || self.members().filter(stays).any(|member| member.classic.is_none()) {
+            return None;
+        }
+        let mut after = self.clone();
+        let contents =
+            records.iter().map(|it| ConsumerGroupRecord::read(&it.key, it.value.as_deref()));
+        contents.flatten().for_each(|content| after.replay(&content));
+        after.wants_downgrade(settings).then(|| after.to_classic(topics))
+    }
+
+    /// Converts the group to a classic one, which rebalances at once. The members' partitions
+    /// become the assignment of its last generation.
+    pub fn to_classic(&self, topics: &MetadataImage) -> NeutralGroup {
+        let members: Vec<NeutralMember> =
+            self.members().map(|member| downgraded(member, topics)).collect();
+        let is_common =
+            |protocol: &&ClassicProtocol| self.subscription_counts.is_common(&protocol.name);
+        let protocol = members.first().and_then(|member| member.protocols.iter().find(is_common));
+        let protocol = protocol.map(|protocol| protocol.name.clone());
+        NeutralGroup { generation: self.epoch, protocol, members }
+    }
+}
+
+/// Converts a member of a classic group; none if it cannot be in a consumer group.
+fn upgraded(
+    member: &NeutralMember,
+    protocol: Option<&Text>,
+    epoch: i32,
+    topics: &MetadataImage,
+    taken: &mut BTreeSet<(Uuid, PartitionIndex)>,
+) -> Option<ConsumerGroupMember> {
+    let said = protocol.and_then(|name| member.protocols.iter().find(|it| it.name == *name));
+    let said = said.or_else(|| member.protocols.first())?;
+    let subscription = subscription(&said.metadata)?;
+    let part = assignment(&member.assignment)?;
+    // A custom assignor sends its members data that the broker cannot provide.
+    if part.user_data.is_some_and(|data| !data.is_empty()) {
+        return None;
+    }
+    let mut assigned = OwnedPartitions::new();
+    for owned in part.assigned_partitions {
+        let Some(topic) = topics.topic(&owned.topic) else { continue };
+        for partition in owned.partitions {
+            // If a faulty assignor gave a partition to two members, the first one keeps it.
+            if taken.insert((topic.id(), partition)) {
+                assigned.entry(topic.id()).or_default().insert(partition, epoch);
+            }
+        }
+    }
+    Some(ConsumerGroupMember {
+        instance_id: member.instance_id.clone(),
+        rack_id: subscription.rack_id,
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        topics: subscription.topics.into_iter().collect(),
+        rebalance_timeout_ms: to_millis(member.rebalance_timeout),
+        classic: Some(ClassicMember {
+            session_timeout: member.session_timeout,
+            protocols: member.protocols.clone(),
+        }),
+        epoch,
+        previous_epoch: epoch,
+        state: MemberState::Stable,
+        assigned,
+        ..ConsumerGroupMember::new(member.id.clone())
+    })
+}
+
+fn downgraded(member: &ConsumerGroupMember, topics: &MetadataImage) -> NeutralMember {
+    let classic = member.classic.clone().unwrap_or_default();
+    NeutralMember {
+        id: member.id.clone(),
+        instance_id: member.instance_id.clone(),
+        client_id: member.client_id.clone(),
+        client_host: member.client_host.clone(),
+        session_timeout: classic.session_timeout,
+        rebalance_timeout: member.rebalance_timeout(),
+        assignment: written_assignment(member, topics),
+        protocols: classic.protocols,
+    }
+}
+
+/// Parses the subscription of a consumer; none if the metadata is not one.
+pub(super) fn subscription(bytes: &Bytes) -> Option<ConsumerProtocolSubscription> {
+    let (version, rest) = record::split(bytes)?;
+    // Later versions only append fields.
+    let version = version.clamp(0, ConsumerProtocolSubscription::VERSIONS.max);
+    ConsumerProtocolSubscription::read(&mut Reader::new(rest), version).ok()
+}
+
+/// Parses a consumer's assignment. Empty bytes are an empty assignment.
+fn assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
+    if bytes.is_empty() {
+        return Some(ConsumerProtocolAssignment::default());
+    }
+    let (version, rest) = record::split(bytes)?;
+    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
+    ConsumerProtocolAssignment::read(&mut Reader::new(rest), version).ok()
+}
+
+/// Encodes a member's partitions as an assignment of the classic protocol, in the member's version.
+pub(super) fn written_assignment(member: &ConsumerGroupMember, topics: &MetadataImage) -> Bytes {
+    let each = |(topic, owned): (&Uuid, &BTreeMap<PartitionIndex, i32>)| {
+        let topic = topics.topic_by_id(*topic)?.name().clone();
+        let partitions = owned.keys().copied().collect();
+        Some(ConsumerProtocolAssignmentTopicPartition { topic, partitions })
+    };
+    let assigned_partitions = member.assigned.iter().filter_map(each).collect();
+    let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
+    let said = member.classic.as_ref().and_then(|classic| classic.protocols.first());
+    let version = said.and_then(|said| record::split(&said.metadata)).map_or(0, |it| it.0);
+    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
+    record::value(version, &assignment).expect("topics have short names")
+}

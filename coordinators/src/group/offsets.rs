@@ -1,0 +1,204 @@
+//! Committed offsets, and those of open transactions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use milena_cluster::coordinator::{ProducerIdentity, ReplayedRecord};
+use milena_protocol::codec::Text;
+use milena_protocol::coordinator_record::offset::{OffsetCommitKey, OffsetCommitValue};
+use milena_protocol::ids::{Offset, PartitionIndex, Timestamp};
+use milena_protocol::partition::TopicPartition;
+
+/// A committed offset.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StoredOffset {
+    /// The committed value.
+    pub value: OffsetCommitValue,
+    /// The offset of its record; of two commits the later record wins.
+    pub recorded_at: Offset,
+}
+
+/// The offsets of all groups of a coordinator.
+#[derive(Clone, Debug, Default)]
+pub struct GroupOffsets {
+    groups: BTreeMap<Text, BTreeMap<TopicPartition, StoredOffset>>,
+    /// The offsets that are committed in each producer's open transaction.
+    pending_transactional_offsets:
+        BTreeMap<ProducerIdentity, BTreeMap<(Text, TopicPartition), StoredOffset>>,
+}
+
+impl GroupOffsets {
+    /// The committed offset of a group for a partition.
+    pub fn get(&self, group: &str, place: &TopicPartition) -> Option<&StoredOffset> {
+        self.groups.get(group)?.get(place)
+    }
+
+    /// The committed offset for a partition and those in open transactions.
+    pub fn at(&self, group: &Text, place: &TopicPartition) -> impl Iterator<Item = &StoredOffset> {
+        let key = (group.clone(), place.clone());
+        let undecided =
+            self.pending_transactional_offsets.values().filter_map(move |places| places.get(&key));
+        self.get(group, place).into_iter().chain(undecided)
+    }
+
+    /// The committed offsets of all groups and those in open transactions.
+    pub fn all(&self) -> impl Iterator<Item = (&Text, &TopicPartition, &StoredOffset)> {
+        let decided = self.groups.iter().flat_map(|(group, places)| {
+            places.iter().map(move |(place, committed)| (group, place, committed))
+        });
+        let undecided = self.pending_transactional_offsets.values().flatten();
+        decided.chain(undecided.map(|((group, place), committed)| (group, place, committed)))
+    }
+
+    /// The committed offsets of a group.
+    pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&TopicPartition, &StoredOffset)> {
+        self.groups.get(group).into_iter().flatten()
+    }
+
+    /// The groups with committed offsets.
+    pub fn groups(&self) -> impl Iterator<Item = &Text> {
+        self.groups.keys()
+    }
+
+    /// The groups with committed offsets from this bound on, in order.
+    pub fn groups_from(&self, from: Bound<&Text>) -> impl Iterator<Item = &Text> {
+        self.groups.range::<Text, _>((from, Bound::Unbounded)).map(|(id, _)| id)
+    }
+
+    /// The number of a group's committed offsets.
+    pub fn count(&self, group: &str) -> usize {
+        self.groups.get(group).map_or(0, BTreeMap::len)
+    }
+
+    /// The committed offsets of a group after this partition, or all.
+    pub fn of_group_after<'a>(
+        &'a self,
+        group: &str,
+        place: Option<&'a TopicPartition>,
+    ) -> impl Iterator<Item = (&'a TopicPartition, &'a StoredOffset)> {
+        let behind = place.map_or(Bound::Unbounded, Bound::Excluded);
+        let offsets = self.groups.get(group).into_iter();
+        offsets
+            .flat_map(move |offsets| offsets.range::<TopicPartition, _>((behind, Bound::Unbounded)))
+    }
+
+    /// Whether a group has any offsets, including those in open transactions.
+    pub fn has_any(&self, group: &str) -> bool {
+        let is_of_group = |(owner, _): &(Text, TopicPartition)| *owner == *group;
+        self.groups.contains_key(group)
+            || self
+                .pending_transactional_offsets
+                .values()
+                .any(|places| places.keys().any(is_of_group))
+    }
+
+    /// The partitions of a group with offsets in open transactions.
+    pub fn undecided_places(&self, group: &str) -> BTreeSet<TopicPartition> {
+        let places = self.pending_transactional_offsets.values().flat_map(BTreeMap::keys);
+        places.filter(|(owner, _)| *owner == *group).map(|(_, place)| place.clone()).collect()
+    }
+
+    /// Applies a record.
+    pub fn replay(
+        &mut self,
+        record: &ReplayedRecord<'_>,
+        key: OffsetCommitKey,
+        value: Option<OffsetCommitValue>,
+    ) {
+        let place = TopicPartition::new(key.topic, key.partition);
+        let Some(value) = value else {
+            self.forget(&key.group, &place);
+            return;
+        };
+        let committed = StoredOffset { value, recorded_at: record.offset };
+        match record.transaction {
+            Some(producer) => {
+                let undecided = self.pending_transactional_offsets.entry(producer).or_default();
+                undecided.insert((key.group, place), committed);
+            }
+            None => self.set(key.group, place, committed),
+        }
+    }
+
+    /// Commits or aborts a producer's transaction. The markers of a fenced producer have a higher
+    /// epoch than its offsets.
+    pub fn complete_transaction(&mut self, producer: ProducerIdentity, is_commit: bool) {
+        let ended: Vec<ProducerIdentity> = self
+            .pending_transactional_offsets
+            .keys()
+            .filter(|known| known.id == producer.id && known.epoch <= producer.epoch)
+            .copied()
+            .collect();
+        for known in ended {
+            let places = self.pending_transactional_offsets.remove(&known).unwrap_or_default();
+            if is_commit {
+                for ((group, place), committed) in places {
+                    self.set(group, place, committed);
+                }
+            }
+        }
+    }
+
+    fn set(&mut self, group: Text, place: TopicPartition, committed: StoredOffset) {
+        let places = self.groups.entry(group).or_default();
+        let is_later = |known: &StoredOffset| known.recorded_at <= committed.recorded_at;
+        match places.get_mut(&place) {
+            Some(known) if is_later(known) => *known = committed,
+            Some(_) => {}
+            None => {
+                // All partitions of a topic share its name, and none keeps the record's memory.
+                let TopicPartition { topic, partition } = place;
+                let (other, _) = places
+                    .range(TopicPartition::new(topic.clone(), PartitionIndex(i32::MIN))..)
+                    .next()
+                    .unzip();
+                let known =
+                    other.filter(|other| other.topic == topic).map(|other| other.topic.clone());
+                places.insert(
+                    TopicPartition::new(known.unwrap_or_else(|| topic.detach()), partition),
+                    committed,
+                );
+            }
+        }
+    }
+
+    /// Deletes an offset, also from open transactions, which would otherwise bring it back.
+    fn forget(&mut self, group: &Text, place: &TopicPartition) {
+        if !self.pending_transactional_offsets.is_empty() {
+            let key = (group.clone(), place.clone());
+            self.pending_transactional_offsets
+                .values_mut()
+                .for_each(|places| drop(places.remove(&key)));
+        }
+        if let Some(places) = self.groups.get_mut(group) {
+            places.remove(place);
+            if places.is_empty() {
+                self.groups.remove(group);
+            }
+        }
+    }
+
+    /// Returns a group's offsets whose retention has expired. Retention is measured from `since`
+    /// or, if that is `None`, from each commit.
+    pub fn expired(
+        &self,
+        group: &Text,
+        since: Option<Timestamp>,
+        retention_ms: i64,
+        now: Timestamp,
+    ) -> Vec<TopicPartition> {
+        let undecided = self.undecided_places(group);
+        let is_over = |committed: &StoredOffset| {
+            let value = &committed.value;
+            if value.expire_timestamp != Timestamp::NONE {
+                return now >= value.expire_timestamp;
+            }
+            let from = since.unwrap_or(value.commit_timestamp);
+            now.0.saturating_sub(from.0) >= retention_ms
+        };
+        self.of_group(group)
+            .filter(|(place, committed)| is_over(committed) && !undecided.contains(*place))
+            .map(|(place, _)| place.clone())
+            .collect()
+    }
+}

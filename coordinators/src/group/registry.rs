@@ -1,0 +1,172 @@
+//! The groups of a coordinator, and their timer deadlines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use milena_cluster::time::MonotonicTime;
+use milena_protocol::codec::Text;
+
+use super::{classic, consumer, share, streams};
+
+/// A group of any protocol.
+#[derive(Debug)]
+pub(super) enum HostedGroup {
+    Classic(classic::ClassicGroup),
+    Consumer(consumer::ConsumerGroup),
+    Share(share::ShareGroup),
+    Streams(Box<streams::StreamsGroup>),
+}
+
+impl HostedGroup {
+    pub(super) fn next_due_at(&self) -> Option<MonotonicTime> {
+        match self {
+            Self::Classic(group) => group.next_due_at(),
+            Self::Consumer(group) => group.deadline(),
+            Self::Share(group) => group.deadline(),
+            Self::Streams(group) => group.deadline(),
+        }
+    }
+
+    /// Whether it has no members, and none are about to join.
+    pub(super) fn is_deserted(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.is_deserted(),
+            Self::Consumer(group) => group.is_deserted(),
+            Self::Share(group) => group.is_deserted(),
+            Self::Streams(group) => group.is_deserted(),
+        }
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        match self {
+            Self::Classic(group) => group.member_count(),
+            Self::Consumer(group) => group.members().len(),
+            Self::Share(group) => group.member_count(),
+            Self::Streams(group) => group.member_count(),
+        }
+    }
+
+    /// Returns the generation or group epoch, which increases with each rebalance.
+    pub(super) fn generation(&self) -> i32 {
+        match self {
+            Self::Classic(group) => group.generation(),
+            Self::Consumer(group) => group.epoch(),
+            Self::Share(group) => group.epoch(),
+            Self::Streams(group) => group.epoch(),
+        }
+    }
+
+    /// Whether the log has records of it.
+    pub(super) fn is_recorded(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.is_recorded(),
+            Self::Consumer(group) => group.is_recorded(),
+            Self::Share(group) => group.is_recorded(),
+            Self::Streams(group) => group.is_recorded(),
+        }
+    }
+
+    /// The name of its state.
+    pub(super) fn state_name(&self) -> &'static str {
+        match self {
+            Self::Classic(group) => group.state().name(),
+            Self::Consumer(group) => group.state().name(),
+            Self::Share(group) => group.state().name(),
+            Self::Streams(group) => group.state().name(),
+        }
+    }
+
+    /// Whether a member subscribes to a topic; none if the coordinator cannot know.
+    pub(super) fn subscribes(&self, topic: &str) -> Option<bool> {
+        match self {
+            Self::Classic(group) => group.subscribes(topic),
+            Self::Consumer(group) => Some(group.subscribes(topic)),
+            Self::Share(group) => Some(group.subscribes(topic)),
+            Self::Streams(group) => Some(group.subscribes(topic)),
+        }
+    }
+}
+
+/// The groups of a coordinator.
+#[derive(Debug, Default)]
+pub(super) struct GroupRegistry {
+    groups: BTreeMap<Text, HostedGroup>,
+    /// The next deadline of each group.
+    due: BTreeSet<(MonotonicTime, Text)>,
+}
+
+impl GroupRegistry {
+    pub(super) fn get(&self, id: &str) -> Option<&HostedGroup> {
+        self.groups.get(id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Text, &HostedGroup)> {
+        self.groups.iter()
+    }
+
+    /// The ids of the groups from this bound on, in order.
+    pub(super) fn ids_from(&self, from: Bound<&Text>) -> impl Iterator<Item = &Text> {
+        self.groups.range::<Text, _>((from, Bound::Unbounded)).map(|(id, _)| id)
+    }
+
+    pub(super) fn insert(&mut self, id: Text, group: HostedGroup) {
+        self.remove(&id);
+        self.due.extend(group.next_due_at().map(|at| (at, id.clone())));
+        self.groups.insert(id, group);
+    }
+
+    pub(super) fn remove(&mut self, id: &Text) {
+        if let Some(group) = self.groups.remove(id)
+            && let Some(at) = group.next_due_at()
+        {
+            self.due.remove(&(at, id.clone()));
+        }
+    }
+
+    /// Applies a function to a group and updates its deadline.
+    pub(super) fn change<T>(
+        &mut self,
+        id: &str,
+        change: impl FnOnce(&mut HostedGroup) -> T,
+    ) -> Option<T> {
+        let key = self.groups.get_key_value(id).map(|(key, _)| key.clone())?;
+        let group = self.groups.get_mut(&key)?;
+        let before = group.next_due_at();
+        let result = change(group);
+        let after = group.next_due_at();
+        if before != after {
+            if let Some(before) = before {
+                self.due.remove(&(before, key.clone()));
+            }
+            self.due.extend(after.map(|at| (at, key)));
+        }
+        Some(result)
+    }
+
+    /// Returns the groups whose deadline has passed.
+    pub(super) fn due(&self, now: MonotonicTime) -> Vec<Text> {
+        let due = self.due.iter().take_while(|(at, _)| *at <= now);
+        due.map(|(_, id)| id.clone()).collect()
+    }
+
+    /// Returns the earliest deadline of any group.
+    pub(super) fn next_due_at(&self) -> Option<MonotonicTime> {
+        self.due.first().map(|(at, _)| *at)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        for (id, group) in &self.groups {
+            match group {
+                HostedGroup::Classic(group) => group.check_invariants(),
+                HostedGroup::Consumer(group) => group.check_invariants(),
+                HostedGroup::Share(group) => group.check_invariants(),
+                HostedGroup::Streams(group) => group.check_invariants(),
+            }
+            if let Some(at) = group.next_due_at() {
+                assert!(self.due.contains(&(at, id.clone())), "{id} is missing from the schedule");
+            }
+        }
+        let known = self.groups.values().filter(|group| group.next_due_at().is_some()).count();
+        assert_eq!(self.due.len(), known, "the schedule has other groups");
+    }
+}

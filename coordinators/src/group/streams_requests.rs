@@ -1,0 +1,180 @@
+//! Requests of streams groups, and timeouts in them.
+
+use std::sync::Arc;
+
+use milena_cluster::coordinator::{AtomicAppend, CoordinatorOutput, CoordinatorRecord, OnFailure};
+use milena_cluster::time::ClockReading;
+use milena_protocol::api::streams_group_describe::StreamsGroupDescribeGroup;
+use milena_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
+use milena_protocol::api::streams_group_topology_description_update::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+
+use super::coordinator::{GroupCoordinator, GroupOutputs};
+use super::decision::GroupError;
+use super::record;
+use super::registry::HostedGroup;
+use super::request::GroupRequestContext;
+use super::streams::{self, StreamsGroup, StreamsHeartbeatResult};
+
+impl GroupCoordinator {
+    pub(super) fn streams_heartbeat(
+        &mut self,
+        now: ClockReading,
+        caller: &GroupRequestContext,
+        request: &StreamsGroupHeartbeatRequest,
+        outputs: &mut GroupOutputs,
+    ) -> StreamsHeartbeatResult {
+        let response = streams::check_form(request)
+            .and_then(|()| self.try_streams_heartbeat(now, caller, request, outputs));
+        response.unwrap_or_else(|rejected| StreamsHeartbeatResult {
+            response: rejected.to_streams_response(),
+            missing_topics: Vec::new(),
+        })
+    }
+
+    fn try_streams_heartbeat(
+        &mut self,
+        now: ClockReading,
+        caller: &GroupRequestContext,
+        request: &StreamsGroupHeartbeatRequest,
+        outputs: &mut GroupOutputs,
+    ) -> Result<StreamsHeartbeatResult, GroupError> {
+        let id = &request.group_id;
+        let settings = self.settings.of_streams_group(id, &self.topics);
+        let topics = Arc::clone(&self.topics);
+        let decide = |group: &mut StreamsGroup| {
+            let mut decision = group.heartbeat(now, caller, request, &topics, &settings);
+            if let Ok(StreamsHeartbeatResult { response, .. }) = &mut decision.response {
+                response.topology_description_required =
+                    group.requests_description(now.instant, caller.version, request.member_epoch);
+            }
+            decision
+        };
+        if let Some(decision) = self.with_streams(id, decide) {
+            append(decision.records, OnFailure::Reject, outputs);
+            return decision.response;
+        }
+        // An empty classic group can change its protocol. The same batch deletes the old group, so
+        // the coordinator must reload if the append fails.
+        let (mut records, on_failure) = match self.groups.get(id) {
+            None => (Vec::new(), OnFailure::Reject),
+            Some(HostedGroup::Classic(group)) if group.is_deserted() => {
+                let tombstone = group.is_recorded().then(|| record::group(id, None).ok());
+                (tombstone.flatten().into_iter().collect(), OnFailure::Rebuild)
+            }
+            Some(_) => return Err(self.is_no_streams_group(id)),
+        };
+        let mut group = StreamsGroup::new(id.detach());
+        let decision = decide(&mut group);
+        if decision.response.is_ok() {
+            records.extend(decision.records);
+            append(records, on_failure, outputs);
+            self.groups.insert(id.detach(), HostedGroup::Streams(Box::new(group)));
+        }
+        decision.response
+    }
+
+    pub(super) fn tick_streams(
+        &mut self,
+        now: ClockReading,
+        id: &Text,
+        outputs: &mut GroupOutputs,
+    ) {
+        let settings = self.settings.of_streams_group(id, &self.topics);
+        let topics = Arc::clone(&self.topics);
+        let records = self.with_streams(id, |group| group.tick(now, &topics, &settings));
+        append(records.unwrap_or_default(), OnFailure::Reject, outputs);
+    }
+
+    /// Stores the description of a group's topology.
+    pub(super) fn describe_topology(
+        &mut self,
+        request: &StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> StreamsGroupTopologyDescriptionUpdateResponse {
+        let id = &request.group_id;
+        let reported = match id.is_empty() || request.member_id.is_empty() {
+            true => {
+                let message = "The group id and the member id are required.";
+                Err(GroupError::new(ErrorCode::INVALID_REQUEST, message))
+            }
+            false => self
+                .with_streams(id, |group| group.describe_topology(request))
+                .unwrap_or_else(|| Err(self.is_no_streams_group(id))),
+        };
+        let rejected = reported.err();
+        StreamsGroupTopologyDescriptionUpdateResponse {
+            error_code: rejected.as_ref().map_or(ErrorCode::NONE, |rejected| rejected.code),
+            error_message: rejected.map(|rejected| rejected.message.into()),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn describe_streams(&self, id: Text) -> StreamsGroupDescribeGroup {
+        if let Some(HostedGroup::Streams(group)) = self.groups.get(&id) {
+            return group.describe(&self.topics);
+        }
+        let is_named = !id.is_empty();
+        let rejected = self.is_no_streams_group(&id);
+        StreamsGroupDescribeGroup {
+            error_code: if is_named { rejected.code } else { ErrorCode::INVALID_GROUP_ID },
+            error_message: is_named.then(|| rejected.message.into()),
+            group_id: id,
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn replay_streams(
+        &mut self,
+        content: &streams::StreamsGroupRecord,
+        is_tombstone: bool,
+    ) {
+        let id = content.group_id();
+        if !matches!(self.groups.get(id), Some(HostedGroup::Streams(_))) {
+            if is_tombstone {
+                return;
+            }
+            let id = id.detach();
+            let group = HostedGroup::Streams(Box::new(StreamsGroup::new(id.clone())));
+            self.groups.insert(id, group);
+        }
+        let is_left = self.with_streams(id, |group| {
+            group.replay(content);
+            group.is_recorded()
+        });
+        if is_left == Some(false) {
+            self.groups.remove(id);
+        }
+    }
+
+    /// Applies a function to a streams group; none if there is no such group.
+    fn with_streams<T>(
+        &mut self,
+        id: &str,
+        change: impl FnOnce(&mut StreamsGroup) -> T,
+    ) -> Option<T> {
+        self.groups.change(id, |group| match group {
+            HostedGroup::Streams(group) => Some(change(group)),
+            _ => None,
+        })?
+    }
+
+    fn is_no_streams_group(&self, id: &Text) -> GroupError {
+        let is_known = self.groups.get(id).is_some() || self.offsets.has_any(id);
+        let message = if is_known {
+            format!("Group {id} is not a streams group.")
+        } else {
+            format!("Group {id} not found.")
+        };
+        GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+    }
+}
+
+fn append(records: Vec<CoordinatorRecord>, on_failure: OnFailure, outputs: &mut GroupOutputs) {
+    if !records.is_empty() {
+        let transaction = None;
+        outputs.push(CoordinatorOutput::Append(AtomicAppend { records, transaction, on_failure }));
+    }
+}

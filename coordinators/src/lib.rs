@@ -1,0 +1,11 @@
+//! The decision logic of groups, transactions and share partitions. No IO, clock, entropy, hash
+//! order or async.
+//!
+//! Each coordinator implements [`milena_cluster::coordinator::CoordinatorMachine`].
+
+#![forbid(unsafe_code)]
+
+pub mod group;
+pub mod key_migration;
+pub mod share;
+pub mod transaction;

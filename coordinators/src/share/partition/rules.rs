@@ -1,0 +1,74 @@
+//! The rules that keep records from being lost, and from being delivered to two members at a time.
+//!
+//! [`KafkaShareRules`] uses them unchanged. The simulation overrides one at a time to plant a bug
+//! that it must find; the released code contains no such switch.
+
+use milena_cluster::time::MonotonicTime;
+use milena_protocol::codec::Text;
+
+/// The rules of a share partition.
+pub trait ShareRules {
+    /// Returns whether `member` may acknowledge a record that `holder` has acquired.
+    fn is_holder(holder: &Text, member: &Text) -> bool {
+        holder == member
+    }
+
+    /// Returns whether a record with this delivery count is not delivered again after it is
+    /// released.
+    fn is_spent(delivery_count: i16, limit: i16) -> bool {
+        delivery_count >= limit
+    }
+
+    /// Returns whether new records may be delivered while `unfinished` records are in flight.
+    fn has_room(unfinished: i64, limit: i64) -> bool {
+        unfinished < limit
+    }
+
+    /// Returns whether a lock has expired.
+    fn is_over(until: MonotonicTime, now: MonotonicTime) -> bool {
+        until <= now
+    }
+
+    /// Whether a write contained an acknowledgement that waits for write number `awaited`.
+    fn is_written(awaited: u64, written: u64) -> bool {
+        awaited == written
+    }
+
+    /// Returns whether an invalid acknowledgement fails all others for the partition in its
+    /// request.
+    fn is_all_or_nothing() -> bool {
+        true
+    }
+
+    /// Whether the stored start may pass a record.
+    fn may_pass(is_finished: bool) -> bool {
+        is_finished
+    }
+
+    /// Whether a member that has left loses the records that it holds.
+    fn frees_records_of_former_members() -> bool {
+        true
+    }
+
+    /// Returns whether a dead letter may be written, which requires that the record is stored as no
+    /// longer deliverable.
+    fn may_write_dead_letter(awaited: u64, written: u64) -> bool {
+        awaited == written
+    }
+
+    /// Whether a record is kept as long as its dead letter cannot be written.
+    fn is_kept_without_dead_letter() -> bool {
+        true
+    }
+
+    /// Whether a record whose acknowledgement could not be stored is still the member's.
+    fn is_kept_after_failed_write() -> bool {
+        true
+    }
+}
+
+/// The rules of Kafka, unchanged.
+#[derive(Clone, Copy, Debug)]
+pub enum KafkaShareRules {}
+
+impl ShareRules for KafkaShareRules {}

@@ -1,0 +1,57 @@
+//! The settings of a group that its share partitions need.
+
+use std::time::Duration;
+
+use milena_cluster::configs::{ConfigResolver, broker_keys, group_keys};
+
+use crate::share::letter_route::dead_letter_topic;
+
+/// Settings of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareSettings {
+    /// `share.partition.max.record.locks`: new records are delivered while fewer than these are
+    /// unfinished.
+    pub max_record_locks: i64,
+    /// `share.delivery.count.limit`: the maximum number of delivery attempts for a record.
+    pub delivery_limit: i16,
+    /// `share.record.lock.duration.ms`: how long a member may hold a record.
+    pub lock_duration: Duration,
+    /// `share.renew.acknowledge.enable`: whether members may hold a record for longer.
+    pub may_renew: bool,
+    /// `share.isolation.level`: whether the group gets only records of committed transactions.
+    pub is_committed_only: bool,
+    /// Whether undeliverable records get a dead letter (KIP-1191).
+    pub has_dead_letters: bool,
+}
+
+impl ShareSettings {
+    /// Returns the effective settings of a group. A value that was set before the brokers' limits
+    /// were narrowed is clamped to them.
+    pub fn of(resolver: &ConfigResolver<'_>, group: &str) -> Self {
+        let locks = resolver
+            .group_override(group, group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS)
+            .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS))
+            .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS))
+            .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS));
+        let limit = resolver
+            .group_override(group, group_keys::SHARE_DELIVERY_COUNT_LIMIT)
+            .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT))
+            .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT))
+            .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT));
+        let lock_duration = resolver
+            .group_override(group, group_keys::SHARE_RECORD_LOCK_DURATION_MS)
+            .unwrap_or_else(|| resolver.broker(broker_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS))
+            .min(resolver.broker(broker_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS))
+            .max(resolver.broker(broker_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS));
+        let may_renew = resolver.group_override(group, group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE);
+        let isolation = resolver.group_override(group, group_keys::SHARE_ISOLATION_LEVEL);
+        Self {
+            max_record_locks: i64::from(locks),
+            delivery_limit: i16::try_from(limit).unwrap_or(i16::MAX),
+            lock_duration,
+            may_renew: may_renew.unwrap_or(true),
+            is_committed_only: isolation.is_some_and(|level| level == "read_committed"),
+            has_dead_letters: dead_letter_topic(resolver, group).is_some(),
+        }
+    }
+}

@@ -1,0 +1,579 @@
+//! The coordinator of the transactional ids in one partition of `__transaction_state`.
+//!
+//! Each request type is handled in its own file, based on the state of its transactional id. This
+//! file turns the decision into records, responses and markers. Requests that arrive while markers
+//! are being written wait instead of being rejected.
+//!
+//! A step appends at most once, before its responses and effects. The append can have several
+//! records, when a transaction completes and waiting requests continue immediately. If it fails,
+//! the driver returns the error to those requests and drops the effects. The state is then
+//! unchanged, and tasks that were due are retried soon.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::coordinator::{
+    AtomicAppend, CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, OnFailure,
+    ProducerIdentity, ReplayedRecord, RequestTicket,
+};
+use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::time::{ClockReading, MonotonicTime};
+use milena_protocol::codec::Text;
+use milena_protocol::error_code::ErrorCode;
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch};
+use milena_protocol::partition::TopicPartition;
+
+use super::attempt::MarkerAttempt;
+use super::decision::{TransactionContext, TransactionDecision};
+use super::marking::{FIRST_ATTEMPT, PendingMarkers};
+use super::metadata::{RAISES_EPOCH, TransactionMetadata};
+use super::request::{
+    DeferrableRequest, MarkerReport, ProducerRequest, TransactionEffect, TransactionMarkers,
+    TransactionRequest, TransactionResponse,
+};
+use super::rules::{KafkaTransactionRules, TransactionRules};
+use super::settings::TransactionSettings;
+use super::state::TransactionState;
+use super::{add_partitions, describe, end_transaction, init_producer_id, record};
+
+/// The feature whose level determines how transactions end.
+const FEATURE: &str = "transaction.version";
+/// The maximum number of requests that wait for the markers of one transaction. Further ones are
+/// rejected.
+const MAX_WAITING: usize = 100;
+/// Upper bound on the transactional ids that one tick handles; the next tick follows at once.
+const MAX_DUE_PER_TICK: usize = 500;
+/// The backoff before retrying a due task whose record could not be appended.
+const FAILED_APPEND_BACKOFF: Duration = Duration::from_secs(1);
+
+/// A coordinator with Kafka's rules.
+pub type TransactionCoordinator = TransactionMachine<KafkaTransactionRules>;
+
+/// The coordinator of the transactional ids in one partition of `__transaction_state`.
+#[derive(Debug)]
+pub struct TransactionMachine<R> {
+    settings: TransactionSettings,
+    /// The coordinator epoch, which is the leader epoch of the partition.
+    coordinator_epoch: LeaderEpoch,
+    entries: BTreeMap<Text, TransactionEntry>,
+    /// The next deadline of each entry.
+    timers: BTreeSet<(MonotonicTime, Text)>,
+    /// When each waiting request times out.
+    waits: BTreeSet<(MonotonicTime, Text, RequestTicket)>,
+    /// The log end offset.
+    end: Offset,
+    /// The log end offset at the start of this step. It identifies the decision of this step.
+    step_end: Offset,
+    now: ClockReading,
+    is_loaded: bool,
+    rules: PhantomData<fn() -> R>,
+}
+
+/// The state of a transactional id in memory.
+#[derive(Debug)]
+struct TransactionEntry {
+    transaction: TransactionMetadata,
+    /// The progress of the markers, while a decision is not complete.
+    marking: Option<PendingMarkers>,
+    waiting: Vec<WaitingRequest>,
+    timer: Option<MonotonicTime>,
+}
+
+/// A request that waits for the markers of a transaction.
+#[derive(Debug)]
+struct WaitingRequest {
+    ticket: RequestTicket,
+    deadline: MonotonicTime,
+    requested: DeferrableRequest,
+}
+
+/// The outputs of a step.
+#[derive(Debug, Default)]
+struct StepOutputs {
+    /// Outputs that do not depend on the append of this step.
+    before: Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    records: Vec<CoordinatorRecord>,
+    after: Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+}
+
+impl StepOutputs {
+    fn respond(&mut self, ticket: RequestTicket, response: TransactionResponse) {
+        self.after.push(CoordinatorOutput::Reply(ticket, response));
+    }
+
+    fn finish(self, outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>) {
+        outputs.extend(self.before);
+        if !self.records.is_empty() {
+            outputs.push(CoordinatorOutput::Append(AtomicAppend {
+                records: self.records,
+                transaction: None,
+                on_failure: OnFailure::Reject,
+            }));
+        }
+        outputs.extend(self.after);
+    }
+}
+
+impl ProducerRequest {
+    fn transactional_id(&self) -> Text {
+        match self {
+            Self::InitProducerId(request) => request.transactional_id.clone().unwrap_or_default(),
+            Self::AddPartitions(request) => request.transactional_id.clone(),
+            Self::AddOffsets { request, .. } => request.transactional_id.clone(),
+            Self::EndTransaction(request) => request.transactional_id.clone(),
+        }
+    }
+
+    fn decide<R: TransactionRules>(&self, case: &TransactionContext<'_>) -> TransactionDecision {
+        match self {
+            Self::InitProducerId(request) => init_producer_id::decide::<R>(case, request),
+            Self::AddPartitions(request) => add_partitions::decide(case, request),
+            Self::AddOffsets { request, offsets_partition } => {
+                add_partitions::decide_offsets(case, request, *offsets_partition)
+            }
+            Self::EndTransaction(request) => end_transaction::decide::<R>(case, request),
+        }
+    }
+
+    fn rejected(&self, version: i16, code: ErrorCode) -> TransactionResponse {
+        match self {
+            Self::InitProducerId(_) => init_producer_id::rejected(version, code),
+            Self::AddPartitions(request) => add_partitions::rejected(version, request, code),
+            Self::AddOffsets { .. } => add_partitions::add_offsets_response(version, code),
+            Self::EndTransaction(_) => end_transaction::rejected(version, code),
+        }
+    }
+}
+
+impl<R: TransactionRules> TransactionMachine<R> {
+    /// A coordinator without transactional ids, for one leader epoch of its partition.
+    pub fn new(settings: TransactionSettings, coordinator_epoch: LeaderEpoch) -> Self {
+        Self {
+            settings,
+            coordinator_epoch,
+            entries: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            waits: BTreeSet::new(),
+            end: Offset::ZERO,
+            step_end: Offset::ZERO,
+            now: ClockReading::default(),
+            is_loaded: false,
+            rules: PhantomData,
+        }
+    }
+
+    /// The state of a transactional id.
+    pub fn transaction(&self, id: &str) -> Option<&TransactionMetadata> {
+        self.entries.get(id).map(|entry| &entry.transaction)
+    }
+
+    /// All transactional ids.
+    pub fn transactions(&self) -> impl Iterator<Item = (&Text, &TransactionMetadata)> {
+        self.entries.iter().map(|(id, entry)| (id, &entry.transaction))
+    }
+
+    /// The number of requests that wait for markers.
+    pub fn waiting_count(&self) -> usize {
+        self.waits.len()
+    }
+
+    fn begin(&mut self, now: ClockReading) {
+        self.now = now;
+        self.step_end = self.end;
+    }
+
+    fn ask(&mut self, ticket: RequestTicket, requested: DeferrableRequest, step: &mut StepOutputs) {
+        let id = requested.ask.transactional_id();
+        let id = self.entries.get_key_value(&id).map_or_else(|| id.detach(), |(id, _)| id.clone());
+        let deadline = self.now.instant.plus(requested.max_wait);
+        let waiting = WaitingRequest { ticket, deadline, requested };
+        self.decide_in_turn(&id, None, VecDeque::from([waiting]), step);
+    }
+
+    /// Decides requests for one transactional id in order, each based on the result of the previous
+    /// one. `changed` is the new state of the id in this step, if any.
+    fn decide_in_turn(
+        &mut self,
+        id: &Text,
+        mut changed: Option<TransactionMetadata>,
+        mut queue: VecDeque<WaitingRequest>,
+        step: &mut StepOutputs,
+    ) {
+        let mut waiting = Vec::new();
+        while let Some(next) = queue.pop_front() {
+            let known = changed.as_ref().or_else(|| self.transaction(id));
+            let case = TransactionContext {
+                now: self.now.wall,
+                settings: &self.settings,
+                known,
+                version: next.requested.version,
+                fresh_producer_id: next.requested.fresh_producer_id,
+            };
+            match next.requested.ask.decide::<R>(&case) {
+                TransactionDecision::Reply(response) => step.respond(next.ticket, response),
+                TransactionDecision::Become(transaction, response) => {
+                    changed = Some(self.change(id, known, transaction, step));
+                    step.respond(next.ticket, response);
+                }
+                TransactionDecision::AbortAndWait(transaction) => {
+                    changed = Some(self.change(id, known, transaction, step));
+                    queue.push_front(next);
+                }
+                TransactionDecision::Wait => waiting.push(next),
+            }
+        }
+        self.keep(id, changed.map(|transaction| transaction.last_epoch), waiting, step);
+    }
+
+    /// Adds a change to the step, with the markers that it requires, or with its completion if no
+    /// partition needs a marker. Returns the final state.
+    fn change(
+        &self,
+        id: &Text,
+        before: Option<&TransactionMetadata>,
+        transaction: TransactionMetadata,
+        step: &mut StepOutputs,
+    ) -> TransactionMetadata {
+        let (from, to) = (before.map(|before| before.state), transaction.state);
+        let may_follow = from.map_or(to == TransactionState::Empty, |from| to.may_follow(from));
+        assert!(may_follow, "{id}: {to:?} does not follow {from:?}");
+        let level = self.settings.transaction_version;
+        step.records.push(record::record(id, &transaction, level));
+        if transaction.state.decision().is_none() {
+            return transaction;
+        }
+        if transaction.partitions.is_empty()
+            && let Some(completed) = transaction.completed(self.now.wall)
+        {
+            step.records.push(record::record(id, &completed, level));
+            return completed;
+        }
+        let attempt = MarkerAttempt {
+            coordinator_epoch: self.coordinator_epoch,
+            decision: self.step_end,
+            number: FIRST_ATTEMPT,
+        };
+        let partitions = transaction.partitions.clone();
+        let markers = markers(id, &transaction, attempt, partitions);
+        step.after.extend(markers.map(CoordinatorOutput::Effect));
+        transaction
+    }
+
+    /// Keeps the state that is in no record: the previous epoch and the waiting requests.
+    fn keep(
+        &mut self,
+        id: &Text,
+        last_epoch: Option<ProducerEpoch>,
+        waiting: Vec<WaitingRequest>,
+        step: &mut StepOutputs,
+    ) {
+        let Some(entry) = self.entries.get_mut(id) else {
+            assert!(waiting.is_empty(), "{id}: a request waits for an unknown id");
+            return;
+        };
+        if let Some(last_epoch) = last_epoch {
+            entry.transaction.last_epoch = last_epoch;
+        }
+        for waiting in waiting {
+            if entry.waiting.len() >= MAX_WAITING || waiting.deadline <= self.now.instant {
+                step.respond(waiting.ticket, waiting.concurrent());
+                continue;
+            }
+            self.waits.insert((waiting.deadline, id.clone(), waiting.ticket));
+            entry.waiting.push(waiting);
+        }
+    }
+
+    fn report(&mut self, report: MarkerReport, step: &mut StepOutputs) {
+        let Some((id, entry)) = self.entries.get_key_value(&report.transactional_id) else {
+            return;
+        };
+        let (id, timer) = (id.clone(), entry.timer);
+        let entry = self.entries.get_mut(&id);
+        let Some(marking) = entry.and_then(|entry| entry.marking.as_mut()) else { return };
+        for (partition, outcome) in report.outcomes {
+            marking.note::<R>(self.coordinator_epoch, report.attempt, partition, outcome);
+        }
+        if R::is_complete(marking.remaining.len()) {
+            self.complete(&id, step);
+            return;
+        }
+        let at = self.now.instant.plus(marking.wait());
+        if timer.is_none_or(|timer| at < timer) {
+            self.set_timer(&id, at);
+        }
+    }
+
+    /// Completes a transaction whose markers are all written, and continues the requests that
+    /// waited for it.
+    fn complete(&mut self, id: &Text, step: &mut StepOutputs) {
+        self.set_timer(id, self.now.instant.plus(FAILED_APPEND_BACKOFF));
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let Some(completed) = entry.transaction.completed(self.now.wall) else { return };
+        let waiting = VecDeque::from(std::mem::take(&mut entry.waiting));
+        for waiting in &waiting {
+            self.waits.remove(&(waiting.deadline, id.clone(), waiting.ticket));
+        }
+        let completed = self.change(id, self.transaction(id), completed, step);
+        self.decide_in_turn(id, Some(completed), waiting, step);
+    }
+
+    /// Handles an entry whose timer has expired.
+    fn process_due_entry(&mut self, id: &Text, step: &mut StepOutputs) {
+        // The task is repeated unless its record takes effect.
+        self.set_timer(id, self.now.instant.plus(FAILED_APPEND_BACKOFF));
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let Some(marking) = &mut entry.marking else {
+            if entry.transaction.state == TransactionState::Ongoing {
+                let level = self.settings.transaction_version;
+                let aborted = entry.transaction.fenced::<R>(level, self.now.wall);
+                let aborted = self.change(id, self.transaction(id), aborted, step);
+                self.keep(id, Some(aborted.last_epoch), Vec::new(), step);
+            } else {
+                step.records.push(record::tombstone(id));
+            }
+            return;
+        };
+        if R::is_complete(marking.remaining.len()) {
+            self.complete(id, step);
+            return;
+        }
+        // If a late marker does no harm, the next attempt need not wait for the missing report.
+        let is_harmless = entry.transaction.client_version >= RAISES_EPOCH;
+        let epoch = self.coordinator_epoch;
+        let retried = marking.retry_failed(epoch);
+        let retried = retried.or_else(|| is_harmless.then(|| marking.retry_all(epoch)));
+        let at = self.now.instant.plus(marking.wait());
+        if let Some((attempt, partitions)) = retried {
+            let markers = markers(id, &entry.transaction, attempt, partitions);
+            step.before.extend(markers.map(CoordinatorOutput::Effect));
+        }
+        self.set_timer(id, at);
+    }
+
+    /// Writes the markers of a decision that an earlier coordinator made, which may have written
+    /// some or all of them.
+    fn resume(&mut self, id: &Text, step: &mut StepOutputs) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let Some(marking) = entry.marking.as_mut() else { return };
+        if marking.remaining.is_empty() {
+            self.complete(id, step);
+            return;
+        }
+        let (attempt, partitions) = marking.retry_all(self.coordinator_epoch);
+        let at = self.now.instant.plus(marking.wait());
+        let markers = markers(id, &entry.transaction, attempt, partitions);
+        step.before.extend(markers.map(CoordinatorOutput::Effect));
+        self.set_timer(id, at);
+    }
+
+    /// Fails requests that have waited too long.
+    fn fail_timed_out(&mut self, step: &mut StepOutputs) {
+        while let Some((deadline, id, ticket)) = self.waits.first().cloned()
+            && deadline <= self.now.instant
+        {
+            self.waits.pop_first();
+            let Some(entry) = self.entries.get_mut(&id) else { continue };
+            for late in entry.waiting.extract_if(.., |waiting| waiting.ticket == ticket) {
+                step.respond(late.ticket, late.concurrent());
+            }
+        }
+    }
+
+    /// Sets the only timer of an entry.
+    fn set_timer(&mut self, id: &Text, at: MonotonicTime) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        if let Some(before) = entry.timer.replace(at) {
+            self.timers.remove(&(before, id.clone()));
+        }
+        self.timers.insert((at, id.clone()));
+    }
+
+    /// Sets an entry's timer according to its state.
+    fn set_timer_by_state(&mut self, id: &Text) {
+        let Some(entry) = self.entries.get(id) else { return };
+        let transaction = &entry.transaction;
+        let wait = if let Some(marking) = &entry.marking {
+            marking.wait()
+        } else if transaction.state == TransactionState::Ongoing {
+            let timeout_ms = u64::try_from(transaction.timeout_ms).unwrap_or(0);
+            self.left(transaction.started_at.0, Duration::from_millis(timeout_ms))
+        } else {
+            self.left(transaction.updated_at.0, self.settings.id_expiration)
+        };
+        self.set_timer(id, self.now.instant.plus(wait));
+    }
+
+    /// The rest of a duration that started at a wall-clock time; the clock may have been changed
+    /// since.
+    fn left(&self, began_at_ms: i64, span: Duration) -> Duration {
+        let past_ms = u64::try_from(self.now.wall.0.saturating_sub(began_at_ms)).unwrap_or(0);
+        span.saturating_sub(Duration::from_millis(past_ms))
+    }
+}
+
+fn markers(
+    id: &Text,
+    transaction: &TransactionMetadata,
+    attempt: MarkerAttempt,
+    partitions: BTreeSet<TopicPartition>,
+) -> Option<TransactionEffect> {
+    Some(TransactionEffect::WriteMarkers(TransactionMarkers {
+        transactional_id: id.clone(),
+        attempt,
+        producer: transaction.producer,
+        is_commit: transaction.state.decision()?,
+        transaction_version: transaction.client_version,
+        partitions,
+    }))
+}
+
+impl WaitingRequest {
+    fn concurrent(&self) -> TransactionResponse {
+        self.requested.ask.rejected(self.requested.version, ErrorCode::CONCURRENT_TRANSACTIONS)
+    }
+}
+
+impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
+    type Request = TransactionRequest;
+    type Reply = TransactionResponse;
+    type Effect = TransactionEffect;
+
+    fn on_metadata_update(&mut self, metadata: &Arc<MetadataImage>) {
+        self.settings.transaction_version = metadata.feature(FEATURE);
+    }
+
+    fn handle(
+        &mut self,
+        now: ClockReading,
+        ticket: RequestTicket,
+        request: TransactionRequest,
+        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    ) {
+        self.begin(now);
+        let mut step = StepOutputs::default();
+        match request {
+            TransactionRequest::Ask(requested) => self.ask(ticket, requested, &mut step),
+            TransactionRequest::Describe(id) => {
+                let known = self.entries.get(&id).map(|entry| {
+                    let left = entry.marking.as_ref().map(|marking| &marking.remaining);
+                    (&entry.transaction, left.unwrap_or(&entry.transaction.partitions))
+                });
+                step.respond(ticket, describe::describe(&id, known));
+            }
+            TransactionRequest::List(request) => {
+                let listed = describe::list(&request, now.wall, self.transactions());
+                step.respond(ticket, TransactionResponse::List(listed));
+            }
+            TransactionRequest::Report(report) => {
+                self.report(report, &mut step);
+                step.respond(ticket, TransactionResponse::Noted);
+            }
+        }
+        step.finish(outputs);
+    }
+
+    fn tick(
+        &mut self,
+        now: ClockReading,
+        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    ) {
+        self.begin(now);
+        let mut step = StepOutputs::default();
+        self.fail_timed_out(&mut step);
+        let due = self.timers.iter().take_while(|(at, _)| *at <= now.instant);
+        let due: Vec<Text> = due.take(MAX_DUE_PER_TICK).map(|(_, id)| id.clone()).collect();
+        for id in due {
+            self.process_due_entry(&id, &mut step);
+        }
+        step.finish(outputs);
+    }
+
+    fn deadline(&self) -> Option<MonotonicTime> {
+        let timer = self.timers.first().map(|(at, _)| *at);
+        let wait = self.waits.first().map(|(at, _, _)| *at);
+        timer.into_iter().chain(wait).min()
+    }
+
+    fn replay(&mut self, record: ReplayedRecord<'_>) {
+        self.end = record.offset.plus(1);
+        let Some((id, content)) = record::read(&record) else { return };
+        let Some(transaction) = content else {
+            if let Some(at) = self.entries.remove(&id).and_then(|entry| entry.timer) {
+                self.timers.remove(&(at, id));
+            }
+            return;
+        };
+        let decision = if self.is_loaded { self.step_end } else { record.offset };
+        let marking = transaction
+            .state
+            .decision()
+            .map(|_| PendingMarkers::new(decision, transaction.partitions.clone()));
+        if let Some(entry) = self.entries.get_mut(&id) {
+            let last_epoch = entry.transaction.last_epoch;
+            entry.transaction = TransactionMetadata { last_epoch, ..transaction };
+            entry.marking = marking;
+        } else {
+            let entry = TransactionEntry { transaction, marking, waiting: Vec::new(), timer: None };
+            self.entries.insert(id.clone(), entry);
+        }
+        if self.is_loaded {
+            self.set_timer_by_state(&id);
+        }
+    }
+
+    fn replay_marker(&mut self, _producer: ProducerIdentity, _is_commit: bool) {
+        // No transaction writes to this topic.
+    }
+
+    fn on_loaded(
+        &mut self,
+        now: ClockReading,
+        outputs: &mut Vec<CoordinatorOutput<TransactionResponse, TransactionEffect>>,
+    ) {
+        self.begin(now);
+        self.is_loaded = true;
+        let mut step = StepOutputs::default();
+        let ids: Vec<Text> = self.entries.keys().cloned().collect();
+        for id in ids {
+            if self.entries[&id].marking.is_none() {
+                self.set_timer_by_state(&id);
+            } else if R::resumes() {
+                self.resume(&id, &mut step);
+            }
+        }
+        step.finish(outputs);
+    }
+
+    fn check_invariants(&self) {
+        let mut timers = 0;
+        let mut waits = 0;
+        for (id, entry) in &self.entries {
+            let transaction = &entry.transaction;
+            let is_decided = transaction.state.decision().is_some();
+            assert_eq!(
+                entry.marking.is_some(),
+                is_decided,
+                "{id}: a decision without markers, or markers without a decision"
+            );
+            if let Some(marking) = &entry.marking {
+                assert!(marking.remaining.is_subset(&transaction.partitions), "{id}");
+            }
+            let has_partitions = !transaction.partitions.is_empty();
+            assert!(
+                !has_partitions || !transaction.state.is_idle(),
+                "{id}: partitions without an open transaction"
+            );
+            assert!(entry.timer.is_some() || !self.is_loaded, "{id} has no timer");
+            timers += usize::from(entry.timer.is_some());
+            waits += entry.waiting.len();
+            assert!(entry.waiting.len() <= MAX_WAITING, "{id}: too many waiting requests");
+            let is_timed = |at: MonotonicTime| self.timers.contains(&(at, id.clone()));
+            assert!(entry.timer.is_none_or(is_timed), "{id}: its timer is missing from the list");
+        }
+        assert_eq!(self.timers.len(), timers, "timers without an entry");
+        assert_eq!(self.waits.len(), waits, "timeouts without a waiting request");
+    }
+}

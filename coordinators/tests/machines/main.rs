@@ -1,0 +1,12 @@
+//! Scenarios, models and seeded simulations of the coordinators.
+
+mod assignors;
+mod consumer_group;
+mod consumer_group_sim;
+mod consumer_topics;
+mod group;
+mod record_owners;
+mod share_partition_sim;
+mod share_state_sim;
+mod transaction;
+mod transaction_sim;

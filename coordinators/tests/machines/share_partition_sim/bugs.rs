@@ -1,0 +1,113 @@
+//! Planted bugs, which show that the checks work.
+
+use milena_cluster::time::MonotonicTime;
+use milena_coordinators::share::partition::ShareRules;
+use milena_protocol::codec::Text;
+
+/// A member may acknowledge records of another one.
+pub enum AnyoneAcknowledges {}
+
+impl ShareRules for AnyoneAcknowledges {
+    fn is_holder(_: &Text, _: &Text) -> bool {
+        true
+    }
+}
+
+/// A record is delivered once more than the limit allows.
+pub enum OneDeliveryMore {}
+
+impl ShareRules for OneDeliveryMore {
+    fn is_spent(delivery_count: i16, limit: i16) -> bool {
+        delivery_count > limit
+    }
+}
+
+/// New records are delivered however many are unfinished.
+pub enum EndlessWindow {}
+
+impl ShareRules for EndlessWindow {
+    fn has_room(_: i64, _: i64) -> bool {
+        true
+    }
+}
+
+/// A member may keep records for ever.
+pub enum EndlessLocks {}
+
+impl ShareRules for EndlessLocks {
+    fn is_over(_: MonotonicTime, _: MonotonicTime) -> bool {
+        false
+    }
+}
+
+/// A lock expires when any other one does.
+pub enum ShortLocks {}
+
+impl ShareRules for ShortLocks {
+    fn is_over(_: MonotonicTime, _: MonotonicTime) -> bool {
+        true
+    }
+}
+
+/// An acknowledgement is confirmed by a write that started before it.
+pub enum EarlierWriteCounts {}
+
+impl ShareRules for EarlierWriteCounts {
+    fn is_written(_: u64, _: u64) -> bool {
+        true
+    }
+}
+
+/// The valid acknowledgements in a rejected request take effect.
+pub enum HalfARequest {}
+
+impl ShareRules for HalfARequest {
+    fn is_all_or_nothing() -> bool {
+        false
+    }
+}
+
+/// The stored start offset advances past all delivered records.
+pub enum StartPassesAll {}
+
+impl ShareRules for StartPassesAll {
+    fn may_pass(_: bool) -> bool {
+        true
+    }
+}
+
+/// The records of a member that has left stay locked.
+pub enum FormerMembersKeep {}
+
+impl ShareRules for FormerMembersKeep {
+    fn frees_records_of_former_members() -> bool {
+        false
+    }
+}
+
+/// A record counts as finished although its state could not be stored.
+pub enum FailedWriteCounts {}
+
+impl ShareRules for FailedWriteCounts {
+    fn is_kept_after_failed_write() -> bool {
+        false
+    }
+}
+
+/// A dead letter is written although the record may still be redelivered.
+pub enum EarlyDeadLetters {}
+
+impl ShareRules for EarlyDeadLetters {
+    fn may_write_dead_letter(_: u64, _: u64) -> bool {
+        true
+    }
+}
+
+/// A record is archived although its dead letter could not be written.
+pub enum LostDeadLetters {}
+
+impl ShareRules for LostDeadLetters {
+    fn is_kept_without_dead_letter() -> bool {
+        false
+    }
+}

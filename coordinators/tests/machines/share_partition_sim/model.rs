@@ -1,0 +1,223 @@
+//! The reference model, with one entry for each offset.
+
+use milena_coordinators::share::partition::{AcknowledgeType, ShareSettings};
+use milena_coordinators::share::state::DeliveryState;
+
+use crate::share_partition_sim::log::SimulatedLog;
+use crate::share_partition_sim::store::StateStore;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Available,
+    Acquired {
+        member: usize,
+        until: u64,
+    },
+    /// Finished by a member. It is being written, or waits for the next write.
+    Finishing {
+        member: usize,
+        until: u64,
+        is_written: bool,
+        /// Whether it gets a dead letter.
+        is_rejected: bool,
+    },
+    /// Over the delivery limit. That is being written, or waits for the next write.
+    GivenUp {
+        is_written: bool,
+    },
+    /// Its dead letter has to be written.
+    Archiving,
+    Finished,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    pub count: i16,
+    pub phase: Phase,
+    /// The member that released it, and until when other members have priority.
+    pub returned_by: Option<(usize, u64)>,
+}
+
+const NEW: Entry = Entry { count: 0, phase: Phase::Available, returned_by: None };
+
+pub struct Model {
+    pub entries: Vec<Entry>,
+    pub settings: ShareSettings,
+}
+
+impl Model {
+    pub fn new(settings: ShareSettings) -> Self {
+        Self { entries: Vec::new(), settings }
+    }
+
+    /// Extends the model with new records up to `end`.
+    pub fn grow(&mut self, end: i64) {
+        self.entries.resize(self.entries.len().max(end as usize), NEW);
+    }
+
+    pub fn entry(&self, offset: i64) -> Entry {
+        self.entries.get(offset as usize).copied().unwrap_or(NEW)
+    }
+
+    /// Resets the model to the state that a new leader should have.
+    pub fn restore(&mut self, store: &StateStore, log: &SimulatedLog) {
+        for (offset, entry) in self.entries.iter_mut().enumerate() {
+            let offset = offset as i64;
+            let is_finished = store.is_finished(offset) || offset < log.start;
+            let is_archiving = store.state(offset) == Some(DeliveryState::Archiving)
+                && self.settings.has_dead_letters
+                && offset >= log.start;
+            entry.returned_by = None;
+            entry.count = store.count(offset);
+            entry.phase = match is_finished {
+                _ if is_archiving => Phase::Archiving,
+                true => Phase::Finished,
+                false => Phase::Available,
+            };
+        }
+    }
+
+    /// Counts the unfinished records, and those that only wait for their dead letter.
+    pub fn unfinished(&self, log: &SimulatedLog, end: i64) -> (i64, i64) {
+        let (mut open, mut archiving) = (0, 0);
+        for offset in (0..end).filter(|offset| log.is_record(*offset)) {
+            match self.entry(offset).phase {
+                Phase::Finished => {}
+                Phase::Finishing { is_rejected: true, .. }
+                | Phase::GivenUp { .. }
+                | Phase::Archiving => archiving += 1,
+                _ => open += 1,
+            }
+        }
+        (open, archiving)
+    }
+
+    /// Returns whether a record will not be delivered any more.
+    pub fn is_given_up(&self, offset: i64) -> bool {
+        let phase = self.entry(offset).phase;
+        matches!(phase, Phase::GivenUp { .. } | Phase::Archiving | Phase::Finished)
+    }
+
+    pub fn free(&mut self, offset: i64) {
+        let limit = self.settings.delivery_limit;
+        if let Some(entry) = self.entries.get_mut(offset as usize) {
+            entry.phase = match entry.count >= limit {
+                true if self.settings.has_dead_letters => Phase::GivenUp { is_written: false },
+                true => Phase::Finished,
+                false => Phase::Available,
+            };
+        }
+    }
+
+    pub fn is_returned_by(&self, now: u64, member: usize, offset: i64) -> bool {
+        self.entry(offset).returned_by.is_some_and(|(by, until)| by == member && now < until)
+    }
+
+    pub fn holds(&self, member: usize, offset: i64) -> bool {
+        let phase = self.entry(offset).phase;
+        matches!(phase, Phase::Acquired { member: holder, .. } if holder == member)
+    }
+
+    pub fn acknowledge(&mut self, now: u64, member: usize, offset: i64, kind: AcknowledgeType) {
+        let lock_ms = self.settings.lock_duration.as_millis() as u64;
+        if !self.holds(member, offset) {
+            return;
+        }
+        if kind == AcknowledgeType::Release {
+            self.free(offset);
+            if let Some(entry) = self.entries.get_mut(offset as usize) {
+                entry.returned_by = Some((member, now + 1_000));
+            }
+            return;
+        }
+        let Some(entry) = self.entries.get_mut(offset as usize) else { return };
+        let Phase::Acquired { until, .. } = entry.phase else { return };
+        entry.phase = match kind {
+            AcknowledgeType::Renew => Phase::Acquired { member, until: now + lock_ms },
+            _ => {
+                let is_rejected = kind == AcknowledgeType::Reject && self.settings.has_dead_letters;
+                Phase::Finishing { member, until, is_written: false, is_rejected }
+            }
+        };
+    }
+
+    pub fn tick(&mut self, now: u64) {
+        for offset in 0..self.entries.len() as i64 {
+            if matches!(self.entry(offset).phase, Phase::Acquired { until, .. } if until <= now) {
+                self.free(offset);
+            }
+        }
+    }
+
+    pub fn leave(&mut self, now: u64, former: usize) {
+        for offset in 0..self.entries.len() as i64 {
+            if self.holds(former, offset) {
+                self.free(offset);
+            }
+        }
+        for entry in &mut self.entries {
+            if let Phase::Finishing { member, until, .. } = &mut entry.phase
+                && *member == former
+            {
+                *until = now;
+            }
+        }
+    }
+
+    pub fn write(&mut self) {
+        for entry in &mut self.entries {
+            if let Phase::Finishing { is_written, .. } | Phase::GivenUp { is_written } =
+                &mut entry.phase
+            {
+                *is_written = true;
+            }
+        }
+    }
+
+    pub fn written(&mut self, now: u64, is_ok: bool) {
+        let has_dead_letters = self.settings.has_dead_letters;
+        for entry in &mut self.entries {
+            entry.phase = match entry.phase {
+                Phase::Finishing { is_written: true, is_rejected: true, .. }
+                    if is_ok && has_dead_letters =>
+                {
+                    Phase::Archiving
+                }
+                Phase::Finishing { is_written: true, .. } if is_ok => Phase::Finished,
+                Phase::Finishing { member, until, is_written: true, .. } => {
+                    Phase::Acquired { member, until }
+                }
+                Phase::GivenUp { is_written: true } if is_ok => Phase::Archiving,
+                Phase::GivenUp { .. } => Phase::GivenUp { is_written: false },
+                other => other,
+            };
+        }
+        if !is_ok {
+            self.tick(now);
+        }
+    }
+
+    /// Marks the dead letters of these records as written.
+    pub fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
+        for offset in offsets {
+            if let Some(entry) = self.entries.get_mut(offset as usize)
+                && entry.phase == Phase::Archiving
+            {
+                entry.phase = Phase::Finished;
+            }
+        }
+    }
+
+    pub fn configure(&mut self, settings: ShareSettings) {
+        self.settings = settings;
+        for entry in self.entries.iter_mut().filter(|_| !settings.has_dead_letters) {
+            if matches!(entry.phase, Phase::GivenUp { .. } | Phase::Archiving) {
+                entry.phase = Phase::Finished;
+            }
+        }
+    }
+
+    pub fn delete_before(&mut self, start: i64) {
+        self.entries.iter_mut().take(start as usize).for_each(|it| it.phase = Phase::Finished);
+    }
+}

@@ -1,0 +1,74 @@
+//! The share coordinator, with one entry for each offset.
+
+use std::collections::BTreeMap;
+
+use milena_coordinators::share::state::{DeliveryState, ShareState, ShareStateChange, StateBatch};
+use milena_protocol::ids::{LeaderEpoch, Offset};
+
+#[derive(Default)]
+pub struct StateStore {
+    pub start: i64,
+    pub leader_epoch: i32,
+    /// Delivery count and state.
+    entries: BTreeMap<i64, (i16, DeliveryState)>,
+}
+
+impl StateStore {
+    /// Applies a change. The higher delivery count and state win.
+    pub fn write(&mut self, change: &ShareStateChange) {
+        for batch in &change.batches {
+            for offset in batch.first.0..=batch.last.0 {
+                let new = (batch.delivery_count, batch.state);
+                let known = self.entries.entry(offset).or_insert(new);
+                *known = (*known).max(new);
+            }
+        }
+        self.start = change.start.map_or(self.start, |start| start.0);
+        self.entries = self.entries.split_off(&self.start);
+    }
+
+    /// Returns whether a record will not be delivered by a new leader.
+    pub fn is_finished(&self, offset: i64) -> bool {
+        let entry = self.entries.get(&offset);
+        offset < self.start || entry.is_some_and(|(_, state)| *state != DeliveryState::Available)
+    }
+
+    /// Returns the stored state of a record.
+    pub fn state(&self, offset: i64) -> Option<DeliveryState> {
+        self.entries.get(&offset).map(|(_, state)| *state)
+    }
+
+    /// Returns the stored delivery count of a record.
+    pub fn count(&self, offset: i64) -> i16 {
+        self.entries.get(&offset).map_or(0, |(count, _)| *count)
+    }
+
+    /// Reads the state for a new leader.
+    pub fn read(&mut self) -> ShareState {
+        self.leader_epoch += 1;
+        let mut batches: Vec<StateBatch> = Vec::new();
+        for (offset, (delivery_count, state)) in &self.entries {
+            match batches.last_mut() {
+                Some(last)
+                    if last.last.0 + 1 == *offset
+                        && (last.state, last.delivery_count) == (*state, *delivery_count) =>
+                {
+                    last.last = Offset(*offset);
+                }
+                _ => batches.push(StateBatch {
+                    first: Offset(*offset),
+                    last: Offset(*offset),
+                    state: *state,
+                    delivery_count: *delivery_count,
+                }),
+            }
+        }
+        ShareState {
+            state_epoch: 1,
+            leader_epoch: LeaderEpoch(self.leader_epoch),
+            start: Some(Offset(self.start)),
+            delivery_complete_count: None,
+            batches,
+        }
+    }
+}
