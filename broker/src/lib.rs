@@ -12,27 +12,22 @@ mod backup;
 mod balancer;
 mod broker;
 mod ca;
-mod config;
 mod controller;
 mod coordinators;
 mod diagnostics;
 mod handlers;
 mod in_process;
-mod limits;
 mod membership;
-mod metadata;
 mod network;
 mod node;
-mod peers;
-mod replicas;
-mod request;
-mod security;
 mod share;
 mod status;
-mod system;
-mod telemetry;
 mod tiering;
 mod zookeeper;
+
+use milena_replication::{
+    config, limits, metadata, peers, replicas, request, security, system, telemetry,
+};
 
 #[warn(missing_docs)]
 pub mod embedded;

@@ -30,7 +30,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tier", &["auth", "cluster"]),
     ("client", &["auth", "protocol"]),
     ("admin", &["storage", "coordinators", "client"]),
-    ("broker", &["admin", "zookeeper", "tier"]),
+    ("replication", &["admin", "zookeeper", "tier"]),
+    ("broker", &["replication"]),
     ("http", &["broker", "schemas"]),
     ("cli", &["http"]),
 ];

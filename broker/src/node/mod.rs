@@ -26,3 +26,6 @@ pub use secure::{
 };
 pub use start::Node;
 pub use startup_banner::StartupBanner;
+
+#[cfg(test)]
+mod replication_tests;

@@ -30,9 +30,9 @@ fn product_source() -> String {
         }
     }
     let mut source = String::new();
-    for name in
-        ["admin", "auth", "broker", "cli", "client", "cluster", "http", "protocol", "storage"]
-    {
+    let crates =
+        "admin auth broker cli client cluster coordinators http protocol replication storage";
+    for name in crates.split(' ') {
         append(&root().join(name).join("src"), &mut source);
     }
     source

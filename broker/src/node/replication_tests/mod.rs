@@ -19,8 +19,8 @@ use milena_protocol::metadata_record::{
 };
 use milena_protocol::record::{BatchBuilder, BatchOptions};
 
-use super::error_codes::append_fault;
-use super::partition::{NotAcknowledged, ProduceError};
+use crate::replicas::error_codes::append_fault;
+use crate::replicas::partition::{NotAcknowledged, ProduceError};
 
 const DURABLE: (&str, &str) = ("flush.messages", "1");
 const MIN_TWO: (&str, &str) = ("min.insync.replicas", "2");

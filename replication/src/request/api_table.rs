@@ -21,6 +21,7 @@ use crate::security::{AclOperation, AclResourceType};
 /// - `start_…`: a function of `dispatch`, for a request that needs more than that.
 ///
 /// An API without a row does not compile: "pattern `ApiKey::…` not covered".
+#[macro_export]
 macro_rules! with_api_rows {
     ($make_code:ident) => { $make_code! { served {
         // Versions 0–2 are rejected. They are advertised because old librdkafka misreads a higher
@@ -252,7 +253,7 @@ macro_rules! with_api_rows {
         LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
     } } };
 }
-pub(crate) use with_api_rows;
+pub use with_api_rows;
 
 /// An API that is served.
 #[derive(Debug)]

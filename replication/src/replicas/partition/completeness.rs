@@ -143,7 +143,7 @@ impl Partition {
     }
 
     /// Why the log counts as incomplete, if it does.
-    pub(crate) fn incomplete(&self) -> Option<IncompleteLog> {
+    pub fn incomplete(&self) -> Option<IncompleteLog> {
         self.state.lock(Work::Describe).log.incomplete()
     }
 
@@ -201,7 +201,7 @@ impl Partition {
 
     /// Returns the file in which [`Self::report_loss`] has reported records, until an operator
     /// deletes it. Blocks.
-    pub(crate) fn unacknowledged_loss(&self) -> Option<PathBuf> {
+    pub fn unacknowledged_loss(&self) -> Option<PathBuf> {
         let path = self.state.lock(Work::Describe).log.loss_report_path();
         std::fs::read_to_string(&path).ok()?.contains(LOST_EVERYWHERE).then_some(path)
     }

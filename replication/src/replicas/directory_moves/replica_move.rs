@@ -43,7 +43,7 @@ enum MoveStage {
 
 impl ReplicaMove {
     /// Creates a move that waits for its turn.
-    pub(crate) fn new(
+    pub fn new(
         partition: Arc<Partition>,
         source: Arc<LogDirectory>,
         target: Arc<LogDirectory>,

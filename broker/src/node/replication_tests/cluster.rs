@@ -30,11 +30,6 @@ use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation}
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::super::fetcher::FetchRules;
-use super::super::fetcher::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
-use super::super::isr_changes::ControllerChannel;
-use super::super::partition::{AppendReceipt, Partition};
-use super::super::{ReplicaManager, fetcher, isr_changes};
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -49,6 +44,11 @@ use crate::metadata::MetadataCache;
 use crate::network::listener;
 use crate::peers::{BrokerConnector, InterBrokerClients, PeerPurpose};
 use crate::replicas::fetch_session::FetchSessionCache;
+use crate::replicas::fetcher::FetchRules;
+use crate::replicas::fetcher::network::{LeaderChannel, LeaderConnector, LeaderUnreachable};
+use crate::replicas::isr_changes::ControllerChannel;
+use crate::replicas::partition::{AppendReceipt, Partition};
+use crate::replicas::{ReplicaManager, fetcher, isr_changes};
 use crate::request::{ConnectionPeer, ListenerScope, RequestContext};
 use crate::security::SecurityState;
 use crate::share::{ShareGroups, state_changes};

@@ -13,8 +13,8 @@ use milena_protocol::metadata_record::{
 };
 use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation};
 
-use super::super::ReplicaManager;
 use super::*;
+use crate::replicas::ReplicaManager;
 
 const NODE: NodeId = NodeId(1);
 

@@ -165,11 +165,15 @@ fn keep_earlier(earliest: &mut Option<MonotonicTime>, at: MonotonicTime) {
 mod tests {
     use std::time::Duration;
 
-    use milena_protocol::ids::NodeId;
+    use milena_cluster::replica::follower::LeaderAndEpoch;
+    use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+    use milena_storage::{DirectoryOptions, LogConfig, LogDirectory, RealDisk};
 
-    use super::super::super::tests::cluster::{PARTITION, ReplicationCluster, TOPIC_ID};
     use super::super::lanes::FetcherManager;
     use super::*;
+
+    const TOPIC_ID: Uuid = Uuid::from_u128(9 << 64);
+    const PARTITION: PartitionIndex = PartitionIndex(0);
 
     /// Returns for each partition that the next request names whether it is fetched or removed.
     fn next_request(plan: &mut FetchPlan, lane: &FetcherLane, is_new_session: bool) -> Vec<bool> {
@@ -181,11 +185,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_partition_is_planned_again_only_when_it_is_stale_or_swept() {
-        let mut cluster = ReplicationCluster::new(&[]);
-        let (lanes, partition) = (FetcherManager::new(1), cluster.partition(2));
-        // Its own fetcher would end the backoffs.
-        cluster.kill(2).await;
-        lanes.assign(&partition, NodeId(1));
+        let root = tempfile::tempdir().unwrap();
+        let options = DirectoryOptions { runs_threads: false, ..DirectoryOptions::new(NodeId(1)) };
+        let directory = LogDirectory::open(root.path(), options, Arc::new(RealDisk)).unwrap();
+        let log = directory.open_log("t", TOPIC_ID, PARTITION, LogConfig::default()).unwrap();
+        let partition = Arc::new(Partition::led_alone(directory.id(), log));
+        partition.follow(LeaderAndEpoch { leader: NodeId(2), epoch: LeaderEpoch(1) }).unwrap();
+        let lanes = FetcherManager::new(1);
+        lanes.assign(&partition, NodeId(2));
         let lane = lanes.opened().await.remove(0);
         let mut plan = FetchPlan::default();
         assert_eq!(next_request(&mut plan, &lane, true), [true]);

@@ -167,15 +167,33 @@ async fn ask<J: BatchedRequest>(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::coordinators::txn_marker_batch::TxnMarkerBatch;
-    use milena_protocol::api::write_txn_markers::WriteTxnMarkersMarker;
-    use milena_protocol::ids::ProducerId;
+    use milena_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 
-    fn queued(producer: i64) -> (QueuedItem<TxnMarkerBatch>, oneshot::Receiver<impl Sized>) {
+    use super::*;
+
+    enum Numbers {}
+
+    impl BatchedRequest for Numbers {
+        type Item = i64;
+        type Key = i64;
+        type Reply = ();
+        type Request = ApiVersionsRequest;
+
+        fn key(item: &i64) -> i64 {
+            *item
+        }
+
+        fn merge_items(_: Vec<i64>) -> Vec<ApiVersionsRequest> {
+            Vec::new()
+        }
+
+        fn split_response(_: &ApiVersionsRequest, _: ApiVersionsResponse) -> BTreeMap<i64, ()> {
+            BTreeMap::new()
+        }
+    }
+
+    fn queued(item: i64) -> (QueuedItem<Numbers>, oneshot::Receiver<impl Sized>) {
         let (reply, response) = oneshot::channel();
-        let producer_id = ProducerId(producer);
-        let item = WriteTxnMarkersMarker { producer_id, ..Default::default() };
         (QueuedItem { item, reply }, response)
     }
 
@@ -193,7 +211,7 @@ mod tests {
         while !waiting.is_empty() {
             let (items, replies) = take_batch(&mut waiting);
             assert_eq!(items.len(), replies.len());
-            requests.push(items.iter().map(|item| item.producer_id.0).collect::<Vec<_>>());
+            requests.push(items);
         }
         assert_eq!(requests, [vec![1, 2], vec![1]]);
     }

@@ -106,7 +106,7 @@ pub struct Config {
     /// The directory of the metadata log: `metadata.log.dir`, else the first of `log_dirs`.
     pub metadata_log_dir: PathBuf,
     /// Where the metadata log is: in `metadata_log_dir`, unless the start finds it in `log_dirs`.
-    pub(crate) metadata_location: PathBuf,
+    pub metadata_location: PathBuf,
     /// How to find the metadata quorum.
     pub quorum: QuorumConfig,
 

@@ -53,12 +53,12 @@ impl ActiveMoves {
     }
 
     /// The move of a partition.
-    pub(crate) fn find(&self, replica: TopicIdPartition) -> Option<Arc<ReplicaMove>> {
+    pub fn find(&self, replica: TopicIdPartition) -> Option<Arc<ReplicaMove>> {
         self.moves.lock().get(&replica).cloned()
     }
 
     /// Queues a move.
-    pub(crate) fn add(&self, added: ReplicaMove) {
+    pub fn add(&self, added: ReplicaMove) {
         let added = Arc::new(added);
         self.moves.lock().insert(added.key(), Arc::clone(&added));
         self.queued.lock().push_back(added);

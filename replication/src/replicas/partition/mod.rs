@@ -132,8 +132,8 @@ impl Partition {
     }
 
     /// Creates a partition that has no other replica.
-    #[cfg(test)]
-    pub(crate) fn led_alone(directory_id: Uuid, log: Log) -> Self {
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn led_alone(directory_id: Uuid, log: Log) -> Self {
         use milena_cluster::replica::{LeaderSettings, PartitionEpochState};
 
         let (topic, topic_id, index) = (log.topic().into(), log.topic_id(), log.partition());
@@ -149,13 +149,15 @@ impl Partition {
             peers: Default::default(),
         };
         let max_lag = std::time::Duration::from_secs(30);
-        partition.lead(standing, LeaderSettings { min_insync_replicas: 1, max_lag }).unwrap();
+        partition
+            .lead(standing, LeaderSettings { min_insync_replicas: 1, max_lag })
+            .expect("the log is new");
         partition
     }
 
     /// Holds the partition's lock while `hang` runs.
-    #[cfg(test)]
-    pub(crate) fn hold_lock(&self, hang: impl FnOnce()) {
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn hold_lock(&self, hang: impl FnOnce()) {
         let _state = self.state.lock(Work::Append);
         hang();
     }

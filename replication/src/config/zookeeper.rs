@@ -51,7 +51,7 @@ impl Config {
     }
 
     /// Returns the settings with which this node serves ZooKeeper clients while it is their leader.
-    pub(crate) fn zookeeper_settings(&self) -> ServerSettings {
+    pub fn zookeeper_settings(&self) -> ServerSettings {
         let super_digest = self.get(broker_keys::MILENA_ZOOKEEPER_SUPER_DIGEST);
         ServerSettings {
             min_session_timeout_ms: self.get(broker_keys::MILENA_ZOOKEEPER_MIN_SESSION_TIMEOUT_MS),
@@ -66,7 +66,7 @@ impl Config {
         }
     }
 
-    pub(crate) fn zookeeper_replication_factor(&self) -> i16 {
+    pub fn zookeeper_replication_factor(&self) -> i16 {
         self.get(broker_keys::MILENA_ZOOKEEPER_REPLICATION_FACTOR)
     }
 }

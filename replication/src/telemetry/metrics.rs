@@ -37,7 +37,7 @@ pub const DURATION_BOUNDS_US: [u64; 14] = [
 pub struct MonotonicCounter(AtomicU64);
 
 impl MonotonicCounter {
-    pub(crate) fn add(&self, count: u64) {
+    pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 

@@ -39,6 +39,3 @@ mod transaction_gate;
 pub mod unreachable_leaders;
 
 pub use replica_manager::ReplicaManager;
-
-#[cfg(test)]
-mod tests;

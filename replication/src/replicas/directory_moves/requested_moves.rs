@@ -46,12 +46,12 @@ impl RequestedDirectories {
     }
 
     /// Returns the directory requested for a replica.
-    pub(crate) fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
+    pub fn find(&self, replica: TopicIdPartition) -> Option<Uuid> {
         self.requests.lock().get(&replica).copied()
     }
 
     /// Remembers a directory for a replica. Blocks.
-    pub(crate) fn keep(&self, replica: TopicIdPartition, directory: Uuid) {
+    pub fn keep(&self, replica: TopicIdPartition, directory: Uuid) {
         let mut requests = self.requests.lock();
         if requests.insert(replica, directory) != Some(directory) {
             self.write(&requests);
