@@ -8,25 +8,38 @@ use milena_protocol::error_code::ErrorCode;
 use crate::entropy::JitterSource;
 use crate::error::ClientError;
 
-/// The first delay.
+/// A client's first delay.
 const INITIAL_DELAY: Duration = Duration::from_millis(20);
 /// How many times shorter the delays are while transaction markers are being written.
 const MARKER_SPEEDUP: u32 = 8;
-/// The longest delay.
+/// A client's longest delay.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 
 /// The delays between attempts of one operation.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Backoff {
+    first: Duration,
+    max: Duration,
     failures: u32,
     entropy: JitterSource,
 }
 
+impl Default for Backoff {
+    fn default() -> Self {
+        Self::new(INITIAL_DELAY, MAX_DELAY)
+    }
+}
+
 impl Backoff {
+    /// Delays that double from `first` to `max`, each with a jitter of ±20 %.
+    pub fn new(first: Duration, max: Duration) -> Self {
+        Self { first, max, failures: 0, entropy: JitterSource::default() }
+    }
+
     /// Returns the next delay.
     pub fn next_delay(&mut self) -> Duration {
-        let wait = INITIAL_DELAY.saturating_mul(1 << self.failures.min(10)).min(MAX_DELAY);
-        self.failures += 1;
+        let wait = self.first.saturating_mul(1 << self.failures.min(20)).min(self.max);
+        self.failures = self.failures.saturating_add(1);
         let jitter = (self.entropy.draw(self.failures.into()) % 400) as f64 / 1000.0;
         wait.mul_f64(0.8 + jitter)
     }

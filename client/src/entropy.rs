@@ -24,6 +24,10 @@ pub(crate) struct JitterSource(RandomState);
 impl JitterSource {
     /// Returns the random number for index `place`. Different sources return different numbers.
     pub fn draw(&self, place: u64) -> u64 {
+        #[cfg(feature = "simulation")]
+        if let Some(seeded) = crate::simulation::draw() {
+            return seeded;
+        }
         self.0.hash_one(place)
     }
 }

@@ -56,7 +56,8 @@ macro_rules! select {
 
 pub mod access_tokens;
 pub mod admin;
-mod backoff;
+#[doc(hidden)]
+pub mod backoff;
 pub mod client;
 pub mod connection;
 pub mod consumer;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
+use milena_client::backoff::Backoff;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::trust::{CaState, NodeEntry, NodeReport, NodeStanding, RotationStage};
 use tokio::time::{Instant, sleep, timeout};
@@ -70,7 +71,8 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
         (broker.config.nodes.watch(), broker.controllers.local.watch());
     let role = |view: &QuorumView| (view.has_leader_contact, view.is_leading, view.members.clone());
     let (mut cut_off_since, mut failing_since) = (None, None);
-    let (mut pause, mut failures) = (RETRY_INTERVALS.0, LogSuppressor::default());
+    let mut backoff = Backoff::new(RETRY_INTERVALS.0, RETRY_INTERVALS.1);
+    let mut failures = LogSuppressor::default();
     let token_key = TokenKeyFile::default();
     if let Some(advice) = admission_advice(&broker, &files) {
         tracing::warn!(target: LOGGER, "{advice}");
@@ -116,13 +118,12 @@ pub async fn keep_identity(broker: Arc<Broker>, files: SecureFiles) {
                 true
             }
         };
-        let wait = if is_pending { pause.min(idle_interval) } else { idle_interval };
-        pause = (pause * 2).min(RETRY_INTERVALS.1);
+        let wait = if is_pending { backoff.next_delay().min(idle_interval) } else { idle_interval };
         tokio::select! {
             () = sleep(wait) => {}
-            Ok(()) = registry.changed() => pause = RETRY_INTERVALS.0,
+            Ok(()) = registry.changed() => backoff.reset(),
             true = async { quorum.wait_for(|view| role(view) != seen).await.is_ok() } => {
-                pause = RETRY_INTERVALS.0;
+                backoff.reset();
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::group::{GroupCoordinator, GroupRequest};
 use milena_coordinators::transaction::TransactionCoordinator;
@@ -62,19 +63,19 @@ pub async fn follow_leadership<M: CoordinatorMachine>(
     replicas: Arc<ReplicaManager>,
 ) {
     let mut leadership = replicas.shared().leadership();
-    let mut pause = FIRST_RETRY_PAUSE;
+    let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
     loop {
         shards.resign();
         // Each load logs its own failure.
         let changed = if shards.all().await.missing.is_some() {
-            timeout(pause, leadership.changed()).await
+            timeout(backoff.next_delay(), leadership.changed()).await
         } else {
             Ok(leadership.changed().await)
         };
-        pause = match changed {
-            Ok(Ok(())) => FIRST_RETRY_PAUSE,
+        match changed {
+            Ok(Ok(())) => backoff.reset(),
             Ok(Err(_)) => return,
-            Err(_) => (pause * 2).min(MAX_RETRY_PAUSE),
-        };
+            Err(_) => {}
+        }
     }
 }

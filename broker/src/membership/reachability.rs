@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::backoff::Backoff;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::reachability::brokers_to_check;
 use milena_protocol::ids::{BrokerEpoch, NodeId};
@@ -40,18 +41,16 @@ pub async fn check_other_brokers(broker: Arc<Broker>) {
 }
 
 async fn check_repeatedly(network: BrokerConnector, node: NodeId) {
-    let mut backoff = MIN_RETRY_INTERVAL;
+    let mut backoff = Backoff::new(MIN_RETRY_INTERVAL, CHECK_INTERVAL);
     loop {
         let pause = match network.dial(node).await.map(drop) {
             Ok(()) => {
-                backoff = MIN_RETRY_INTERVAL;
+                backoff.reset();
                 CHECK_INTERVAL
             }
             Err(error) => {
                 tracing::debug!(target: LOGGER, broker = node.0, %error, "cannot reach a broker");
-                let pause = backoff;
-                backoff = (backoff * 2).min(CHECK_INTERVAL);
-                pause
+                backoff.next_delay()
             }
         };
         sleep(pause).await;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_client::admin::QuorumStatus;
+use milena_client::backoff::Backoff;
 use milena_client::error::ClientError;
 use milena_cluster::controller::features::MILENA_VERSION;
 use milena_cluster::quorum::{
@@ -86,15 +87,15 @@ impl VoterLocator {
     async fn search(self: &Arc<Self>) {
         let mut search = VoterSearch::new(self.address_in(&self.me.endpoints), self.seeds());
         let mut visits = JoinSet::new();
-        let mut interval = MIN_ROUND_INTERVAL;
-        let mut round_at = Instant::now() + interval;
+        let mut backoff = Backoff::new(MIN_ROUND_INTERVAL, MAX_ROUND_INTERVAL);
+        let mut round_at = Instant::now() + MIN_ROUND_INTERVAL;
         loop {
             tokio::select! {
                 biased;
                 Some(Ok((address, visit))) = visits.join_next() => {
                     if search.finish_visit(address, visit) {
-                        interval = MIN_ROUND_INTERVAL;
-                        round_at = round_at.min(Instant::now() + interval);
+                        backoff.reset();
+                        round_at = round_at.min(Instant::now() + MIN_ROUND_INTERVAL);
                     }
                     continue;
                 }
@@ -109,8 +110,7 @@ impl VoterLocator {
             for address in search.start_visits(&voters) {
                 visits.spawn(Arc::clone(self).visit(address));
             }
-            round_at = Instant::now() + interval;
-            interval = (interval * 2).min(MAX_ROUND_INTERVAL);
+            round_at = Instant::now() + backoff.next_delay();
         }
     }
 

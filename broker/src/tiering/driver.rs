@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::backoff::Backoff;
 use milena_protocol::partition::TopicIdPartition;
 
 use super::error::TieringError;
@@ -63,19 +64,16 @@ fn start_or_wake(tiering: &Arc<Tiering>, key: TopicIdPartition, warning: &Shared
 
 async fn drive(tiering: Arc<Tiering>, log: Arc<RemoteLog>, warning: SharedWarning) {
     let (mut leader, mut follower) = (None, TierFollower::default());
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
     while !forget_if_done(&tiering, &log) {
         let result = step(&tiering, &log, &mut leader, &mut follower).await;
         note_result(&log, result.as_ref().err(), &warning);
         let pause = match result {
             Ok(pause) => {
-                backoff = FIRST_BACKOFF;
+                backoff.reset();
                 pause
             }
-            Err(_) => {
-                let doubled = (backoff * 2).min(MAX_BACKOFF);
-                std::mem::replace(&mut backoff, doubled)
-            }
+            Err(_) => backoff.next_delay(),
         };
         if pause.is_zero() {
             tokio::task::yield_now().await;

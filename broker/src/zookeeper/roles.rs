@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_client::backoff::Backoff;
 use milena_cluster::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, ZOOKEEPER_TOPIC};
 use milena_protocol::ids::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
 use milena_protocol::partition::TopicIdPartition;
@@ -129,7 +130,7 @@ impl ZooKeeperService {
 
     /// Takes this node's role, and takes it again whenever it fails.
     async fn keep_role(&self, placement: Placement) -> Infallible {
-        let (mut pause, mut logged) = (MIN_RETRY_PAUSE, None);
+        let (mut backoff, mut logged) = (Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE), None);
         if placement == Placement::NoTopic {
             *self.outage.lock() = None;
         }
@@ -147,10 +148,9 @@ impl ZooKeeperService {
             }
             logged = outage;
             if began_at.elapsed() > MAX_RETRY_PAUSE {
-                pause = MIN_RETRY_PAUSE;
+                backoff.reset();
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(MAX_RETRY_PAUSE);
+            sleep(backoff.next_delay()).await;
         }
     }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_client::backoff::Backoff;
 use milena_cluster::coordinator::CoordinatorMachine;
 use milena_coordinators::key_migration::{CopyProgress, MovedKeys, SourceOutcome, plan_cleanup};
 use milena_protocol::ids::{LeaderEpoch, Offset};
@@ -54,7 +55,7 @@ async fn end_copied_transactions<M: CoordinatorMachine>(
 ) {
     let Some(from) = copies.first().map(SourceOutcome::batch_offset) else { return };
     let mut source = migration.reader(migration.paired, from);
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, MAX_OUTCOME_PAUSE);
     loop {
         let read = source
             .read_to_end(&mut |entry| copies.iter_mut().for_each(|copy| copy.apply(entry)))
@@ -66,7 +67,7 @@ async fn end_copied_transactions<M: CoordinatorMachine>(
         if copies.is_empty() {
             return;
         }
-        back_off(&mut pause, MAX_OUTCOME_PAUSE).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -86,7 +87,7 @@ async fn clean_up(migration: &PartitionMigration) {
     let mut own = migration.reader(migration.partition.index(), Offset::ZERO);
     let mut progress = CopyProgress::default();
     let mut outgoing = MovedKeys::new(migration.paired, migration.count);
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, MAX_CLEANUP_PAUSE);
     loop {
         let attempt = async {
             target.read_to_end(&mut |entry| progress.apply(entry)).await?;
@@ -103,7 +104,7 @@ async fn clean_up(migration: &PartitionMigration) {
             Ok(()) => return,
             Err(reason) => log_retry(migration, &reason),
         }
-        back_off(&mut pause, MAX_CLEANUP_PAUSE).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -112,9 +113,4 @@ fn log_retry(migration: &PartitionMigration, reason: &str) {
     tracing::debug!(
         target: LOGGER, %partition, reason, "the migration of coordinator state continues later"
     );
-}
-
-async fn back_off(pause: &mut Duration, max: Duration) {
-    tokio::time::sleep(*pause).await;
-    *pause = (*pause * 2).min(max);
 }
