@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_cluster::tier::{AbortedRange, Change, Manifest, TierObject};
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_cluster::tier::{Manifest, TierObject, abort_change, must_abort};
+use milena_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use milena_protocol::record::run::Batches;
 use milena_storage::{ActiveProducer, LogCut, ProducerSnapshot};
 use milena_tier::{TierError, TierWriter, first_lost_object, layout};
@@ -100,11 +100,7 @@ pub(super) async fn abort_uploaded_transactions(
     let partition = Arc::clone(&log.partition);
     let mut open = on_disk(move || Ok(partition.transactions_open_before_disk())).await?;
     let offsets = log.partition.reader().offsets();
-    // DeleteRecords may have passed the start of a transaction that is really open.
-    open.retain(|producer| {
-        producer.transaction_start_offset >= Some(offsets.log_start_offset)
-            || is_listed(writer.manifest(), producer)
-    });
+    open.retain(|it| must_abort(writer.manifest(), offsets.log_start_offset, transaction_of(it)));
     if open.is_empty() {
         return Ok(());
     }
@@ -121,21 +117,14 @@ async fn list_aborts(
     open: &[ActiveProducer],
     first_marker: Offset,
 ) -> Result<(), TieringError> {
-    let transactions = open.iter().zip(0..).filter_map(|(producer, number)| {
-        Some(AbortedRange {
-            producer_id: producer.producer_id,
-            first_offset: producer.transaction_start_offset?,
-            last_offset: first_marker.plus(number),
-        })
-    });
-    writer.commit(&Change::Abort { transactions: transactions.collect() }).await?;
+    let change = abort_change(open.iter().map(transaction_of), first_marker);
+    writer.commit(&change).await?;
     log.publish(writer.manifest());
     Ok(())
 }
 
-fn is_listed(manifest: &Manifest, producer: &ActiveProducer) -> bool {
-    let transaction = (producer.producer_id, producer.transaction_start_offset);
-    manifest.aborted.iter().any(|it| (it.producer_id, Some(it.first_offset)) == transaction)
+fn transaction_of(producer: &ActiveProducer) -> (ProducerId, Option<Offset>) {
+    (producer.producer_id, producer.transaction_start_offset)
 }
 
 /// Loads the state at a batch boundary within the manifest: that of an earlier object, and the

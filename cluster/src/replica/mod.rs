@@ -9,6 +9,7 @@ mod progress;
 mod proposal;
 pub mod quota;
 pub mod read_replica;
+pub mod rejected_batches;
 mod rules;
 mod throttled;
 pub mod tombstones;

@@ -7,6 +7,7 @@
 //!
 //! The bucket also holds the [`SavedCluster`], from which a lost cluster is restored.
 
+mod aborts;
 mod change;
 mod checkpoint;
 mod lineage;
@@ -23,6 +24,7 @@ mod tests;
 mod token;
 mod verdict;
 
+pub use aborts::{abort_change, must_abort};
 pub use change::{Change, ChangeError, Writer};
 pub use checkpoint::{Checkpoint, Checkpoints};
 pub use lineage::{LocalLog, Reconciliation, has_later_epoch, reconcile, uploaded_end};

@@ -3,14 +3,12 @@
 //!
 //! Nothing here waits, wakes or locks: the lock holder does that after releasing the lock.
 
-use std::collections::BTreeSet;
-
 use milena_cluster::replica::{
     LeaderInput, LeaderOutput, LeadershipStart, PartitionEpochState, PartitionLeader,
 };
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{NodeId, Offset, ProducerId};
+use milena_protocol::ids::{NodeId, ProducerId};
 use milena_storage::Log;
 
 use super::context::{PartitionProposal, ReplicaContext};
@@ -94,27 +92,17 @@ impl ReplicaState {
         let mut outputs = Vec::new();
         let (appended_end, idle_until) = (start.log_end_offset, context.clock().now());
         let machine = PartitionLeader::begin(start, idle_until, &mut outputs);
-        let leading = LeaderState {
-            machine,
-            outputs: Vec::new(),
-            appended_end,
-            idle_until,
-            retried_gaps: BTreeSet::new(),
-        };
+        let leading = LeaderState { machine, outputs: Vec::new(), appended_end, idle_until };
         self.role = ReplicaRole::Leading(leading);
         self.transactions = TransactionGate::default();
         self.execute(context, &mut outputs);
         self.step(context, LeaderInput::LogStart(self.log.log_start_offset()));
     }
 
-    /// Whether a producer should retry a batch that leaves a sequence gap, because the previous
-    /// leader may have rejected the batch before it. True at most once, and only until the producer
-    /// has written from `epoch_start` on. `request::rejected_batches` has the reason.
-    pub(super) fn retries_gap(&mut self, producer: ProducerId, epoch_start: Offset) -> bool {
+    /// See [`PartitionLeader::retries_gap`].
+    pub(super) fn retries_gap(&mut self, producer: ProducerId) -> bool {
         let ReplicaRole::Leading(leading) = &mut self.role else { return false };
-        leading.machine.followers().next().is_some()
-            && self.log.last_offset_of(producer).is_some_and(|last| last < epoch_start)
-            && leading.retried_gaps.insert(producer)
+        leading.machine.retries_gap(producer, self.log.last_offset_of(producer))
     }
 
     /// Stops leading or following. Pending requests fail, because another leader may have different

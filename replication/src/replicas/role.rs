@@ -1,13 +1,12 @@
 //! This broker's role in a partition, and the state of each role.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_cluster::replica::follower::{self, LeaderAndEpoch, LogPosition, PartitionFollower};
 use milena_cluster::replica::{LeaderOutput, PartitionLeader};
 use milena_cluster::time::MonotonicTime;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, ProducerId};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 use milena_storage::Log;
 
 use super::initial_copy::InitialCopyState;
@@ -34,8 +33,6 @@ pub(super) struct LeaderState {
     /// The time of the last append before which everything was committed. The ISR was caught up
     /// until then, even if its fetches had skipped the idle partition for longer.
     pub(super) idle_until: MonotonicTime,
-    /// The producers whose first sequence gap under this leader has been returned as retriable.
-    pub(super) retried_gaps: BTreeSet<ProducerId>,
 }
 
 /// The state of a follower.

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::accounting::ResponseAccounting;
-use super::rejected_batches::RejectedBatches;
+use super::rejected_batches::SharedRejections;
 use crate::security::{RequestOrigin, Requester, Session};
 use crate::telemetry::otlp::span::OpenSpan;
 
@@ -52,7 +52,7 @@ pub struct ConnectionPeer {
     /// The connection's throttling state.
     pub muted: Arc<Mute>,
     /// The batches that the client must retry.
-    pub rejected_batches: RejectedBatches,
+    pub rejected_batches: SharedRejections,
 }
 
 /// The library of a client (KIP-511).
@@ -117,7 +117,7 @@ impl ConnectionPeer {
             share_sessions: OnceLock::new(),
             named_software: OnceLock::new(),
             muted: Arc::default(),
-            rejected_batches: RejectedBatches::default(),
+            rejected_batches: SharedRejections::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use milena_cluster::replica::rejected_batches::BatchSequences;
 use milena_protocol::api::produce::{ProducePartitionData, ProduceRequest, ProduceTopicData};
 use milena_protocol::codec::{Records, Text};
 use milena_protocol::error_code::ErrorCode;
@@ -12,7 +13,6 @@ use milena_protocol::record::{Compression, SharedBatch};
 use milena_storage::AppendError;
 
 use crate::replicas::error_codes::{AppendFault, append_fault};
-use crate::request::rejected_batches::BatchSequences;
 
 const NO_RECORDS: &str = "the partition's data contains no record batch";
 const ONE_BATCH: &str = "a produce request must contain exactly one record batch per partition";

@@ -5,7 +5,7 @@
 //! keeps its position in the connection's order.
 //!
 //! Unlike in Apache Kafka, a batch that follows one which this connection temporarily rejected does
-//! not count as a sequence gap: see `request::rejected_batches`.
+//! not count as a sequence gap: see `milena_cluster::replica::rejected_batches`.
 
 pub mod batches;
 mod offset_conflicts;
@@ -13,6 +13,7 @@ pub mod transaction_verification;
 
 use std::sync::Arc;
 
+use milena_cluster::replica::rejected_batches::{BatchSequences, NamedPartition};
 use milena_protocol::api::produce::{
     ProduceBatchError, ProduceCurrentLeader, ProduceNodeEndpoint, ProducePartitionResponse,
     ProduceRequest, ProduceResponse, ProduceTopicResponse,
@@ -33,7 +34,6 @@ use crate::replicas::error_codes::{AppendFault, append_fault};
 use crate::replicas::partition::{
     AckRequirement, AppendReceipt, NotAcknowledged, Partition, ProduceError,
 };
-use crate::request::rejected_batches::{BatchSequences, NamedPartition};
 use crate::request::{ConnectionPeer, RequestContext};
 use crate::security::AclOperation;
 use crate::system::blocking::{run_blocking_in_place, run_in_place_if};

@@ -10,12 +10,12 @@
 //! | fetches count in one leader epoch and one broker epoch | an offset can be another record in another leader epoch, and a restarted broker may have lost records |
 //! | fetches count once the follower has recorded this epoch | so that its log wins a [comparison](super::comparison) if this one is lost |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId};
 
 use super::partition_state::{PartitionEpochState, ReplicaBroker};
 use super::progress::{FetchRejection, FollowerFetch, FollowerProgress};
@@ -98,6 +98,8 @@ pub struct PartitionLeader<R = KafkaReplicaRules> {
     high_watermark: Offset,
     followers: BTreeMap<NodeId, FollowerProgress>,
     proposals: ProposalTracker,
+    /// The producers whose first sequence gap has been returned as retriable.
+    retried_gaps: BTreeSet<ProducerId>,
     stepped_at: MonotonicTime,
     rules: PhantomData<R>,
 }
@@ -123,6 +125,7 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             high_watermark: high_watermark.min(log_end_offset),
             followers: followers.collect(),
             proposals: ProposalTracker::default(),
+            retried_gaps: BTreeSet::new(),
             standing,
             stepped_at: now,
             rules: PhantomData,
@@ -188,6 +191,15 @@ impl<R: ReplicaRules> PartitionLeader<R> {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
         Ok(())
+    }
+
+    /// Whether a producer should retry a batch that leaves a sequence gap, because the previous
+    /// leader may have [rejected](super::rejected_batches) the batch before it. True at most once,
+    /// and only while the producer's last record, at `last_offset`, is of an earlier leader epoch.
+    pub fn retries_gap(&mut self, producer: ProducerId, last_offset: Option<Offset>) -> bool {
+        !self.followers.is_empty()
+            && last_offset.is_some_and(|last| last < self.epoch_start)
+            && self.retried_gaps.insert(producer)
     }
 
     /// The result of an acks=all append with this end offset; none until the high watermark reaches

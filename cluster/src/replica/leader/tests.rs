@@ -432,3 +432,20 @@ fn the_low_watermark_waits_for_absent_replicas_that_could_be_elected() {
     assert_eq!(low_watermark(&[1, 2], 1), Offset(0), "still in the ISR");
     assert_eq!(low_watermark(&[1], 2), Offset(0), "possibly an eligible leader replica");
 }
+
+#[test]
+fn only_the_first_gap_after_a_leader_change_is_retried() {
+    let mut leader = LeaderFixture::begin(&[1, 2, 3], 2).leader;
+    assert!(leader.retries_gap(ProducerId(7), Some(Offset(4))));
+    assert!(!leader.retries_gap(ProducerId(7), Some(Offset(4))));
+    assert!(leader.retries_gap(ProducerId(8), Some(Offset(3))));
+    assert!(!leader.retries_gap(ProducerId(9), Some(Offset(5))), "it has written in this epoch");
+    assert!(!leader.retries_gap(ProducerId(10), None));
+}
+
+#[test]
+fn the_only_replica_retries_no_gap() {
+    let alone = PartitionEpochState { replicas: vec![NodeId(1)], ..standing(&[1], 9) };
+    let mut leader = LeaderFixture::on(alone, 1).leader;
+    assert!(!leader.retries_gap(ProducerId(7), Some(Offset(4))));
+}

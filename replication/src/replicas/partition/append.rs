@@ -163,7 +163,7 @@ impl Partition {
         let context = AppendContext { leader_epoch, now, origin };
         let appended = match state.log.append_admitted(admitted, context) {
             Err(AppendError::OutOfOrderSequence { producer_id, .. })
-                if state.retries_gap(producer_id, self.leadership.epoch_start()) =>
+                if state.retries_gap(producer_id) =>
             {
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
             }
