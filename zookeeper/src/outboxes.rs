@@ -142,6 +142,7 @@ impl Outboxes {
     }
 
     pub fn release(&mut self, committed_round: u64) {
+        assert_eq!(committed_round, self.committed_round + 1, "rounds commit out of order");
         self.committed_round = committed_round;
         let released = self.waiting.extract_if(.., |(round, _)| *round <= committed_round);
         self.ready.extend(released.map(|(_, connection)| connection));
@@ -169,5 +170,25 @@ impl Outboxes {
                 return Some(Output { connection, frames, completed_bytes, is_last });
             }
         }
+    }
+
+    /// Panics unless every queued byte is counted, and is sent once `latest_round` is committed.
+    pub fn check_invariants(&self, latest_round: u64) {
+        for (connection, outbox) in &self.by_connection {
+            let held_bytes: usize = outbox.parts.iter().map(|part| part.bytes).sum();
+            assert_eq!(held_bytes, outbox.frames.len(), "the parts differ from the frames");
+            let rounds = || outbox.parts.iter().map(|part| part.round);
+            assert!(rounds().is_sorted(), "the parts are not in the order of their rounds");
+            for round in rounds() {
+                assert!(round <= latest_round, "a part waits for a round that is not demanded");
+                let is_scheduled = match round <= self.committed_round {
+                    true => self.ready.contains(connection),
+                    false => self.waiting.contains(&(round, *connection)),
+                };
+                assert!(is_scheduled, "a part would never be sent");
+            }
+        }
+        let backlog_bytes: usize = self.by_connection.values().map(Outbox::backlog_bytes).sum();
+        assert_eq!(backlog_bytes, self.backlog_bytes, "the backlog differs from the queues");
     }
 }

@@ -102,4 +102,11 @@ impl Sessions {
         }
         expired
     }
+
+    /// Panics if [`Self::expired`] could miss a session.
+    pub fn check_invariants(&self) {
+        for (id, session) in &self.by_id {
+            assert!(self.earliest_deadline_ms <= session.deadline_ms, "{id} would expire late");
+        }
+    }
 }

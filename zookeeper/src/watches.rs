@@ -131,4 +131,20 @@ impl Watches {
         let watchers = self.by_path.get(path).into_iter().flatten();
         watchers.filter(move |(_, own)| own & kinds != 0).map(|(connection, _)| *connection)
     }
+
+    /// Panics unless both indexes and the totals agree, and only open connections have watches.
+    pub fn check_invariants(&self, is_open: impl Fn(u64) -> bool) {
+        let (mut bytes, mut recursive_count) = (0, 0);
+        for (connection, path) in &self.by_connection {
+            assert!(is_open(*connection), "a closed connection watches {path}");
+            let kinds = self.kinds(*connection, path);
+            assert_ne!(kinds, 0, "a watch on {path} would not fire");
+            bytes += path.len() + WATCH_BYTES;
+            recursive_count += usize::from(kinds & RECURSIVE != 0);
+        }
+        let count: usize = self.by_path.values().map(Vec::len).sum();
+        assert_eq!(count, self.count(), "a watch would outlive its connection");
+        assert_eq!((bytes, recursive_count), (self.bytes, self.recursive_count));
+        assert!(bytes <= self.max_bytes, "the watches exceed their limit");
+    }
 }

@@ -188,4 +188,32 @@ impl Server {
         self.now = Now { monotonic_ms: now.monotonic_ms.max(self.now.monotonic_ms), ..now };
         self.sessions.advance(self.now.monotonic_ms);
     }
+
+    /// Checks the invariants. It visits the whole tree, so it is for tests and simulations.
+    ///
+    /// # Panics
+    /// If one is violated, which is a bug.
+    pub fn check_invariants(&self) {
+        self.tree.check_invariants(self.zxids.latest);
+        self.sessions.check_invariants();
+        self.watches.check_invariants(|id| self.connections.contains_key(&id));
+        self.outboxes.check_invariants(self.journal.latest_round());
+        assert!(self.journal.committed_zxid <= self.zxids.latest, "the zxid has decreased");
+        for owner in self.tree.owners() {
+            assert!(self.sessions.get(owner).is_some(), "an ephemeral node outlives its session");
+        }
+        for (id, session) in self.sessions.iter() {
+            let Some(connection) = session.connection else { continue };
+            let served = self.connections.get(&connection).and_then(|it| it.session);
+            assert_eq!(served, Some(id), "a session's connection does not serve it");
+        }
+        for (id, connection) in &self.connections {
+            assert_eq!(connection.has_yielded, self.yielded.contains(id), "a turn is lost");
+            let Some(session) = connection.session else { continue };
+            let attached = self.sessions.get(session).and_then(|it| it.connection);
+            assert_eq!(attached, Some(*id), "a connection's session has ended or moved");
+        }
+        let will_commit = self.journal.is_wanted() || self.journal.is_in_flight();
+        assert!(will_commit || self.yielded.is_empty(), "no commit will resume a connection");
+    }
 }

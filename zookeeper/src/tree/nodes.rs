@@ -250,4 +250,23 @@ impl Tree {
         }
         Ok(())
     }
+
+    /// Panics unless the nodes form a tree up to `latest_zxid`, and the indexes match them.
+    pub fn check_invariants(&self, latest_zxid: i64) {
+        let mut rebuilt = Self::default();
+        for (path, node) in self.nodes_after(None) {
+            let parent = path::parent(path).and_then(|parent| self.node(parent));
+            assert!(parent.is_some(), "{path} has no parent");
+            assert!(parent.and_then(Node::owner).is_none(), "{path} has an ephemeral parent");
+            let child_count = self.children(path).count();
+            assert_eq!(node.children.count as usize, child_count, "{path} miscounts its children");
+            let changed_zxid = node.czxid.max(node.mzxid).max(node.children.pzxid);
+            assert!(changed_zxid <= latest_zxid, "{path} has a zxid that is not assigned yet");
+            rebuilt.insert(path.clone(), Box::new(node.clone()));
+        }
+        assert!(*self == rebuilt, "the indexes or totals differ from the nodes");
+        for path in RESERVED_PATHS {
+            assert!(self.node(path).is_some(), "{path} is missing");
+        }
+    }
 }

@@ -44,6 +44,14 @@ struct Fixture {
     frame: BytesMut,
 }
 
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.server.check_invariants();
+        }
+    }
+}
+
 impl Fixture {
     /// Starts a server with sessions on the connections 1 and 2.
     fn new(settings: ServerSettings) -> Self {

@@ -16,6 +16,8 @@ pub const BELIEVES_IN_ENDED_SESSION: &str = "a client believes in a session that
 pub const REPLAY_FAILS: &str = "the log cannot be replayed";
 
 const STEP_MS: u64 = 20;
+/// How often a server's invariants are checked.
+const CHECK_MS: u64 = 500;
 const FAULTS_UNTIL_MS: u64 = 40_000;
 const END_MS: u64 = 60_000;
 /// The first clients neither pause nor get cut off, so their sessions must never expire.
@@ -199,6 +201,9 @@ impl World {
             {
                 leader.server.receive(link.id, frames, now(now_ms));
             }
+        }
+        if now_ms.is_multiple_of(CHECK_MS) {
+            leader.server.check_invariants();
         }
         while let Some(output) = leader.server.next_output() {
             leader.server.report_sent(output.connection, output.frames.len(), now(now_ms));
