@@ -146,6 +146,7 @@ impl ClientTable {
     }
 
     fn forget_oldest(&mut self) {
+        assert_eq!(self.turns.len(), self.clients.len(), "the LRU order differs from the clients");
         if let Some((_, id)) = self.turns.first_key_value() {
             self.forget(*id);
         }

@@ -110,11 +110,13 @@ impl ProposalTracker {
 
     /// Ends the retries: the committed ISR is the desired one.
     pub(super) fn stop_retrying(&mut self) {
+        assert_ne!(self.status, ProposalStatus::Sent, "a proposal in flight is forgotten");
         self.status = ProposalStatus::Idle;
     }
 
     /// Records a new proposal and returns its number.
     pub(super) fn begin(&mut self, isr: &[NodeId], committed: &[NodeId]) -> u64 {
+        assert_ne!(self.status, ProposalStatus::Sent, "two proposals are in flight");
         self.joining.extend(isr.iter().filter(|id| !committed.contains(id)));
         self.last = Some(isr.to_vec());
         self.status = ProposalStatus::Sent;
@@ -139,6 +141,7 @@ impl ProposalTracker {
 
     /// Records that the controller rejected the proposal, or that its response was lost.
     pub(super) fn fail(&mut self, code: ErrorCode, now: MonotonicTime) {
+        assert_eq!(self.status, ProposalStatus::Sent, "no proposal is in flight");
         let is_rejected = is_rejection(code);
         // After the first rejection, the leader immediately sends a proposal without the rejected
         // replicas.

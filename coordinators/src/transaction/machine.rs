@@ -386,7 +386,8 @@ impl<R: TransactionRules> TransactionMachine<R> {
     fn set_timer(&mut self, id: &Text, at: MonotonicTime) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         if let Some(before) = entry.timer.replace(at) {
-            self.timers.remove(&(before, id.clone()));
+            let was_listed = self.timers.remove(&(before, id.clone()));
+            assert!(was_listed, "{id}: its timer is missing from the list");
         }
         self.timers.insert((at, id.clone()));
     }

@@ -47,7 +47,8 @@ impl MemoryBudget {
 
     fn give_back(&self, bytes: usize) {
         if bytes > 0 {
-            self.held_bytes.fetch_sub(bytes, Ordering::AcqRel);
+            let held_bytes = self.held_bytes.fetch_sub(bytes, Ordering::AcqRel);
+            assert!(bytes <= held_bytes, "more memory is released than was reserved");
             self.freed.notify_waiters();
         }
     }

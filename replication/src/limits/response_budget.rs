@@ -77,6 +77,7 @@ impl Drop for HeldResponse {
         if let Some((bytes, _)) = state.by_age.remove(&self.id) {
             state.total_bytes -= bytes;
         }
+        assert!(state.total_bytes == 0 || !state.by_age.is_empty(), "bytes without a response");
     }
 }
 

@@ -309,6 +309,7 @@ impl DeliveryRanges {
     }
 
     fn insert(&mut self, first: Offset, end: Offset, delivery: Delivery) {
+        assert!(first < end, "a range is empty");
         self.totals.add(&delivery.phase, end.0 - first.0);
         match &delivery.phase {
             DeliveryPhase::Available => {
@@ -319,7 +320,8 @@ impl DeliveryRanges {
             }
             _ => {}
         }
-        self.ranges.insert(first, (end, delivery));
+        let replaced = self.ranges.insert(first, (end, delivery));
+        assert!(replaced.is_none(), "records have two delivery states");
     }
 
     fn remove(&mut self, first: Offset) -> Option<(Offset, Delivery)> {

@@ -278,6 +278,7 @@ impl ConnectionQuotaState {
 
     fn leave(&mut self, listener: &Arc<str>, address: IpAddr, was_notified: bool) {
         for group in self.groups(listener) {
+            assert!(group.open > 0, "a connection that was not counted has closed");
             group.open -= 1;
             group.closing -= usize::from(was_notified);
         }
@@ -287,6 +288,7 @@ impl ConnectionQuotaState {
                 self.by_address.remove(&address);
             }
         }
+        assert!(self.by_address.len() <= self.all.open, "an address without a connection");
     }
 
     /// Closes idle connections until the others and the waiting clients are within the limits.
