@@ -1,4 +1,4 @@
-//! Generates `docs/reference/permissions.md` from the cases tested here.
+//! Generates `docs/reference/permissions.md` from the cases tested here, and `http_section.md`.
 
 use milena_broker::api::api_table;
 
@@ -36,7 +36,7 @@ pub fn page() -> String {
             page.push_str(&format!("| {} | {name} | {row} |\n", api.number));
         }
     }
-    page
+    page + include_str!("http_section.md")
 }
 
 fn row(case: &Case, need: &Need) -> String {

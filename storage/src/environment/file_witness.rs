@@ -30,7 +30,7 @@ const GUARD: &str = "\n# Fast writes are in use. Before another program or an ea
 const UNDELIVERED_GUARD_START: &str = "\n# Files named *.undelivered";
 const UNDELIVERED_GUARD: &str = "\n# Files named *.undelivered hold records that their logs lack. \
                                  These lines are removed\n# with the last of them: see \
-                                 docs/operate/fast-writes.md.\n\
+                                 docs/operate/durability.md.\n\
                                  version=milena-undelivered-records\n";
 
 /// The name of a witness. Patterns such as `write-buffer*` must not match it.

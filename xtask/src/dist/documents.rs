@@ -92,7 +92,7 @@ mod tests {
             |file: &str| ["benches/RESULTS.md", "docs/decisions/0001.md"].contains(&file);
         let expected = "figures, why, [here](#disk), [pages](compaction.md#pages), \
                         [web](https://example.org/)";
-        assert_eq!(without_links("docs/operate/sizing.md", text, is_missing), expected);
+        assert_eq!(without_links("docs/operate/durability.md", text, is_missing), expected);
     }
 
     #[test]

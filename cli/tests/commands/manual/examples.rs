@@ -19,15 +19,13 @@ fn the_topics_as_code_examples_work() {
 }
 
 #[test]
-fn the_group_and_transaction_examples_work() {
-    let session = Session::single_node(&[]);
-    session.follow(&Page::read("docs/develop/groups.md"));
-    session.follow(&Page::read("docs/develop/transactions.md"));
+fn the_group_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/develop/groups.md"));
 }
 
 #[test]
-fn the_conditional_append_examples_work() {
-    Session::single_node(&[]).follow(&Page::read("docs/develop/conditional-append.md"));
+fn the_transaction_and_conditional_append_examples_work() {
+    Session::single_node(&[]).follow(&Page::read("docs/develop/clients.md"));
 }
 
 #[test]
@@ -48,13 +46,11 @@ fn the_acl_and_quota_examples_work() {
 fn the_operations_examples_work_on_the_three_node_cluster() {
     let session = Session::three_nodes();
     for page in [
-        "docs/operate/rolling-restart.md",
+        "docs/operate/upgrade.md",
         "docs/operate/monitoring.md",
         "docs/operate/durability.md",
-        "docs/operate/dynamic-configuration.md",
         "docs/operate/disk-failures.md",
         "docs/operate/reassignment.md",
-        "docs/operate/upgrade.md",
     ] {
         session.run_successfully("until milena cluster health; do sleep 0.1; done");
         session.follow(&Page::read(page));

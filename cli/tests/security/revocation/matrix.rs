@@ -67,7 +67,7 @@ matrix! {
     access_ends_when_a_deny_acl_is_added: Certificate, DenyAclAdded;
 }
 
-/// Whether a cell exists; docs/secure/revocation.md has the reasons.
+/// Whether a cell exists; docs/secure/authentication.md has the reasons.
 fn exists(credential: Credential, ending: Ending, way: Way) -> bool {
     let keeps_connection = matches!(ending, Ending::AclDeleted | Ending::DenyAclAdded)
         || (credential, ending) == (Credential::BearerToken, Ending::Expiry);

@@ -1,4 +1,4 @@
-//! The matrix of docs/secure/revocation.md: each credential, each way in, and each way of ending
+//! The matrix of docs/secure/authentication.md: each credential, each way in and each way of ending
 //! access.
 
 pub mod cluster;

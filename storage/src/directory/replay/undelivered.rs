@@ -263,7 +263,7 @@ fn offer(
         replace_atomically(disk, &file.copy_in(log), &bytes, DurabilityLevel::PowerLoss)?;
         notes.push(format!(
             "it is opened without the records in {path}, which are damaged or do not continue its \
-             segments (docs/operate/fast-writes.md)"
+             segments (docs/operate/durability.md)"
         ));
     } else if !is_tail_lost {
         notes.push(format!("its newest records are restored from {path}"));
