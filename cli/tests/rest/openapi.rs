@@ -222,7 +222,7 @@ fn the_page_lists_what_is_served() {
         .filter(|row| row.starts_with('/'))
         .filter_map(|line| line.split_once("` | "))
         .flat_map(|(path, rest)| {
-            let methods = rest.split(" | ").next().unwrap_or("").split(", ");
+            let methods = rest.split(" |").next().unwrap_or("").split(", ");
             methods.map(move |method| format!("{method} {path}")).collect::<Vec<_>>()
         })
         .collect();
