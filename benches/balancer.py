@@ -10,9 +10,9 @@ import json
 import os
 import random
 import re
-import socket
 import statistics
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -31,6 +31,9 @@ from confluent_kafka import (
     TopicPartition,
 )
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "testing/harness"))
+from launcher import free_port, launch, serve_command
+
 TOPIC = "orders"
 PARTITIONS = 60
 RECORDS_PER_SECOND = 1000
@@ -46,11 +49,6 @@ SETTINGS = [
 ]
 
 Json = dict[str, Any]
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def until(what: str, holds: Callable[[], object]) -> float:
@@ -76,10 +74,8 @@ class Cluster:
             settings = [f"node.id={node}", f"log.dirs={self.directory / str(node)}", *SETTINGS]
             settings += [f"listeners=PLAINTEXT://{address}"]
             settings += [f"http.listeners={self.http if node == 1 else ''}"]
-            words = [self.binary, "serve", "--join", self.address]
-            words += [f"--set={setting}" for setting in settings]
-            with (self.directory / f"{node}.log").open("wb") as log:
-                self.nodes[node] = subprocess.Popen(words, stdout=log, stderr=log)
+            command = serve_command(self.binary, settings, self.address)
+            self.nodes[node] = launch(command, self.directory / f"{node}.log")
 
     def stop(self) -> None:
         for process in self.nodes.values():

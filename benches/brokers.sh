@@ -8,6 +8,8 @@
 #   TMPDIR      where the data goes; it is deleted afterwards
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+# shellcheck source=testing/harness/launcher.sh
+. "$root/testing/harness/launcher.sh"
 milena=${MILENA:-$root/target/release/milena}
 jars=${KAFKA_JARS:-$root/target/interop/kafka}
 nodes=${NODES:-1}
@@ -80,7 +82,7 @@ start() {
                 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent \
                 -cp "$jars/*" kafka.Kafka "$file" >"$file.log" 2>&1 &
         else
-            "$milena" serve --config "$file" --set http.listeners= >"$file.log" 2>&1 &
+            launch_node "$file.log" --config "$file" --set http.listeners=
         fi
         pids+=($!)
     done

@@ -5,15 +5,18 @@
 # The load is a steady topic, one that rises and falls within 40 minutes, a job every seven minutes,
 # and three groups, of which one is restarted every 13 minutes. Everything stays on loopback.
 set -euo pipefail
+# shellcheck source=testing/harness/launcher.sh
+. "$(dirname "$0")/../testing/harness/launcher.sh"
 milena=$1 data=$2 duration=$3
 port=${PORT:-29892}
 export MILENA_BOOTSTRAP=127.0.0.1:$port
 console=http://127.0.0.1:$((port + 1))/console
 trap 'kill $(jobs -p) 2>/dev/null || true' EXIT
 
-"$milena" serve --set "log.dirs=$data" --set "listeners=PLAINTEXT://127.0.0.1:$port" \
-    --set "http.listeners=http://127.0.0.1:$((port + 1))" --log-level error &
-until curl --silent --fail --output /dev/null "$console"; do sleep 0.1; done
+mkdir -p "$data"
+launch_node "$data/log" --set "log.dirs=$data/node" --set "listeners=PLAINTEXT://127.0.0.1:$port" \
+    --set "http.listeners=http://127.0.0.1:$((port + 1))" --log-level error
+await_node "$data/log" $!
 for topic in orders clicks jobs; do "$milena" topic create "$topic" --partitions 3 >/dev/null; done
 
 # Their output goes nowhere, so that no pipe of the caller stays open when they are ended.

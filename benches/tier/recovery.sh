@@ -70,7 +70,7 @@ has_in_sync() {
 # start_node NUMBER
 start_node() {
     local file=$data/milena-$1.properties
-    "$milena" serve --config "$file" --set http.listeners= >"$file.log" 2>&1 &
+    launch_node "$file.log" --config "$file" --set http.listeners=
     pids[$1 - 1]=$!
 }
 

@@ -25,6 +25,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "harness"))
+from launcher import launch, serve_command
+
 # XFS needs at least 300 MB.
 IMAGE_BYTES = {"ext4": 128 << 20, "xfs": 320 << 20, "btrfs": 256 << 20}
 # Fast writes need 1 GiB of free space. The image is sparse.
@@ -187,10 +190,8 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self, join: "Node | None" = None) -> None:
-        command = [self.binary, "serve", *(f"--set={setting}" for setting in self.settings)]
-        command += ["--join", join.address] if join else []
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        command = serve_command(self.binary, self.settings, join.address if join else None)
+        self.process = launch(command, self.log)
 
     def stop(self) -> None:
         if self.process:

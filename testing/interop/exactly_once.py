@@ -15,12 +15,14 @@ import collections
 import contextlib
 import os
 import random
-import re
-import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 from typing import NoReturn
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "harness"))
+from launcher import free_port, launch, serve_command
 
 PARTITIONS = 4
 
@@ -119,43 +121,23 @@ def copier(bootstrap: str, batch: int) -> NoReturn:
 
 class Broker:
     def __init__(self, milena: str, directory: str) -> None:
-        self.milena, self.directory = milena, directory
-        self.process: subprocess.Popen[str] | None = None
+        self.address, self.log = f"127.0.0.1:{free_port()}", Path(f"{directory}.log")
+        settings = [f"log.dirs={directory}", f"listeners=PLAINTEXT://{self.address}"]
+        settings += ["http.listeners=", "group.initial.rebalance.delay.ms=0"]
+        self.command = serve_command(milena, settings)
+        self.log.touch()
 
-    def start(self, port: int) -> int:
-        with open(self.directory + ".log", "ab") as log:
-            self.process = subprocess.Popen(
-                [
-                    self.milena,
-                    "serve",
-                    "--set",
-                    f"log.dirs={self.directory}",
-                    "--set",
-                    f"listeners=PLAINTEXT://127.0.0.1:{port}",
-                    "--set",
-                    "http.listeners=",
-                    "--set",
-                    "group.initial.rebalance.delay.ms=0",
-                    "--log-level",
-                    "info",
-                ],
-                stdout=subprocess.PIPE,
-                stderr=log,
-                text=True,
-            )
-        assert self.process.stdout is not None
-        for line in self.process.stdout:
-            found = re.search(r"127\.0\.0\.1:(\d+)", line)
-            if found:
-                return int(found.group(1))
-        raise SystemExit("the broker does not start: see " + self.directory + ".log")
+    def start(self) -> None:
+        earlier_bytes = self.log.stat().st_size
+        self.process = launch(self.command, self.log)
+        while b"Kafka Server started" not in self.log.read_bytes()[earlier_bytes:]:
+            if self.process.poll() is not None:
+                raise SystemExit(f"the broker does not start: see {self.log}")
+            time.sleep(0.05)
 
     def kill(self) -> None:
-        assert self.process is not None
-        assert self.process.stdout is not None
-        self.process.send_signal(signal.SIGKILL)
+        self.process.kill()
         self.process.wait()
-        self.process.stdout.close()
 
 
 def read(bootstrap: str, topic: str, isolation: str) -> Rows:
@@ -214,8 +196,8 @@ def run(options: argparse.Namespace) -> NoReturn:
     dice = random.Random(options.seed)
     os.makedirs(options.directory, exist_ok=True)
     broker = Broker(options.milena, os.path.join(options.directory, "data"))
-    port = broker.start(0)
-    bootstrap = f"127.0.0.1:{port}"
+    broker.start()
+    bootstrap = broker.address
     admin = AdminClient({"bootstrap.servers": bootstrap})
     topics = [NewTopic(name, PARTITIONS, 1) for name in ("input", "output")]
     for made in admin.create_topics(topics).values():
@@ -260,7 +242,7 @@ def run(options: argparse.Namespace) -> NoReturn:
             raise SystemExit(f"only {done} of {len(inputs)} were copied in {options.timeout} s")
         if now >= next_broker:
             broker.kill()
-            broker.start(port)
+            broker.start()
             kills["broker"] += 1
             next_broker = now + options.broker_every * dice.uniform(0.5, 1.5)
         if now >= next_copier or running.poll() is not None:

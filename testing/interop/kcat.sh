@@ -2,6 +2,8 @@
 # kcat (librdkafka) against a fresh broker on a port: produce, consume, list, every codec, kill -9.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+# shellcheck source=testing/harness/launcher.sh
+. testing/harness/launcher.sh
 
 port=${1:?usage: kcat.sh PORT}
 milena=${MILENA_BIN:-target/release/milena}
@@ -15,18 +17,11 @@ cleanup() {
 trap cleanup EXIT
 
 start() { # sets broker and server
-    : >"$work/screen"
-    "$milena" --set "log.dirs=$work/data" --set "listeners=PLAINTEXT://127.0.0.1:$port" \
-        --set http.listeners= >"$work/screen" 2>>"$work/log" &
+    launch_node "$work/log" --set "log.dirs=$work/data" --set http.listeners= \
+        --set "listeners=PLAINTEXT://127.0.0.1:$port"
     broker=$!
-    for _ in $(seq 1 200); do
-        server=$(sed -n 's#.*PLAINTEXT://\(127.0.0.1:[0-9]*\).*#\1#p' "$work/screen" | head -n 1)
-        [ -n "$server" ] && return
-        kill -0 "$broker" 2>/dev/null || { cat "$work/log" >&2; exit 1; }
-        sleep 0.05
-    done
-    echo "the broker did not start" >&2
-    exit 1
+    await_node "$work/log" "$broker"
+    server=$(sed -n 's#.*PLAINTEXT://\(127.0.0.1:[0-9]*\).*#\1#p' "$work/log" | tail -n 1)
 }
 
 passed=0

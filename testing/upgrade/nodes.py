@@ -3,14 +3,17 @@
 import contextlib
 import functools
 import pathlib
-import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from signal import SIGKILL, SIGTERM, Signals
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from launcher import free_port, launch, serve_command
 
 NODE_IDS = range(1, 6)
 VOTER_IDS = range(1, 4)
@@ -33,14 +36,6 @@ def until(what: str, holds: Callable[[], bool]) -> None:
         time.sleep(0.5)
 
 
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [int(one.getsockname()[1]) for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
-
-
 class Cluster:
     """Five brokers, of which three are voters. Node N keeps its data in `directory`/N."""
 
@@ -50,7 +45,7 @@ class Cluster:
         self.directory = directory
         self.settings = settings
         count = len(NODE_IDS) + len(VOTER_IDS)
-        ports = range(first_port, first_port + count) if first_port else free_ports(count)
+        ports = [first_port + index if first_port else free_port() for index in range(count)]
         self.ports = dict(zip(NODE_IDS, ports, strict=False))
         self.controller_ports = dict(zip(VOTER_IDS, ports[len(NODE_IDS) :], strict=True))
         self.bootstrap = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
@@ -75,11 +70,8 @@ class Cluster:
         self.serve(node, program, settings)
 
     def serve(self, node: int, program: str, settings: Sequence[str]) -> None:
-        with (self.directory / f"{node}.log").open("ab") as log:
-            # The node ends with this process, also if a client library crashes it.
-            arguments = ["setpriv", "--pdeathsig", "KILL", program, "serve"]
-            arguments += [f"--set={setting}" for setting in [*settings, *self.settings]]
-            self.processes[node] = subprocess.Popen(arguments, stdout=log, stderr=log)
+        command = serve_command(program, [*settings, *self.settings])
+        self.processes[node] = launch(command, self.directory / f"{node}.log")
 
     def start_all(self, program: str) -> None:
         for node in NODE_IDS:

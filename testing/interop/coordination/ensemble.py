@@ -17,11 +17,14 @@ from typing import TypeVar
 from relay import Relay, socket_inode
 from wire import Session
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "harness"))
+from launcher import free_port as free_port
+from launcher import launch
+from launcher import serve_command as serve_command
+
 # The user `super` with the password `test`, which the foreign suites expect.
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 JAVA = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR"]
-# Below the ephemeral range, so that a port is still free when its server restarts.
-UNTRIED_PORTS = iter(range(20000 + os.getpid() * 1009 % 9000, 32000))
 
 T = TypeVar("T")
 
@@ -52,13 +55,6 @@ def until(what: str, attempt: Callable[[], T | None], seconds: float = 90) -> T:
     sys.exit(f"failed: timed out waiting until {what}")
 
 
-def free_port() -> int:
-    for port in UNTRIED_PORTS:
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
-    sys.exit("failed: there is no free port")
-
-
 class Server:
     """One server process, which is killed if this program is."""
 
@@ -71,9 +67,7 @@ class Server:
     def start(self) -> None:
         for relay in self.relays:
             relay.open()
-        with self.log.open("a") as log:
-            command = ["setpriv", "--pdeathsig", "KILL", *self.command]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        self.process = launch(self.command, self.log)
 
     def kill(self) -> None:
         if self.process.returncode is None:
@@ -189,11 +183,7 @@ class Ensemble:
             if has_relays:
                 # Faults must also hit snapshots.
                 settings["milena.zookeeper.snapshot.threshold.bytes"] = 16 << 10
-            command = [
-                binary,
-                "serve",
-                *(f"--set={key}={value}" for key, value in settings.items()),
-            ]
+            command = serve_command(binary, (f"{key}={value}" for key, value in settings.items()))
             self.servers.append(Server(port, command, self.directory / f"{index}.log"))
             self.servers[-1].relays = relays[index]
         self.bootstrap = ",".join(f"127.0.0.1:{ports[0]}" for ports in advertised)

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from ensemble import Server, argument_parser, free_port, until
+from ensemble import Server, argument_parser, free_port, serve_command, until
 
 
 def measure(binary: str, has_listener: bool, seconds: int) -> Iterator[tuple[str, float]]:
@@ -17,8 +17,7 @@ def measure(binary: str, has_listener: bool, seconds: int) -> Iterator[tuple[str
     with tempfile.TemporaryDirectory(prefix="listener-") as directory:
         settings = [f"log.dirs={directory}/data", f"listeners=PLAINTEXT://127.0.0.1:{port}"]
         settings += ["http.listeners=", *["milena.zookeeper.listeners=127.0.0.1:0"] * has_listener]
-        command = [binary, "serve", *(f"--set={setting}" for setting in settings)]
-        node = Server(port, command, Path(directory, "log"))
+        node = Server(port, serve_command(binary, settings), Path(directory, "log"))
         try:
             started = until("it starts", lambda: re.search(r"took_ms=(\d+)", node.log.read_text()))
             yield "start ms", float(started[1])
