@@ -1,5 +1,5 @@
-//! What the balancer keeps in the metadata: config records of a resource type of its own, which no
-//! API exposes. They exist from `milena.version` 3 on.
+//! What the balancer keeps in the metadata from `milena.version` 3 on: the private resource
+//! [`BALANCER`] and its siblings.
 //!
 //! | Resource | Key | Value |
 //! | --- | --- | --- |
@@ -11,17 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_protocol::codec::Text;
 use milena_protocol::ids::{NodeId, PartitionIndex, Timestamp, Uuid};
-use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::configs::{ConfigResolver, broker_keys};
-use crate::metadata::image::{ConfigResource, MetadataImage, OWN_FORMATS_LEVEL, PartitionImage};
+use crate::metadata::image::{MetadataImage, OWN_FORMATS_LEVEL, PartitionImage};
+use crate::metadata::private::BALANCER;
 
-/// The resource type. Kafka's are powers of two.
-const KIND: i8 = 101;
-const CLUSTER: &str = "cluster";
 const RUN: &str = "run";
 const PINNED: &str = "pinned";
 /// How long after the start of a move the partition rests.
@@ -95,7 +92,7 @@ pub struct BalanceOrders {
 impl BalanceOrders {
     pub fn of(image: &MetadataImage) -> Self {
         let mut orders = Self::default();
-        for (key, value) in entries(image, CLUSTER) {
+        for (key, value) in BALANCER.entries(image) {
             match key.parse() {
                 Ok(id) => {
                     orders.drains.extend(serde_json::from_str(value).map(|it| (NodeId(id), it)))
@@ -123,21 +120,13 @@ pub struct TopicLedger {
 impl TopicLedger {
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Self {
         let mut ledger = Self::default();
-        for (key, value) in entries(image, &topic_id.to_string()) {
+        for (key, value) in BALANCER.sibling(&topic_id.to_string()).entries(image) {
             ledger.is_pinned |= key == PINNED;
             let index = key.parse().ok().map(PartitionIndex);
             ledger.moves.extend(index.zip(serde_json::from_str(value).ok()));
         }
         ledger
     }
-}
-
-fn entries<'a>(
-    image: &'a MetadataImage,
-    name: &str,
-) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
-    let entries = image.config(&ConfigResource { kind: KIND, name: name.into() });
-    entries.into_iter().flat_map(|it| it.iter()).map(|(key, value)| (key.as_str(), value.as_str()))
 }
 
 /// Whether all nodes understand the ledger.
@@ -147,15 +136,15 @@ pub fn is_available(image: &MetadataImage) -> bool {
 
 /// Whether an operator has assigned the topic's replicas.
 pub fn is_pinned(image: &MetadataImage, topic_id: Uuid) -> bool {
-    image.config_entry(KIND, &topic_id.to_string(), PINNED).is_some()
+    BALANCER.sibling(&topic_id.to_string()).text(image, PINNED).is_some()
 }
 
 /// Whether the partition's reassignment in progress is the balancer's.
 pub fn is_own_move(image: &MetadataImage, topic_id: Uuid, index: PartitionIndex) -> bool {
     let partition = image.partition(topic_id, index).filter(|it| it.is_reassigning());
     partition.is_some_and(|partition| {
-        let entry = image.config_entry(KIND, &topic_id.to_string(), &index.to_string());
-        let started = entry.and_then(|json| serde_json::from_str::<StartedMove>(json).ok());
+        let started: Option<StartedMove> =
+            BALANCER.sibling(&topic_id.to_string()).json(image, &index.to_string());
         started.is_some_and(|started| started.stands(partition))
     })
 }
@@ -174,17 +163,17 @@ pub fn copy_rate(resolver: &ConfigResolver<'_>) -> i64 {
 
 /// The record that starts or ends a run.
 pub fn run_record(run: Option<BalanceRun>) -> MetadataRecord {
-    record(CLUSTER, RUN, run)
+    BALANCER.json_record(RUN, run)
 }
 
 /// The record that changes or forgets a broker's drain.
 pub fn drain_record(broker: NodeId, drain: Option<Drain>) -> MetadataRecord {
-    record(CLUSTER, &broker.to_string(), drain)
+    BALANCER.json_record(&broker.to_string(), drain)
 }
 
 /// The record that pins or unpins a topic.
 pub fn pin_record(topic_id: Uuid, is_pinned: bool) -> MetadataRecord {
-    record(&topic_id.to_string(), PINNED, is_pinned.then_some(true))
+    BALANCER.sibling(&topic_id.to_string()).json_record(PINNED, is_pinned.then_some(true))
 }
 
 /// The record that pins a topic because an operator assigns its replicas, if one is needed.
@@ -194,7 +183,7 @@ pub fn assignment_record(image: &MetadataImage, topic_id: Uuid) -> Option<Metada
 
 /// The record that marks a reassignment as the balancer's.
 pub fn move_record(topic_id: Uuid, index: PartitionIndex, started: &StartedMove) -> MetadataRecord {
-    record(&topic_id.to_string(), &index.to_string(), Some(started))
+    BALANCER.sibling(&topic_id.to_string()).json_record(&index.to_string(), Some(started))
 }
 
 /// The records that forget deleted topics, and the finished moves for which `is_kept` is false.
@@ -203,25 +192,15 @@ pub fn pruning_records(
     is_kept: impl Fn(&StartedMove) -> bool,
 ) -> impl Iterator<Item = MetadataRecord> {
     let topics: BTreeMap<String, _> = image.topics().map(|it| (it.id().to_string(), it)).collect();
-    let own = image.configs().filter(|(it, _)| it.kind == KIND && it.name != CLUSTER);
-    let entries = own.flat_map(|(it, entries)| entries.iter().map(move |entry| (&it.name, entry)));
+    let own = BALANCER.siblings(image);
+    let entries = own.flat_map(|(name, entries)| entries.iter().map(move |entry| (name, entry)));
     let obsolete = entries.filter(move |(name, (key, value))| {
-        let Some(topic) = topics.get(name.as_str()) else { return true };
+        let Some(topic) = topics.get(*name) else { return true };
         let partition = key.parse().ok().and_then(|index| topic.partition(PartitionIndex(index)));
         let started = serde_json::from_str::<StartedMove>(value).ok();
         partition
             .zip(started)
             .is_some_and(|(it, started)| !started.is_in_progress(it) && !is_kept(&started))
     });
-    obsolete.map(|(name, (key, _))| record(name, key, None::<bool>))
-}
-
-fn record(resource: &str, key: &str, value: Option<impl Serialize>) -> MetadataRecord {
-    let json = value.map(|it| serde_json::to_string(&it).expect("the ledger has no map keys"));
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: KIND,
-        resource_name: resource.into(),
-        name: key.into(),
-        value: json.map(Text::from),
-    })
+    obsolete.map(|(name, (key, _))| BALANCER.sibling(name).text_record(key, None))
 }

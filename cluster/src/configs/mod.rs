@@ -56,7 +56,7 @@ pub use table::{
     broker, client_metrics, group, of_brokers, of_client_metrics, of_groups, of_topics, topic,
 };
 pub use tiering::TopicTiering;
-pub(crate) use tiering::{BUCKET_OWNER_KEY, BUCKET_RESOURCE_TYPE, SWITCHED_OFF_KEY};
+pub(crate) use tiering::{BUCKET_OWNER_KEY, SWITCHED_OFF_KEY};
 pub use values::{
     AssignorKind, BalanceMode, CleanupPolicy, CompressionType, ConfigValue, GroupMigrationPolicy,
     HostLimit, RecordValidation, ReplicaSelector, elements, trimmed,

@@ -10,12 +10,11 @@ use super::values::ConfigValue;
 use crate::metadata::image::{
     ConfigOverrides, ConfigResource, INTERNAL_TOPICS, MetadataImage, OWN_FORMATS_LEVEL, TopicImage,
 };
+use crate::metadata::private::BUCKET;
 
 /// The topic in which Apache Kafka lists its remote segments.
 const KAFKA_TIER_METADATA_TOPIC: &str = "__remote_log_metadata";
-/// The type of the resource whose configuration describes the cluster's bucket.
-pub(crate) const BUCKET_RESOURCE_TYPE: i8 = 120;
-/// Its key that the active controller sets once it has a bucket and the feature level for it.
+/// The key of [`BUCKET`] that the active controller sets once it has a bucket and may use it.
 pub(crate) const BUCKET_OWNER_KEY: &str = "owner";
 /// With a topic's id, its key that says that the topic's tiering has been switched off.
 pub(crate) const SWITCHED_OFF_KEY: &str = "off.";
@@ -67,7 +66,7 @@ impl TopicTiering {
     /// Whether the cluster has a bucket, or has had one. Until then no topic is tiered, whatever
     /// its settings. It is in the metadata so that all replicas agree.
     pub fn has_bucket(image: &MetadataImage) -> bool {
-        image.config_entry(BUCKET_RESOURCE_TYPE, "", BUCKET_OWNER_KEY).is_some()
+        BUCKET.text(image, BUCKET_OWNER_KEY).is_some()
     }
 
     /// Whether a topic has `remote.storage.enable=true` in a cluster without a bucket.
@@ -94,7 +93,7 @@ impl TopicTiering {
     /// Whether the controller has ever switched off the tiering of a topic.
     pub(crate) fn was_switched_off(image: &MetadataImage, topic: &TopicImage) -> bool {
         let key = format!("{SWITCHED_OFF_KEY}{}", topic.id());
-        image.config_entry(BUCKET_RESOURCE_TYPE, "", &key).is_some()
+        BUCKET.text(image, &key).is_some()
     }
 
     fn read(resolver: &ConfigResolver<'_>, topic: &str) -> Option<Self> {

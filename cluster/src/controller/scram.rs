@@ -7,11 +7,12 @@ use std::ops::RangeInclusive;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::metadata_record::{
-    ConfigRecord, MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
+    MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
 use super::machine::{Controller, ControllerDecision, ControllerError};
-use crate::metadata::image::{ConfigResource, MetadataImage};
+use crate::metadata::image::MetadataImage;
+use crate::metadata::private::SCRAM;
 use crate::trust::TrustRegistry;
 
 /// The numbers of SCRAM-SHA-256 and SCRAM-SHA-512.
@@ -22,14 +23,11 @@ const ITERATIONS: RangeInclusive<i32> = 4096..=16384;
 /// 3.5-IV2 added the records of credentials.
 const MINIMUM_METADATA_VERSION: i16 = 11;
 
-/// The decoy secret is stored as a setting of a broker that cannot exist. No request describes such
-/// a setting, and older releases and Apache Kafka keep it without reading it.
-const DECOY_RESOURCE: &str = "-1";
 const DECOY_KEY: &str = "milena.scram.decoy.secret";
 
 /// The secret from which all nodes derive the salts of unknown users, once the cluster has one.
 pub fn decoy_secret(image: &MetadataImage) -> Option<&str> {
-    image.config_entry(ConfigResource::BROKER, DECOY_RESOURCE, DECOY_KEY)
+    SCRAM.text(image, DECOY_KEY)
 }
 
 /// Whether the cluster has user names to hide, and no [`decoy_secret`] yet.
@@ -113,13 +111,8 @@ impl Controller {
 
     /// Stores `random` as the [`decoy_secret`] if one is needed. An existing secret never changes.
     pub fn create_decoy_secret(&self, random: Text) -> ControllerDecision<()> {
-        let record = ConfigRecord {
-            resource_type: ConfigResource::BROKER,
-            resource_name: DECOY_RESOURCE.into(),
-            name: DECOY_KEY.into(),
-            value: Some(random),
-        };
-        let record = needs_decoy_secret(&self.image).then(|| MetadataRecord::from(record));
+        let record = SCRAM.text_record(DECOY_KEY, Some(&random));
+        let record = needs_decoy_secret(&self.image).then_some(record);
         ControllerDecision { records: record.into_iter().collect(), response: () }
     }
 

@@ -3,5 +3,6 @@
 pub mod batch;
 pub mod delta;
 pub mod image;
+pub mod private;
 pub mod snapshot;
 pub mod topic_names;

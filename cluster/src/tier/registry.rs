@@ -1,7 +1,4 @@
-//! What the cluster's metadata holds about the bucket.
-//!
-//! It is the configuration of one resource of type [`RESOURCE_TYPE`], which no API can read or
-//! change, and which earlier releases keep without reading it.
+//! What the cluster's metadata holds about the bucket, in the private resource [`BUCKET`].
 //!
 //! | key | value |
 //! |---|---|
@@ -12,20 +9,19 @@
 //! | `off.<topic id>` | present once the topic's tiering has been switched off |
 //! | `replicas.<topic id>` | the replication factor that a restored topic has yet to regain |
 
-use milena_protocol::codec::Text;
 use milena_protocol::ids::{Timestamp, Uuid};
-use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use milena_protocol::metadata_record::MetadataRecord;
 use serde_json::{Value, json};
 
 use super::saved_topic::SavedTopic;
-use crate::configs::{BUCKET_OWNER_KEY, BUCKET_RESOURCE_TYPE, SWITCHED_OFF_KEY};
-use crate::metadata::image::{ConfigResource, MetadataImage};
+use crate::configs::{BUCKET_OWNER_KEY, SWITCHED_OFF_KEY};
+use crate::metadata::image::MetadataImage;
+use crate::metadata::private::BUCKET;
 
 /// As a setting in CreateTopics, it restores the deleted topic of that name. Its value is that
 /// topic's id, or empty.
 pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
 
-pub(super) const RESOURCE_TYPE: i8 = BUCKET_RESOURCE_TYPE;
 pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = BUCKET_OWNER_KEY;
 const UNUSED: &str = "unused";
@@ -47,32 +43,32 @@ pub struct BucketOwner {
 impl BucketOwner {
     /// This cluster, once it has used a bucket.
     pub fn of(image: &MetadataImage) -> Option<Self> {
-        let (incarnation, id) = image.config_entry(RESOURCE_TYPE, "", OWNER)?.split_once(':')?;
+        let (incarnation, id) = BUCKET.text(image, OWNER)?.split_once(':')?;
         Some(Self { incarnation: incarnation.parse().ok()?, id: Uuid::parse(id)? })
     }
 
     pub(crate) fn record(self) -> MetadataRecord {
-        entry(OWNER.to_owned(), Some(format!("{}:{}", self.incarnation, self.id)))
+        BUCKET.text_record(OWNER, Some(&format!("{}:{}", self.incarnation, self.id)))
     }
 }
 
 /// Whether the cluster has never saved anything, so that its bucket is expected to be empty.
 pub fn is_bucket_unused(image: &MetadataImage) -> bool {
-    image.config_entry(RESOURCE_TYPE, "", UNUSED).is_some()
+    BUCKET.text(image, UNUSED).is_some()
 }
 
 pub(crate) fn unused_record(is_unused: bool) -> MetadataRecord {
-    entry(UNUSED.to_owned(), is_unused.then(|| "true".to_owned()))
+    BUCKET.json_record(UNUSED, is_unused.then_some(true))
 }
 
 /// Why the active controller cannot do its work in the bucket. It is in the metadata because health
 /// checks reach only brokers.
 pub fn controller_failure(image: &MetadataImage) -> Option<&str> {
-    image.config_entry(RESOURCE_TYPE, "", FAILURE)
+    BUCKET.text(image, FAILURE)
 }
 
 pub(crate) fn failure_record(failure: Option<String>) -> MetadataRecord {
-    entry(FAILURE.to_owned(), failure)
+    BUCKET.text_record(FAILURE, failure.as_deref())
 }
 
 /// A deleted topic whose objects may still exist.
@@ -112,11 +108,11 @@ impl DeletedTopic {
             topic.overrides.retain(|_, value| value.len() <= 100);
             text = encode(&topic);
         }
-        entry(format!("{DELETED}{}", self.topic.id), Some(text))
+        BUCKET.text_record(&format!("{DELETED}{}", self.topic.id), Some(&text))
     }
 
     pub(crate) fn removal(topic_id: Uuid) -> MetadataRecord {
-        entry(format!("{DELETED}{topic_id}"), None)
+        BUCKET.text_record(&format!("{DELETED}{topic_id}"), None)
     }
 }
 
@@ -127,28 +123,17 @@ pub fn missing_replicas(image: &MetadataImage) -> impl Iterator<Item = (Uuid, us
 
 /// Sets or removes a topic's entry in [`missing_replicas`].
 pub(crate) fn replicas_record(topic_id: Uuid, factor: Option<usize>) -> MetadataRecord {
-    entry(format!("{REPLICAS}{topic_id}"), factor.map(|factor| factor.to_string()))
+    BUCKET.json_record(&format!("{REPLICAS}{topic_id}"), factor)
 }
 
 /// Sets or removes the note that a topic's tiering has been switched off.
 pub(crate) fn switched_off_record(topic_id: Uuid, is_noted: bool) -> MetadataRecord {
-    entry(format!("{SWITCHED_OFF_KEY}{topic_id}"), is_noted.then(|| "true".to_owned()))
+    BUCKET.json_record(&format!("{SWITCHED_OFF_KEY}{topic_id}"), is_noted.then_some(true))
 }
 
 fn entries<'a>(
     image: &'a MetadataImage,
     prefix: &'static str,
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let all = image.config(&ConfigResource { kind: RESOURCE_TYPE, name: Text::default() });
-    let all = all.into_iter().flat_map(|entries| entries.iter());
-    all.filter_map(move |(key, value)| Some((key.as_str().strip_prefix(prefix)?, value.as_str())))
-}
-
-fn entry(key: String, value: Option<String>) -> MetadataRecord {
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: RESOURCE_TYPE,
-        resource_name: Text::default(),
-        name: key.into(),
-        value: value.map(Text::from),
-    })
+    BUCKET.entries(image).filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
 }

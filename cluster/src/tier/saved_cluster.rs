@@ -11,6 +11,7 @@ use super::registry::{self, BucketOwner};
 use super::saved_topic::SavedTopic;
 use crate::configs::{self, ConfigResolver, broker_keys};
 use crate::metadata::image::{ConfigResource, ZOOKEEPER_TOPIC};
+use crate::metadata::private::BUCKET;
 use crate::metadata::snapshot::image_records;
 
 /// The metadata from which a cluster can be restored.
@@ -80,7 +81,7 @@ impl SavedMetadata {
     /// The ids of the deleted topics whose objects may still exist.
     pub fn deleted_topic_ids(&self) -> impl Iterator<Item = Uuid> {
         self.records.iter().filter_map(|record| match record {
-            MetadataRecord::Config(it) if it.resource_type == registry::RESOURCE_TYPE => {
+            MetadataRecord::Config(it) if BUCKET.owns(it) => {
                 Uuid::parse(it.name.strip_prefix(registry::DELETED)?)
             }
             _ => None,
@@ -90,7 +91,7 @@ impl SavedMetadata {
     fn add_setting(&mut self, config: ConfigRecord) {
         let is_saved = match config.resource_type {
             ConfigResource::GROUP | ConfigResource::CLIENT_METRICS => true,
-            registry::RESOURCE_TYPE => config.name.starts_with(registry::DELETED),
+            _ if BUCKET.owns(&config) => config.name.starts_with(registry::DELETED),
             // A negative id holds entries that a new cluster creates for itself.
             ConfigResource::BROKER if !config.resource_name.starts_with('-') => {
                 if config.name == broker_keys::MILENA_TIER_OVERWRITE_BUCKET.name() {

@@ -13,6 +13,6 @@ mod tests;
 pub use membership::{JoinRejection, JoinRequest, KeyRejection, MAX_JOIN_TOKENS, NodeStanding};
 pub use registry::{
     CaCertificate, CaState, JoinTokenCreator, JoinTokenEntry, NODE_IDENTITY_LEVEL, NodeEntry,
-    NodeReport, RESOURCE_TYPE, RotationStage, TrustRegistry,
+    NodeReport, RotationStage, TrustRegistry,
 };
 pub use rotation::{ClusterNodes, NewCa, RotationRejection};

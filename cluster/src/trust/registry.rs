@@ -1,7 +1,6 @@
 //! The registry's data, and how it is stored in the metadata.
 //!
-//! It is the configuration of one resource of type [`RESOURCE_TYPE`], which no API can read or
-//! change. Values are JSON.
+//! It is the private resource [`TRUST`]. Values are JSON.
 //!
 //! | key | value |
 //! | --- | --- |
@@ -14,16 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_protocol::codec::Text;
-use milena_protocol::metadata_record::{ConfigRecord, MetadataRecord};
+use milena_protocol::metadata_record::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::image::{ConfigOverrides, ConfigResource, MetadataImage};
+use crate::metadata::image::{ConfigOverrides, MetadataImage};
+use crate::metadata::private::{TRUST, to_json};
 
 /// The level of `milena.version` from which each node of a secure cluster has its own identity.
 pub const NODE_IDENTITY_LEVEL: i16 = 2;
-/// The configuration resource type that holds the registry. Kafka's types are powers of two.
-pub const RESOURCE_TYPE: i8 = 127;
 
 /// The CA, the nodes and the join tokens of a secure cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -168,13 +165,13 @@ pub struct JoinTokenCreator {
 impl TrustRegistry {
     /// The stored form in an image. Images share it for as long as the registry is unchanged.
     pub fn stored(image: &MetadataImage) -> Option<&Arc<ConfigOverrides>> {
-        image.config(&ConfigResource { kind: RESOURCE_TYPE, name: Text::default() })
+        TRUST.stored(image)
     }
 
     /// The registry in an image.
     pub fn read(image: &MetadataImage) -> Self {
         let mut registry = Self::default();
-        for (key, value) in Self::stored(image).into_iter().flat_map(|entries| entries.iter()) {
+        for (key, value) in TRUST.entries(image) {
             // Only `entries` writes these, so a value that does not parse is of a later release.
             let _ = registry.read_entry(key, value);
         }
@@ -216,26 +213,16 @@ impl TrustRegistry {
         let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| (key, None));
         let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(*value));
         let changes = removed.chain(changed.map(|(key, value)| (key, Some(value))));
-        let record = |(key, value): (&String, Option<&String>)| {
-            MetadataRecord::Config(ConfigRecord {
-                resource_type: RESOURCE_TYPE,
-                resource_name: Text::default(),
-                name: key.as_str().into(),
-                value: value.map(|value| value.as_str().into()),
-            })
-        };
-        (changes.map(record).collect(), outcome)
+        let records = changes.map(|(key, value)| TRUST.text_record(key, value.map(String::as_str)));
+        (records.collect(), outcome)
     }
 
     fn entries(&self) -> BTreeMap<String, String> {
-        let ca = self.ca.iter().map(|ca| ("ca".to_owned(), json(ca)));
-        let nodes = self.nodes.iter().map(|(id, node)| (format!("node.{id}"), json(node)));
-        let tokens = self.tokens.iter().map(|(hash, token)| (format!("token.{hash}"), json(token)));
-        let revoked = self.revoked.iter().map(|(key, id)| (format!("revoked.{key}"), json(id)));
+        let ca = self.ca.iter().map(|ca| ("ca".to_owned(), to_json(ca)));
+        let nodes = self.nodes.iter().map(|(id, node)| (format!("node.{id}"), to_json(node)));
+        let tokens =
+            self.tokens.iter().map(|(hash, token)| (format!("token.{hash}"), to_json(token)));
+        let revoked = self.revoked.iter().map(|(key, id)| (format!("revoked.{key}"), to_json(id)));
         ca.chain(nodes).chain(tokens).chain(revoked).collect()
     }
-}
-
-fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("the registry has only strings and integers as map keys")
 }

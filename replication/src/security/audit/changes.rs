@@ -9,7 +9,7 @@ use milena_auth::sasl::scram::ScramMechanism;
 use milena_cluster::authorization::Acl;
 use milena_cluster::configs::{self, HIDDEN};
 use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
-use milena_cluster::trust;
+use milena_cluster::metadata::private::TRUST;
 use milena_protocol::acl::{AclPatternType, AclResourceType};
 use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::{ClientQuotaRecord, ConfigRecord, MetadataRecord};
@@ -80,7 +80,7 @@ fn change_in(
             partitions.remove(&removed.topic_id);
             (of_topic(image.topic_by_id(removed.topic_id)?.name()), "deleted".to_owned())
         }
-        MetadataRecord::Config(config) if config.resource_type == trust::RESOURCE_TYPE => {
+        MetadataRecord::Config(config) if TRUST.owns(config) => {
             let node = config.name.strip_prefix("node.").filter(|_| config.value.is_none())?;
             (format!("NODE:{node}"), "certificate revoked".to_owned())
         }
