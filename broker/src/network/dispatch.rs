@@ -22,9 +22,8 @@ use milena_protocol::message::Message;
 use crate::broker::Broker;
 use crate::broker::throttle::{self, HandlingTime};
 use crate::handlers::produce::{self, ProduceOutcome};
-use crate::handlers::{
-    api_versions, describe_node_status, envelope, fetch, relay_zookeeper, share_state,
-};
+use crate::handlers::relay_zookeeper::start as start_zookeeper_relay;
+use crate::handlers::{api_versions, envelope, fetch, share_state};
 use crate::request::api_table::{self, RespondingNode};
 use crate::request::{
     ConnectionPeer, IncomingRequest, ListenerScope, RequestContext, RequestRejection,
@@ -116,25 +115,19 @@ fn with_span(started: StartedRequest, span: OpenSpan) -> StartedRequest {
 }
 
 macro_rules! start_handler {
-    (served {$(
+    ($(
         $module:ident::$request:ident $min:literal..=$max:literal $(($($advertised:tt)*))?,
             $node:ident, [$($right:tt)*] => $start:ident $(($($handler:tt)*))?;
-    )*} not_served { $($other:ident),* $(,)? }) => {
+    )*) => {
         fn start_handler(
             broker: &Arc<Broker>,
             request: IncomingRequest,
         ) -> Result<StartedRequest, RequestRejection> {
-            if request.number == api_table::NODE_STATUS.number {
-                return respond_later(broker, request, describe_node_status::handle);
-            }
-            if request.number == api_table::ZOOKEEPER_RELAY.number {
-                return relay_zookeeper::start(broker, request);
-            }
-            match request.key {
-                $(<api::$module::$request as Request>::KEY => {
+            match request.number {
+                $(<api::$module::$request as Request>::NUMBER => {
                     call!($start::<api::$module::$request>(broker, request $(, $($handler)*)?))
                 })*
-                $(ApiKey::$other)|* => Err(RequestRejection::UnknownApi(request.key.number())),
+                other => Err(RequestRejection::UnknownApi(other)),
             }
         }
     };

@@ -1,43 +1,8 @@
-//! RelayZooKeeper (24001), version 0: how brokers relay ZooKeeper clients to the leader.
-//!
-//! A broker opens a link with two connections. On one it sends the input of all its clients,
-//! without responses. On the other it polls for their output. If either fails, it closes all those
-//! clients, so none continues after a gap. Only nodes use this API; ApiVersions does not list it.
+//! The inputs and outputs that RelayZooKeeper requests and responses carry.
 
 use bytes::{Bytes, BytesMut};
-use milena_protocol::api::{ApiKey, Request};
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::message;
 use milena_zookeeper::wire::{DecodeError, Reader, Writer};
 use milena_zookeeper::{Client, Output, ServerCounters};
-
-use crate::request::api_table::ZOOKEEPER_RELAY;
-
-message! {
-    /// Input for the leader, or a poll for output.
-    pub struct RelayZooKeeperRequest: 0..=0, flexible none {
-        /// A random id, chosen by the relaying broker.
-        link: i64 [0..],
-        /// Whether this poll opens the link.
-        is_new: bool [0..],
-        /// Encoded inputs, which get no response; empty in a poll.
-        inputs: Bytes [0..],
-    }
-
-    /// The response to a poll.
-    pub struct RelayZooKeeperResponse: 0..=0, flexible none {
-        /// NOT_LEADER_OR_FOLLOWER if this broker does not serve the link.
-        error_code: ErrorCode [0..],
-        /// The encoded counters of the leader, followed by outputs.
-        outputs: Bytes [0..],
-    }
-}
-
-impl Request for RelayZooKeeperRequest {
-    const KEY: ApiKey = ZOOKEEPER_RELAY.key;
-    const NUMBER: i16 = ZOOKEEPER_RELAY.number;
-    type Response = RelayZooKeeperResponse;
-}
 
 /// What happens on a client's connection.
 #[derive(Debug, PartialEq, Eq)]

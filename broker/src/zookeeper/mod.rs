@@ -25,6 +25,6 @@ mod standby;
 mod traffic;
 
 pub use backup::TreeSave;
-pub use messages::{ClientInput, RelayZooKeeperRequest, RelayZooKeeperResponse};
+pub use messages::ClientInput;
 pub use service::{ClientLink, ZooKeeperService};
 pub use standby::Standby;

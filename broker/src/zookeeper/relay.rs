@@ -5,13 +5,14 @@ use std::convert::Infallible;
 
 use bytes::{Bytes, BytesMut};
 use milena_client::connection::Connection;
+use milena_protocol::api::relay_zookeeper::RelayZooKeeperRequest;
 use milena_protocol::ids::NodeId;
 use milena_zookeeper::ServerCounters;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::leader::Route;
-use super::messages::{self, ClientInput, RelayZooKeeperRequest};
+use super::messages::{self, ClientInput};
 use crate::peers::BrokerConnector;
 use crate::system::entropy::random_u64;
 

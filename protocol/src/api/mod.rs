@@ -74,6 +74,7 @@ pub mod produce;
 pub mod push_telemetry;
 pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
+pub mod relay_zookeeper;
 pub mod remove_raft_voter;
 pub mod renew_delegation_token;
 mod request;

@@ -3,15 +3,14 @@
 //! A row determines the accepted and advertised versions, the node that responds, the handler that
 //! `dispatch` runs, and the entry in `docs/reference/protocol-support.md`.
 
-use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
 use milena_protocol::api::{self, ApiKey, Request};
 use milena_protocol::message::{Message, Versions};
 
 use crate::request::ListenerScope;
 use crate::security::{AclOperation, AclResourceType};
 
-/// Passes the rows to a macro that generates code from them: `find` here, `start_handler` in
-/// `dispatch`.
+/// Passes the rows to a macro that generates code from them: `find_by_number` here, and
+/// `start_handler` in `dispatch`.
 ///
 /// A row names the request, its versions, the node that responds ([`RespondingNode`]), the
 /// permissions ([`ServedApi::permissions`]), and the handler:
@@ -20,10 +19,10 @@ use crate::security::{AclOperation, AclResourceType};
 /// - `respond_now(module::function)`: a function that never waits.
 /// - `start_…`: a function of `dispatch`, for a request that needs more than that.
 ///
-/// An API without a row does not compile: "pattern `ApiKey::…` not covered".
+/// Rows are in the order of their keys.
 #[macro_export]
 macro_rules! with_api_rows {
-    ($make_code:ident) => { $make_code! { served {
+    ($make_code:ident) => { $make_code! {
         // Versions 0–2 are rejected. They are advertised because old librdkafka misreads a higher
         // minimum as a broker that is too new (KAFKA-18659).
         produce::ProduceRequest 3..=13 (advertised from 0), Broker,
@@ -188,23 +187,17 @@ macro_rules! with_api_rows {
         controller_registration::ControllerRegistrationRequest 0..=0, Controller,
             [ClusterAction Cluster]
             => respond_later(controller_decision::handle_node_request);
-        assign_replicas_to_dirs::AssignReplicasToDirsRequest 0..=0, Controller,
-            [ClusterAction Cluster]
-            => respond_later(controller_decision::handle_node_request);
         get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest 0..=0, Broker, []
             => respond_now(get_telemetry_subscriptions::handle);
         push_telemetry::PushTelemetryRequest 0..=0, Broker, []
             => respond_now(push_telemetry::handle);
+        assign_replicas_to_dirs::AssignReplicasToDirsRequest 0..=0, Controller,
+            [ClusterAction Cluster]
+            => respond_later(controller_decision::handle_node_request);
         list_config_resources::ListConfigResourcesRequest 0..=1, Broker, [DescribeConfigs Cluster]
             => respond_later(list_config_resources::handle);
         describe_topic_partitions::DescribeTopicPartitionsRequest 0..=0, Broker, [Describe Topic]
             => respond_later(describe_topic_partitions::handle);
-        add_raft_voter::AddRaftVoterRequest 0..=1, ActiveController, [Alter Cluster]
-            => respond_later(voters::add);
-        remove_raft_voter::RemoveRaftVoterRequest 0..=0, ActiveController, [Alter Cluster]
-            => respond_later(voters::remove);
-        update_raft_voter::UpdateRaftVoterRequest 0..=0, Controller, [ClusterAction Cluster]
-            => respond_later(quorum::update_voter);
         share_group_heartbeat::ShareGroupHeartbeatRequest 1..=1, Broker,
             [Read Group, Describe Topic]
             => respond_later(share_group_heartbeat::handle);
@@ -215,6 +208,12 @@ macro_rules! with_api_rows {
             => start_share_fetch;
         share_acknowledge::ShareAcknowledgeRequest 1..=2, Broker, [Read Group, Read Topic]
             => respond_later(share_acknowledge::handle);
+        add_raft_voter::AddRaftVoterRequest 0..=1, ActiveController, [Alter Cluster]
+            => respond_later(voters::add);
+        remove_raft_voter::RemoveRaftVoterRequest 0..=0, ActiveController, [Alter Cluster]
+            => respond_later(voters::remove);
+        update_raft_voter::UpdateRaftVoterRequest 0..=0, Controller, [ClusterAction Cluster]
+            => respond_later(quorum::update_voter);
         initialize_share_group_state::InitializeShareGroupStateRequest 0..=0, Broker,
             [ClusterAction Cluster]
             => respond_later(share_state::handle);
@@ -248,22 +247,30 @@ macro_rules! with_api_rows {
             => respond_later(streams_group_topology_description_update::handle);
         unregister_controller::UnregisterControllerRequest 0..=0, ActiveController, [Alter Cluster]
             => respond_later(unregister_controller::handle);
-    } not_served {
-        // Apache Kafka 4 does not have them either.
-        LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown,
-    } } };
+        // The APIs that only Milena has.
+        describe_node_status::DescribeNodeStatusRequest 0..=0, Broker, [Describe Cluster]
+            => respond_later(describe_node_status::handle);
+        relay_zookeeper::RelayZooKeeperRequest 0..=0 (is_listed false), Broker,
+            [ClusterAction Cluster]
+            => start_zookeeper_relay;
+    } };
 }
 pub use with_api_rows;
 
 /// An API that is served.
 #[derive(Debug)]
 pub struct ServedApi {
+    /// The name of its request type.
+    request: &'static str,
+    /// The API that it is counted as.
     pub key: ApiKey,
     /// The key on the wire.
     pub number: i16,
     /// The versions that are accepted.
     pub versions: Versions,
     pub advertised: Versions,
+    /// Whether ApiVersions and the manual list it.
+    is_listed: bool,
     /// The node that responds.
     pub handled_by: RespondingNode,
     /// The permissions that the API requires, as in Apache Kafka; which of them apply depends on
@@ -287,6 +294,11 @@ pub enum RespondingNode {
 }
 
 impl ServedApi {
+    /// The API's name, such as `Produce`.
+    pub fn name(&self) -> &'static str {
+        self.request.trim_end_matches("Request")
+    }
+
     /// Whether the API is served on listeners of this scope.
     pub fn is_served_on(&self, scope: ListenerScope) -> bool {
         match scope {
@@ -298,70 +310,49 @@ impl ServedApi {
 }
 
 macro_rules! find {
-    (served {$(
+    ($(
         $module:ident::$request:ident $min:literal..=$max:literal
-            $((advertised from $advertised_min:literal))?, $node:ident,
-            [$($operation:ident $resource:ident),*] => $start:ident $(($($handler:tt)*))?;
-    )*} not_served { $($other:ident),* $(,)? }) => {
-        /// The row of an API; none if it is not served.
-        pub const fn find(key: ApiKey) -> Option<&'static ServedApi> {
-            match key {
-                $(<api::$module::$request as Request>::KEY => Some(const {
+            $(($(advertised from $advertised_min:literal)? $(is_listed $is_listed:literal)?))?,
+            $node:ident, [$($operation:ident $resource:ident),*]
+            => $start:ident $(($($handler:tt)*))?;
+    )*) => {
+        const NUMBERS: &[i16] = &[$(<api::$module::$request as Request>::NUMBER),*];
+
+        /// The row of the API with this key on the wire; none if it is not served.
+        pub const fn find_by_number(number: i16) -> Option<&'static ServedApi> {
+            match number {
+                $(<api::$module::$request as Request>::NUMBER => Some(const {
                     let declared = <api::$module::$request as Message>::VERSIONS;
                     assert!(
                         declared.min <= $min && $max <= declared.max,
                         concat!("a row has versions that ", stringify!($request), " has not")
                     );
                     &ServedApi {
+                        request: stringify!($request),
                         key: <api::$module::$request as Request>::KEY,
                         number: <api::$module::$request as Request>::NUMBER,
                         versions: Versions { min: $min, max: $max },
-                        advertised: Versions { min: [$($advertised_min,)? $min][0], max: $max },
+                        advertised: Versions { min: [$($($advertised_min,)?)? $min][0], max: $max },
+                        is_listed: [$($($is_listed,)?)? true][0],
                         handled_by: RespondingNode::$node,
                         permissions: &[$((AclOperation::$operation, AclResourceType::$resource)),*],
                     }
                 }),)*
-                $(ApiKey::$other)|* => None,
+                _ => None,
             }
         }
     };
 }
 with_api_rows!(find);
 
-/// The row of DescribeNodeStatus, which has no `ApiKey` of its own.
-pub const NODE_STATUS: &ServedApi = &ServedApi {
-    key: DescribeNodeStatusRequest::KEY,
-    number: DescribeNodeStatusRequest::NUMBER,
-    versions: <DescribeNodeStatusRequest as Message>::VERSIONS,
-    advertised: <DescribeNodeStatusRequest as Message>::VERSIONS,
-    handled_by: RespondingNode::Broker,
-    permissions: &[(AclOperation::Describe, AclResourceType::Cluster)],
-};
-
-/// The row of RelayZooKeeper. Only nodes use it, so it is not advertised.
-pub const ZOOKEEPER_RELAY: &ServedApi = &ServedApi {
-    key: ApiKey::Envelope,
-    number: 24_001,
-    versions: Versions { min: 0, max: 0 },
-    advertised: Versions { min: 0, max: 0 },
-    handled_by: RespondingNode::Broker,
-    permissions: &[(AclOperation::ClusterAction, AclResourceType::Cluster)],
-};
-
-/// The row of the API with this key on the wire; none if it is not served.
-pub fn find_by_number(number: i16) -> Option<&'static ServedApi> {
-    if number == NODE_STATUS.number {
-        return Some(NODE_STATUS);
-    }
-    if number == ZOOKEEPER_RELAY.number {
-        return Some(ZOOKEEPER_RELAY);
-    }
-    ApiKey::from_number(number).and_then(find)
+/// The row of an API of Kafka; none if it is not served.
+pub const fn find(key: ApiKey) -> Option<&'static ServedApi> {
+    find_by_number(key.number())
 }
 
-/// All APIs that are served, in the order of their keys.
+/// The APIs that ApiVersions lists, in the order of their keys.
 pub fn served() -> impl Iterator<Item = &'static ServedApi> {
-    ApiKey::all().filter_map(find).chain([NODE_STATUS])
+    NUMBERS.iter().copied().filter_map(find_by_number).filter(|api| api.is_listed)
 }
 
 #[cfg(test)]
@@ -397,17 +388,22 @@ mod tests {
         format!("{advertised} | {served} | {handled_by} | {permissions}")
     }
 
+    #[test]
+    fn every_declared_api_has_a_row_and_rows_are_in_order() {
+        assert!(NUMBERS.is_sorted_by(|a, b| a < b));
+        for api in api::ALL.iter() {
+            assert!(find(api.key).is_some(), "{:?} has no row", api.key);
+        }
+    }
+
     /// The documented versions match those that the broker serves.
     #[test]
     fn protocol_support_is_written_down() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol-support.md");
         let mut page = HEAD.to_owned();
-        for key in api::ALL.iter().map(|api| api.key) {
-            let columns = find(key).map_or_else(|| "not yet | | | ".to_owned(), row);
-            page.push_str(&format!("| {} | {:?} | {columns} |\n", key.number(), key));
+        for api in served() {
+            page.push_str(&format!("| {} | {} | {} |\n", api.number, api.name(), row(api)));
         }
-        let (number, columns) = (NODE_STATUS.number, row(NODE_STATUS));
-        page.push_str(&format!("| {number} | DescribeNodeStatus | {columns} |\n"));
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path, &page).unwrap();
         }
