@@ -7,9 +7,8 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use milena_cluster::quota::QuotaKind;
-use milena_protocol::api::{ApiKey, Request};
+use milena_protocol::api::ApiKey;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::message::Message;
 
 use crate::broker::Broker;
 use crate::request::RequestContext;
@@ -70,16 +69,17 @@ impl HandlingTime {
 
 /// Charges a request's handling time to its client's quota. If that or the response calls for
 /// throttling, sets the response's throttle time and mutes the client's connection.
-pub fn settle<R: Request>(
+pub fn charge_handling(
     broker: &Broker,
     context: &RequestContext,
-    response: &mut R::Response,
+    error: ErrorCode,
+    throttle_time_ms: Option<&mut i32>,
     time: &HandlingTime,
 ) {
-    let reported_ms = response.throttle_time_ms().map_or(0, |reported_ms| *reported_ms);
+    let reported_ms = throttle_time_ms.as_deref().copied().unwrap_or(0);
     let reported = Duration::from_millis(u64::try_from(reported_ms).unwrap_or(0));
-    let is_denied = response.error_code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    let spent = time.spent.filter(|_| is_denied || !is_between_nodes(R::KEY));
+    let is_denied = error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+    let spent = time.spent.filter(|_| is_denied || !is_between_nodes(context.api));
     let own = spent.map_or(Duration::ZERO, |spent| {
         let quota = broker.limits.quotas().find(QuotaKind::Request, context);
         quota.map_or(Duration::ZERO, |quota| quota.charge(spent.as_secs_f64() * 100.0))
@@ -88,7 +88,7 @@ pub fn settle<R: Request>(
     if wait.is_zero() {
         return;
     }
-    if let Some(reported_ms) = response.throttle_time_ms() {
+    if let Some(reported_ms) = throttle_time_ms {
         *reported_ms = millis(wait);
     }
     // The connection of a forwarded request belongs to a broker, which mutes the client itself.

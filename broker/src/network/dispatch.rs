@@ -1,10 +1,14 @@
 //! Dispatches a request: checks that its API is served, starts its handler, then encodes and counts
 //! the response.
 //!
-//! A handler that never waits responds immediately, without a box or a task. A produce also appends
+//! A handler that never waits responds immediately, without a task. A produce also appends
 //! immediately, in connection order; only its acknowledgement may wait.
+//!
+//! Except for produces and fetches, handlers and responses are boxed, so that the code around them
+//! is compiled once and not for each API.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -144,6 +148,35 @@ macro_rules! call {
 }
 api_table::with_api_rows!(start_handler);
 
+/// A response, whatever its API.
+trait ApiResponse {
+    fn error_code(&self) -> ErrorCode;
+    fn throttle_time_ms(&mut self) -> Option<&mut i32>;
+    fn encode(&self, context: &RequestContext) -> ResponseAction;
+}
+
+struct ResponseTo<R: Request>(R::Response);
+
+impl<R: Request> ApiResponse for ResponseTo<R> {
+    fn error_code(&self) -> ErrorCode {
+        self.0.error_code().unwrap_or(ErrorCode::NONE)
+    }
+
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        self.0.throttle_time_ms()
+    }
+
+    fn encode(&self, context: &RequestContext) -> ResponseAction {
+        context.respond::<R>(&self.0)
+    }
+}
+
+/// A handler whose request is decoded.
+enum Handling {
+    Done(Box<dyn ApiResponse>),
+    Later(Pin<Box<dyn Future<Output = Box<dyn ApiResponse>> + Send>>),
+}
+
 /// Runs a handler that never waits.
 fn respond_now<R, H>(
     broker: &Arc<Broker>,
@@ -151,91 +184,80 @@ fn respond_now<R, H>(
     handle: H,
 ) -> Result<StartedRequest, RequestRejection>
 where
-    R: Request,
-    H: FnOnce(&Broker, &RequestContext, R) -> R::Response,
+    R: Request + 'static,
+    H: Fn(&Broker, &RequestContext, R) -> R::Response,
 {
-    let IncomingRequest { context, body, .. } = request;
-    let mut time = HandlingTime::of_request(broker, &context);
-    let request = time.run(|| context.decode::<R>(body))?;
-    let response = time.run(|| handle(broker, &context, request));
-    Ok(StartedRequest::Done(finish::<R>(broker, &context, response, &time)))
+    respond(broker, request, &|context, body| {
+        let response = handle(broker, context, context.decode::<R>(body)?);
+        Ok(Handling::Done(Box::new(ResponseTo::<R>(response))))
+    })
 }
 
 /// Creates the future of a handler that may wait.
 fn respond_later<R, F>(
     broker: &Arc<Broker>,
     request: IncomingRequest,
-    handle: impl FnOnce(Arc<Broker>, RequestContext, R) -> F + Send + 'static,
+    handle: impl Fn(Arc<Broker>, RequestContext, R) -> F + Copy + Send + 'static,
 ) -> Result<StartedRequest, RequestRejection>
 where
     R: Request + Send + 'static,
-    R::Response: Send,
     F: Future<Output = R::Response> + Send,
 {
-    let IncomingRequest { context, body, .. } = request;
-    let mut time = HandlingTime::of_request(broker, &context);
-    let request = time.run(|| context.decode::<R>(body))?;
-    Ok(respond_decoded::<R, F>(broker, context, request, time, handle))
+    respond(broker, request, &|context, body| {
+        let request = context.decode::<R>(body)?;
+        let (broker, context) = (broker.clone(), context.clone());
+        Ok(Handling::Later(Box::pin(async move {
+            let response = handle(broker, context, request).await;
+            Box::new(ResponseTo::<R>(response)) as Box<dyn ApiResponse>
+        })))
+    })
 }
 
-fn respond_decoded<R, F>(
+/// Measures the decoding and the handling of a request, and finishes its response.
+#[inline(never)]
+fn respond(
     broker: &Arc<Broker>,
-    context: RequestContext,
-    request: R,
-    mut time: HandlingTime,
-    handle: impl FnOnce(Arc<Broker>, RequestContext, R) -> F + Send + 'static,
-) -> StartedRequest
-where
-    R: Request + Send + 'static,
-    R::Response: Send,
-    F: Future<Output = R::Response> + Send,
-{
-    let broker = broker.clone();
-    StartedRequest::Other(Box::pin(async move {
-        let response = time.drive(handle(broker.clone(), context.clone(), request)).await;
-        finish::<R>(&broker, &context, response, &time)
-    }))
+    request: IncomingRequest,
+    begin: &dyn Fn(&RequestContext, Reader) -> Result<Handling, RequestRejection>,
+) -> Result<StartedRequest, RequestRejection> {
+    let IncomingRequest { context, body, .. } = request;
+    let mut time = HandlingTime::of_request(broker, &context);
+    Ok(match time.run(|| begin(&context, body))? {
+        Handling::Done(mut response) => {
+            StartedRequest::Done(finish(broker, &context, &mut *response, &time, ErrorCode::NONE))
+        }
+        Handling::Later(handler) => {
+            let broker = broker.clone();
+            StartedRequest::Other(Box::pin(async move {
+                let mut response = time.drive(handler).await;
+                finish(&broker, &context, &mut *response, &time, ErrorCode::NONE)
+            }))
+        }
+    })
 }
 
 /// Charges the request to its client, encodes the response, and counts the request. Only a
-/// top-level error counts as a failure here: a partition's error is counted where it occurs.
-fn finish<R: Request>(
+/// top-level error counts as a failure here: `error_of_part`, the first error of a partition, is
+/// counted where it occurs.
+fn finish(
     broker: &Broker,
     context: &RequestContext,
-    mut response: R::Response,
-    time: &HandlingTime,
-) -> ResponseAction {
-    finish_parts::<R>(broker, context, &mut response, time, ErrorCode::NONE)
-}
-
-/// As [`finish`], for a response whose parts have their own errors; takes the first of those
-/// errors.
-fn finish_parts<R: Request>(
-    broker: &Broker,
-    context: &RequestContext,
-    response: &mut R::Response,
+    response: &mut (impl ApiResponse + ?Sized),
     time: &HandlingTime,
     error_of_part: ErrorCode,
 ) -> ResponseAction {
-    throttle::settle::<R>(broker, context, response, time);
-    let reply = context.respond::<R>(response);
-    let has_failed = response.error_code().is_some_and(|code| !code.is_none());
-    if has_failed || matches!(reply, ResponseAction::Close(_)) {
-        broker.metrics.request_failed(R::KEY);
-        stages::fail(|| response.error_code().unwrap_or_default().to_string());
+    let error = response.error_code();
+    throttle::charge_handling(broker, context, error, response.throttle_time_ms(), time);
+    let reply = response.encode(context);
+    if !error.is_none() || matches!(reply, ResponseAction::Close(_)) {
+        broker.metrics.request_failed(context.api);
+        stages::fail(|| error.to_string());
     }
-    let error = response.error_code().filter(|code| !code.is_none()).unwrap_or(error_of_part);
-    count(broker, R::KEY, context, &reply, error);
+    count(broker, context, &reply, if error.is_none() { error_of_part } else { error });
     reply
 }
 
-fn count(
-    broker: &Broker,
-    key: ApiKey,
-    context: &RequestContext,
-    response: &ResponseAction,
-    error: ErrorCode,
-) {
+fn count(broker: &Broker, context: &RequestContext, response: &ResponseAction, error: ErrorCode) {
     let sent_bytes = match response {
         ResponseAction::Send(chunks)
         | ResponseAction::SendTraced(chunks, ..)
@@ -243,7 +265,7 @@ fn count(
         ResponseAction::Nothing | ResponseAction::Close(_) => 0,
     };
     let took = context.received_at.elapsed();
-    broker.metrics.request(key, took, context.frame_bytes, sent_bytes);
+    broker.metrics.request(context.api, took, context.frame_bytes, sent_bytes);
     broker.diagnostics.requests.on_response(context, took, error);
 }
 
@@ -259,7 +281,7 @@ fn start_api_versions(
     let reply = request.context.frame(ApiKey::ApiVersions, &response, 0, 0);
     broker.metrics.request_failed(ApiKey::ApiVersions);
     let error = ErrorCode::UNSUPPORTED_VERSION;
-    count(broker, ApiKey::ApiVersions, &request.context, &reply, error);
+    count(broker, &request.context, &reply, error);
     Ok(StartedRequest::Done(reply))
 }
 
@@ -325,9 +347,9 @@ fn start_fetch(
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched = time.drive(fetch::handle(broker.clone(), context.clone(), request)).await;
         let error = fetch::first_error(&fetched.response);
-        let mut response = fetched.response;
-        let action = finish_parts::<FetchRequest>(&broker, &context, &mut response, &time, error);
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let mut response = ResponseTo::<FetchRequest>(fetched.response);
+        let action = finish(&broker, &context, &mut response, &time, error);
+        let partitions = response.0.responses.iter().flat_map(|topic| &topic.partitions);
         let action = action.if_intact(partitions.filter_map(|it| it.records.as_ref()));
         action.with_records(fetched.files, fetched.accounting).traced(fetched.span)
     })))
@@ -345,11 +367,10 @@ fn start_share_fetch(
     Ok(StartedRequest::Other(Box::pin(async move {
         let fetched =
             crate::handlers::share_fetch::handle(broker.clone(), context.clone(), request);
-        let (mut response, accounting) = time.drive(fetched).await;
-        let none = ErrorCode::NONE;
-        let action =
-            finish_parts::<ShareFetchRequest>(&broker, &context, &mut response, &time, none);
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let (response, accounting) = time.drive(fetched).await;
+        let mut response = ResponseTo::<ShareFetchRequest>(response);
+        let action = finish(&broker, &context, &mut response, &time, ErrorCode::NONE);
+        let partitions = response.0.responses.iter().flat_map(|topic| &topic.partitions);
         let action = action.if_intact(partitions.filter_map(|it| it.records.as_ref()));
         action.with_records(Vec::new(), accounting)
     })))
@@ -393,9 +414,9 @@ fn begin_produce(
             let broker = broker.clone();
             StartedRequest::Produce(Box::pin(async move {
                 let response = time.drive(waiting.acknowledged()).await;
-                let mut response = ProduceResponse { throttle_time_ms, ..response };
+                let response = ProduceResponse { throttle_time_ms, ..response };
                 let error = produce::first_error(&response);
-                finish_parts::<ProduceRequest>(&broker, &context, &mut response, &time, error)
+                finish(&broker, &context, &mut ResponseTo::<ProduceRequest>(response), &time, error)
             }))
         }
         outcome @ (ProduceOutcome::Requesting(_) | ProduceOutcome::Congested(..)) => {
@@ -413,12 +434,12 @@ fn finish_produce(
     broker: &Broker,
     context: &RequestContext,
     acks: i16,
-    mut response: ProduceResponse,
+    response: ProduceResponse,
     time: &HandlingTime,
 ) -> ResponseAction {
     let error = produce::first_error(&response);
     if acks != 0 {
-        return finish_parts::<ProduceRequest>(broker, context, &mut response, time, error);
+        return finish(broker, context, &mut ResponseTo::<ProduceRequest>(response), time, error);
     }
     // acks=0 has no response: the client learns of an error only when the connection closes.
     let reply = if !error.is_none() {
@@ -427,6 +448,6 @@ fn finish_produce(
     } else {
         ResponseAction::Nothing
     };
-    count(broker, ApiKey::Produce, context, &reply, error);
+    count(broker, context, &reply, error);
     reply
 }
