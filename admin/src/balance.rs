@@ -1,12 +1,11 @@
 //! The balancer, from outside: its report, and commands to it.
 
 use milena_client::ClientError;
-use milena_client::admin::{Admin, ClusterDescription, ConfigChange, Resource};
+use milena_client::admin::{Admin, ClusterDescription};
 use milena_cluster::balance::{
     BalanceHold, BalanceMove, BalanceRound, BalanceRule, BrokerModel, BrokerRole, BrokerTotals,
     MoveReason, Obstacle,
 };
-use milena_cluster::controller::balance::BALANCE_COMMAND_KEY;
 use milena_cluster::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL};
 use milena_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,7 @@ use utoipa::ToSchema;
 pub use milena_cluster::balance::ledger::Drain;
 pub use milena_cluster::controller::balance::BalanceCommand;
 
+use crate::command::{self, Command};
 use crate::error::OperationError;
 use crate::format::counts::counted;
 use crate::format::duration::format_seconds;
@@ -299,7 +299,5 @@ pub async fn report(admin: &Admin) -> Result<BalanceReport, OperationError> {
 /// # Errors
 /// If the caller may not alter the cluster, or the command is rejected.
 pub async fn execute(admin: &Admin, command: &BalanceCommand) -> Result<(), ClientError> {
-    let json = serde_json::to_string(command).unwrap_or_default();
-    let change = [ConfigChange::Set(BALANCE_COMMAND_KEY.to_owned(), json)];
-    admin.alter_configs(&Resource::AllBrokers, &change, false).await
+    command::execute(admin, &Command::Balance(command.clone())).await.map(drop)
 }

@@ -9,6 +9,7 @@
 pub mod acls;
 pub mod balance;
 pub mod brokers;
+pub mod command;
 mod error;
 pub mod format;
 pub mod groups;

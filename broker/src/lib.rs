@@ -120,10 +120,9 @@ pub mod tools {
     pub use crate::ca::identity::{
         IssuedToken, NewAdministrator, SHARED_JOIN_PROTOCOL, admit_key, issue_token,
     };
-    pub use crate::ca::{CA_COMMAND_KEY, CaCommand, CaStatus, CaStatusQuery};
+    pub use crate::ca::{CaStatus, CaStatusQuery};
     pub use crate::controller::metadata_log::DIRECTORY;
     pub use crate::controller::{FatalError, OfflineMetadata};
-    pub use crate::handlers::incremental_alter_configs::skip_damaged::SKIP_DAMAGED_KEY;
     pub use crate::membership::BootstrapRecord;
     pub use crate::node::debug::{NodeReport, Section, socket};
 }

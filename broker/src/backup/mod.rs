@@ -8,6 +8,7 @@ mod flush;
 mod metadata;
 mod offsets;
 mod restore;
+pub mod restore_topic;
 mod zookeeper;
 
 pub use checkpoint::keep_state_saved;

@@ -6,9 +6,11 @@
 //! | [`measure_and_advise`] | every broker | Measures write rates; one plans for health checks |
 //! | [`drive`] | the active controller | Starts and cancels moves, and removes drained nodes |
 
+mod commands;
 mod driver;
 mod observer;
 mod removal;
 
+pub use commands::execute;
 pub use driver::drive;
 pub use observer::{measure_and_advise, watch_brokers};

@@ -40,15 +40,30 @@ where
     R: Request,
     F: Future<Output = R::Response>,
 {
+    match try_forward(&broker, &context, &request).await {
+        Ok(response) => response,
+        // Unless this controller is active, `decide` fails each part of the request.
+        Err(_) => decide(broker, context, request).await,
+    }
+}
+
+/// Forwards a request to the active controller on another node. After an error, this node must
+/// handle the request: NOT_CONTROLLER may mean that it is the active controller itself, and
+/// UNSUPPORTED_VERSION means that the active controller does not know the request.
+pub async fn try_forward<R: Request>(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &R,
+) -> Result<R::Response, ErrorCode> {
     let is_read = is_read(R::KEY);
     let deadline = Instant::now() + if is_read { READ_TIMEOUT } else { CHANGE_TIMEOUT };
     loop {
         if broker.controllers.local.is_active() || context.peer.is_forwarded {
             broker.security.authorizer.wait_for_acls(&context.peer.requester, deadline).await;
-            return decide(broker, context, request).await;
+            return Err(ErrorCode::NOT_CONTROLLER);
         }
         let _stage = stages::begin("forward to the active controller");
-        let requested = ask(&broker, &context, &request);
+        let requested = ask(broker, context, request);
         // Only the response shows whether a change was made, so wait for it without a deadline.
         let responded = if is_read {
             timeout_at(deadline, requested).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
@@ -56,7 +71,7 @@ where
             requested.await
         };
         let error = match responded {
-            Ok(response) => return response,
+            Ok(response) => return Ok(response),
             Err(error) => error,
         };
         tracing::debug!(
@@ -67,9 +82,7 @@ where
         }
         let gives_up = is_final(error) || !broker.controllers.active.rest(deadline).await;
         if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {
-            // `decide` fails each part of the request with the error that this controller is not
-            // active.
-            return decide(broker, context, request).await;
+            return Err(error);
         }
     }
 }

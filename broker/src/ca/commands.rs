@@ -2,15 +2,15 @@
 
 use std::time::SystemTime;
 
+use milena_admin::command::CaCommand;
 use milena_auth::authority::Authority;
 use milena_auth::join_token::MAX_LIFETIME;
-use milena_cluster::controller::{Controller, ControllerDecision};
+use milena_cluster::controller::{Controller, ControllerDecision, ControllerError};
 use milena_cluster::trust::{
     JoinTokenCreator, JoinTokenEntry, MAX_JOIN_TOKENS, NewCa, RotationRejection, TrustRegistry,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
-use serde::{Deserialize, Serialize};
 
 use super::controller::{catch_up, change_registry, cluster_nodes, describe_ca, trusted_cas};
 use super::identity::IdentityFiles;
@@ -20,42 +20,11 @@ use crate::request::RequestContext;
 use crate::security::audit::AuditedChange;
 use crate::system::blocking::run_blocking_in_place;
 
-/// Setting this key of all brokers to a [`CaCommand`] in JSON executes it. Nothing is stored there.
-pub const CA_COMMAND_KEY: &str = "milena.ca.command";
-
-/// A command. Each can be repeated.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CaCommand {
-    /// Makes a join token valid.
-    AddJoinToken {
-        /// The hash of its secret.
-        hash: String,
-        /// When it expires, in milliseconds since 1970.
-        expires_at_ms: i64,
-    },
-    /// Begins to replace a CA, unless that has begun.
-    Rotate {
-        /// The generation of the CA.
-        replaced: u32,
-    },
-    /// Confirms that clients trust the new CA.
-    ConfirmClients { generation: u32 },
-    /// Revokes a node that is neither a registered broker nor a voter.
-    Revoke { node_id: i32 },
+fn invalid(reason: impl ToString) -> ControllerError {
+    ControllerError::new(ErrorCode::INVALID_REQUEST, reason.to_string())
 }
 
-type Failure = (ErrorCode, String);
-
-fn invalid(reason: impl ToString) -> Failure {
-    (ErrorCode::INVALID_REQUEST, reason.to_string())
-}
-
-fn undecided(code: ErrorCode) -> Failure {
-    (code, code.text().unwrap_or_default().to_owned())
-}
-
-/// Executes a command of a caller who is authorized, and audits what it changes.
+/// Executes a command of a caller who is authorized, and returns the change to audit.
 ///
 /// # Errors
 /// An error code and its message; NOT_CONTROLLER if this node is not the active controller.
@@ -63,14 +32,14 @@ pub async fn execute(
     broker: &Broker,
     context: &RequestContext,
     command: CaCommand,
-) -> Result<(), Failure> {
+) -> Result<Option<AuditedChange>, ControllerError> {
     let files = broker.config.secure.as_ref();
     let files = files.ok_or_else(|| invalid("the cluster does not run with --secure"))?;
-    catch_up(broker).await.map_err(undecided)?;
+    catch_up(broker).await?;
     if broker.config.nodes.view().registry.ca.is_none() {
         return Err(invalid(RotationRejection::NotEnabled));
     }
-    let change = match command {
+    Ok(match command {
         CaCommand::AddJoinToken { hash, expires_at_ms } => {
             let created_on = Some(context.peer.node.unwrap_or(broker.node_id).0);
             let requester = context.origin().requester;
@@ -88,7 +57,7 @@ pub async fn execute(
                 ca.is_some_and(|ca| ca.waits_for_clients).then(|| registry.confirm_clients())
             });
             let change = || AuditedChange::of_cluster(format!("clients trust CA {generation}"));
-            confirmed.await.map_err(undecided)?.map(|()| change())
+            confirmed.await?.map(|()| change())
         }
         CaCommand::Revoke { node_id } => {
             let id = NodeId(node_id);
@@ -97,20 +66,16 @@ pub async fn execute(
             if is_voter || broker.metadata.image().broker(id).is_some() {
                 return Err(invalid(format!("node {id} is a broker or a voter: remove it first")));
             }
-            revoke_unless_broker(broker, id).await.map_err(undecided)?
+            revoke_unless_broker(broker, id).await?
         }
-    };
-    if let Some(change) = change {
-        broker.security.audit.changed(context.origin(), change);
-    }
-    Ok(())
+    })
 }
 
 async fn add_token(
     broker: &Broker,
     hash: String,
     token: JoinTokenEntry,
-) -> Result<AuditedChange, Failure> {
+) -> Result<AuditedChange, ControllerError> {
     if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(invalid("the hash of a join token has 64 hexadecimal digits"));
     }
@@ -121,7 +86,7 @@ async fn add_token(
     }
     let resource = format!("JOIN_TOKEN:{}", hash.get(..16).unwrap_or_default());
     let added = change_registry(broker, move |it, now_ms| it.add_token(hash, token, now_ms));
-    if !added.await.map_err(undecided)? {
+    if !added.await? {
         return Err(invalid(format!(
             "{MAX_JOIN_TOKENS} join tokens exist; wait until some expire"
         )));
@@ -133,11 +98,13 @@ async fn rotate(
     broker: &Broker,
     files: &SecureFiles,
     replaced: u32,
-) -> Result<Option<AuditedChange>, Failure> {
-    let failed = |error: &dyn ToString| (ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string());
+) -> Result<Option<AuditedChange>, ControllerError> {
+    let failed = |error: &dyn ToString| {
+        ControllerError::new(ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string())
+    };
     // The new key must not be deleted as untrusted before the registry has its CA.
     let _keys = broker.config.nodes.lock_keys().await;
-    let nodes = cluster_nodes(broker).await.map_err(undecided)?;
+    let nodes = cluster_nodes(broker).await?;
     let view = broker.config.nodes.view();
     if !view.registry.needs_new_ca(replaced, &nodes).map_err(invalid)? {
         return Ok(None);
@@ -147,8 +114,8 @@ async fn rotate(
     let (files, now) = (IdentityFiles(files), SystemTime::now());
     let old = files.authority(state.oldest());
     if old.is_none() && view.registry.has_live_key(replaced, &nodes) {
-        let message = "the active controller is still fetching the CA's key".to_owned();
-        return Err((ErrorCode::REQUEST_TIMED_OUT, message));
+        let message = "the active controller is still fetching the CA's key";
+        return Err(ControllerError::new(ErrorCode::REQUEST_TIMED_OUT, message));
     }
     let new = Authority::create(now).map_err(|error| failed(&error))?;
     let cross_certificate = old.as_ref().map(|old| old.cross_sign(&new, now)).transpose();
@@ -164,7 +131,7 @@ async fn rotate(
         is_needed.then(|| registry.begin_rotation(described, creator))
     });
     let change = || AuditedChange::of_cluster(format!("CA rotation to {}", new.fingerprint()));
-    Ok(begun.await.map_err(undecided)?.map(|()| change()))
+    Ok(begun.await?.map(|()| change()))
 }
 
 /// Revokes a node whose vote an operator has removed, unless it is a broker.

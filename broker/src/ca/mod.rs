@@ -13,7 +13,7 @@ mod service;
 mod status;
 mod token_key;
 
-pub use commands::{CA_COMMAND_KEY, CaCommand, execute, on_voter_removed};
+pub use commands::{execute, on_voter_removed};
 pub use controller::{lead, trusted_cas};
 pub use peers::CaPeers;
 pub use service::{CaCaller, handle, handle_shared_join};

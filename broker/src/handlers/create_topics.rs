@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_admin::command::legacy;
 use milena_cluster::configs::ConfigDescription;
 use milena_cluster::controller::topics::{CreatedTopic, NewTopic};
 use milena_cluster::controller::{ControllerDecision, ControllerError};
 use milena_cluster::metadata::image::ConfigResource;
-use milena_cluster::tier::RESTORE_TOPIC_KEY;
+use milena_cluster::request_limits::MAX_CHANGES;
 use milena_protocol::api::create_topics::{
     CreateTopicsConfigResult, CreateTopicsRequest, CreateTopicsResponse, CreateTopicsTopic,
     CreateTopicsTopicResult,
@@ -20,6 +21,7 @@ use milena_protocol::api::create_topics::{
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 
+use super::execute_command;
 use crate::broker::{Broker, client_change, forward, resolve, throttle};
 use crate::config::ConfigWarning;
 use crate::request::RequestContext;
@@ -35,7 +37,40 @@ pub async fn handle(
     forward::forward_to_controller(broker, context, request, decide).await
 }
 
+/// Executes the commands that an earlier release has sent as topics, and creates the other topics.
 async fn decide(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    mut request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let mut response = CreateTopicsResponse::default();
+    let (topics, validate_only) = (std::mem::take(&mut request.topics), request.validate_only);
+    let is_within_limit = topics.len() <= MAX_CHANGES;
+    for topic in topics {
+        let Some(command) = legacy::command_in_topic(&topic).filter(|_| is_within_limit) else {
+            request.topics.push(topic);
+            continue;
+        };
+        let result = execute_command::execute(&broker, &context, command, validate_only).await;
+        response.throttle_time_ms = response.throttle_time_ms.max(result.throttle_time_ms);
+        response.topics.push(CreateTopicsTopicResult {
+            topic_id: result.topic_id,
+            error_message: result.error_message,
+            num_partitions: result.num_partitions,
+            replication_factor: result.replication_factor,
+            ..fault(topic.name, result.error_code, None)
+        });
+    }
+    let created = create(broker, context, request).await;
+    response.throttle_time_ms = response.throttle_time_ms.max(created.throttle_time_ms);
+    response.topics.extend(created.topics);
+    // A topic that is named twice has one result.
+    let mut responded = BTreeSet::new();
+    response.topics.retain(|topic| responded.insert(topic.name.clone()));
+    response
+}
+
+async fn create(
     broker: Arc<Broker>,
     context: RequestContext,
     request: CreateTopicsRequest,
@@ -51,15 +86,8 @@ async fn decide(
         let resource = AclResource::Topic(name);
         broker.security.authorizer.sees(requester, AclOperation::DescribeConfigs, resource)
     };
-    // Permission to create a name must not reveal the records of its previous owner.
-    let may_restore = || {
-        let authorizer = &broker.security.authorizer;
-        authorizer.allows(context.origin(), AclOperation::Alter, AclResource::Cluster)
-    };
-    let (allowed, rejected): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|topic| {
-        let restores = topic.configs.iter().any(|config| config.name == RESTORE_TOPIC_KEY);
-        may_create(&topic.name) && (!restores || may_restore())
-    });
+    let (allowed, rejected): (Vec<_>, Vec<_>) =
+        request.topics.into_iter().partition(|topic| may_create(&topic.name));
     let names: Vec<Text> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let new: Vec<NewTopic> = allowed.into_iter().map(new_topic).collect();
     let keys = new.iter().flat_map(|topic| &topic.configs).map(|(name, _)| &**name);
@@ -94,9 +122,6 @@ async fn decide(
     let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let message = || denied.text().map(str::to_owned);
     topics.extend(rejected.into_iter().map(|topic| fault(topic.name, denied, message())));
-    // A topic that is named twice has one result.
-    let mut responded = BTreeSet::new();
-    topics.retain(|topic| responded.insert(topic.name.clone()));
     CreateTopicsResponse { throttle_time_ms: throttle::millis(wait), topics }
 }
 

@@ -38,6 +38,7 @@ pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
 pub mod end_txn;
 pub mod envelope;
+pub mod execute_command;
 pub mod fetch;
 pub mod find_coordinator;
 pub mod get_telemetry_subscriptions;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use milena_admin::command::{self, CaCommand, Command};
 use milena_admin::status::query;
-use milena_broker::tools::{CA_COMMAND_KEY, CaCommand, CaStatus, CaStatusQuery};
+use milena_broker::tools::{CaStatus, CaStatusQuery};
 use milena_client::ClientError;
-use milena_client::admin::{Admin, ConfigChange, Resource};
+use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,11 +54,10 @@ fn is_denied(error: &ClientError) -> bool {
 /// # Errors
 /// When the command is rejected, or no controller is active.
 pub async fn execute(admin: &Admin, command: &CaCommand) -> Result<(), CliError> {
-    let json = serde_json::to_string(command).unwrap_or_default();
-    let change = [ConfigChange::Set(CA_COMMAND_KEY.to_owned(), json)];
+    let command = Command::Ca(command.clone());
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
-        match admin.alter_configs(&Resource::AllBrokers, &change, false).await {
+        match command::execute(admin, &command).await.map(drop) {
             Err(error) if is_temporary(&error) && Instant::now() < deadline => {
                 sleep(RETRY_INTERVAL).await;
                 // The broker may be gone. If all are, the next attempt says so.

@@ -4,6 +4,7 @@
 
 use std::io::Write;
 
+use milena_admin::command::CaCommand;
 use milena_client::ClientError;
 use milena_client::admin::{Admin, QuorumStatus};
 use milena_protocol::error_code::ErrorCode;
@@ -19,7 +20,6 @@ use milena_admin::format::node_ids::join_ids;
 use milena_admin::health::LAGGING_VOTER_AFTER;
 use milena_admin::reassignment::MigrationObserver;
 use milena_admin::voters::check_changeable;
-use milena_broker::tools::CaCommand;
 
 /// The steps that were carried out.
 #[derive(Default)]

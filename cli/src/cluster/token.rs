@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use milena_admin::command::CaCommand;
 use milena_admin::format::duration::format_duration;
 use milena_broker::settings::{HostPort, SecureFiles};
-use milena_broker::tools::{CaCommand, IssuedToken, issue_token};
+use milena_broker::tools::{IssuedToken, issue_token};
 use milena_client::admin::Admin;
 
 use super::ca_client;

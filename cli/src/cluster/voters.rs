@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use clap::{Args, Subcommand};
+use milena_admin::command::CaCommand;
 use milena_admin::voters::{VoterChange, check_changeable, observer_to_add, voter_to_remove};
-use milena_broker::tools::CaCommand;
 use milena_client::admin::{Admin, Listener, QuorumStatus};
 use milena_protocol::ids::NodeId;
 

@@ -3,8 +3,9 @@
 use std::io::Write;
 
 use clap::Args;
-use milena_client::admin::{Admin, NewTopic};
-use milena_cluster::tier::RESTORE_TOPIC_KEY;
+use milena_admin::command::{self, Command, RestoreTopic};
+use milena_client::ClientError;
+use milena_client::admin::Admin;
 use milena_protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -29,31 +30,30 @@ pub struct Restore {
 }
 
 pub fn run(arguments: &Restore, out: &mut impl Write) -> Result<(), CliError> {
-    let configs = vec![(RESTORE_TOPIC_KEY.to_owned(), arguments.id.clone().unwrap_or_default())];
-    let topics = [NewTopic { configs, ..NewTopic::new(&arguments.name) }];
-    let results = block_on(async {
+    let (name, id) = (&arguments.name, arguments.id.clone().unwrap_or_default());
+    let restore = Command::RestoreTopic(RestoreTopic { name: name.clone(), id });
+    let restored = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        await_controller(&admin, admin.create_topics(&topics, false)).await
-    })?;
-    for (name, result) in results {
-        let restored = result.map_err(|rejected| {
-            if rejected.code == ErrorCode::TOPIC_ALREADY_EXISTS {
-                return CliError::Cannot(format!(
-                    "topic {name} exists; delete it to restore the old one"
-                ));
+        match await_controller(&admin, command::execute(&admin, &restore)).await {
+            Err(CliError::Client(ClientError::Refused { refused, .. })) => {
+                if refused.code == ErrorCode::TOPIC_ALREADY_EXISTS {
+                    let message = format!("topic {name} exists; delete it to restore the old one");
+                    return Err(CliError::Cannot(message));
+                }
+                print_topic_failure(name, &refused);
+                Err(CliError::PartialFailure)
             }
-            print_topic_failure(&name, &rejected);
-            CliError::PartialFailure
-        })?;
-        if arguments.json {
-            let (id, partitions) = (restored.id.to_string(), restored.partitions);
-            write_json(&json!({ "name": name, "id": id, "partitions": partitions }), out)?;
-        } else if let Ok(partitions) = usize::try_from(restored.partitions) {
-            writeln!(out, "{name} restored: {}", counted(partitions, "partition"))?;
-        } else {
-            // The count needs the DescribeConfigs permission.
-            writeln!(out, "{name} restored")?;
+            result => result,
         }
+    })?;
+    if arguments.json {
+        let (id, partitions) = (restored.topic_id.to_string(), restored.num_partitions);
+        write_json(&json!({ "name": name, "id": id, "partitions": partitions }), out)?;
+    } else if let Ok(partitions) = usize::try_from(restored.num_partitions) {
+        writeln!(out, "{name} restored: {}", counted(partitions, "partition"))?;
+    } else {
+        // The count needs the DescribeConfigs permission.
+        writeln!(out, "{name} restored")?;
     }
     Ok(())
 }

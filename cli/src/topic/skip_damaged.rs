@@ -6,14 +6,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
+use milena_admin::command::{self, Command};
 use milena_admin::health::DamageReport;
 use milena_admin::health::observations;
-use milena_broker::tools::SKIP_DAMAGED_KEY;
+use milena_client::ClientError;
 use milena_client::admin::Admin;
-use milena_cluster::metadata::image::ConfigResource;
-use milena_protocol::api::incremental_alter_configs::{
-    IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
-};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use serde_json::json;
@@ -192,20 +189,13 @@ async fn request_skip(
     SkipDamaged { name, partition, .. }: &SkipDamaged,
     lost: &Range<i64>,
 ) -> Result<(), CliError> {
-    let config = IncrementalAlterConfigsConfig {
-        name: SKIP_DAMAGED_KEY.into(),
-        config_operation: 0,
-        value: Some(format!("{name}:{partition}:{}:{}", lost.start, lost.end).into()),
+    let (topic, offsets) = (name.clone(), lost.clone());
+    let skip = command::SkipDamaged { broker: node.0, topic, partition: *partition, offsets };
+    let code = match command::execute(admin, &Command::SkipDamaged(skip)).await {
+        Err(ClientError::Refused { refused, .. }) => refused.code,
+        response => response?.error_code,
     };
-    let resource = IncrementalAlterConfigsResource {
-        resource_type: ConfigResource::BROKER,
-        resource_name: node.to_string().into(),
-        configs: vec![config],
-    };
-    let request =
-        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response = admin.client().broker(node).await?.ask(&request).await?;
-    match response.responses.first().map_or(ErrorCode::NONE, |it| it.error_code) {
+    match code {
         // The range was repaired since it was reported.
         ErrorCode::NONE | ErrorCode::INVALID_REQUEST => Ok(()),
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => Err(CliError::Cannot(format!(

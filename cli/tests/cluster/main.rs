@@ -2,6 +2,7 @@
 
 mod addresses;
 mod balance;
+mod commands;
 mod disks;
 mod drain;
 mod frozen;

@@ -15,8 +15,6 @@ use crate::balance::{BalanceMove, BalanceStep, MoveReason};
 use crate::metadata::image::{MILENA_VERSION, OWN_FORMATS_LEVEL, PartitionImage};
 use crate::trust::TrustRegistry;
 
-/// The setting of all brokers through which a [`BalanceCommand`] is sent, in JSON.
-pub const BALANCE_COMMAND_KEY: &str = "milena.balance.command";
 /// The most entries that one decision removes from the ledger.
 const MAX_PRUNED: usize = 5000;
 

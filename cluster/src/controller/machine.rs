@@ -39,6 +39,12 @@ impl ControllerError {
     }
 }
 
+impl From<ErrorCode> for ControllerError {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.text().unwrap_or_default())
+    }
+}
+
 /// The state on which decisions are based: everything appended, committed or not.
 #[derive(Clone, Debug)]
 pub struct Controller {

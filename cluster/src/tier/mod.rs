@@ -33,8 +33,7 @@ pub use manifest::{
 };
 pub use rebuild::{FoundObject, RebuiltManifest, rebuild_manifest};
 pub use registry::{
-    BucketOwner, DeletedTopic, RESTORE_TOPIC_KEY, controller_failure, is_bucket_unused,
-    missing_replicas,
+    BucketOwner, DeletedTopic, controller_failure, is_bucket_unused, missing_replicas,
 };
 pub(crate) use registry::{failure_record, replicas_record, switched_off_record, unused_record};
 pub use saved_cluster::{SavedCluster, SavedMetadata, SavedOffset};

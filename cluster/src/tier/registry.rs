@@ -18,10 +18,6 @@ use crate::configs::{BUCKET_OWNER_KEY, SWITCHED_OFF_KEY};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::private::BUCKET;
 
-/// As a setting in CreateTopics, it restores the deleted topic of that name. Its value is that
-/// topic's id, or empty.
-pub const RESTORE_TOPIC_KEY: &str = "milena.tier.restore";
-
 pub(super) const DELETED: &str = "deleted.";
 const OWNER: &str = BUCKET_OWNER_KEY;
 const UNUSED: &str = "unused";

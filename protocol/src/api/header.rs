@@ -4,6 +4,7 @@
 //! string, so the header is decoded by hand instead of being declared as a flexible message.
 
 use super::describe_node_status::DescribeNodeStatusRequest;
+use super::execute_command::ExecuteCommandRequest;
 use super::{ApiKey, Request};
 use crate::codec::{Context, DecodeError, Nullable, Reader, Text, Wire, Writer};
 
@@ -46,11 +47,12 @@ impl RequestHeader {
         let api_version = i16::decode(reader, PLAIN)?;
         let correlation_id = i32::decode(reader, PLAIN)?;
         let client_id = Text::decode_nullable(reader, PLAIN)?;
-        let key = match api_key {
-            DescribeNodeStatusRequest::NUMBER => Some(DescribeNodeStatusRequest::KEY),
-            _ => ApiKey::from_number(api_key),
+        let header_version = match api_key {
+            DescribeNodeStatusRequest::NUMBER | ExecuteCommandRequest::NUMBER => 2,
+            _ => {
+                ApiKey::from_number(api_key).map_or(1, |it| it.request_header_version(api_version))
+            }
         };
-        let header_version = key.map_or(1, |key| key.request_header_version(api_version));
         if header_version >= 2 {
             reader.tagged_fields(|_, _| Ok(false))?;
         }

@@ -47,6 +47,7 @@ pub mod elect_leaders;
 pub mod end_quorum_epoch;
 pub mod end_txn;
 pub mod envelope;
+pub mod execute_command;
 pub mod expire_delegation_token;
 pub mod fetch;
 pub mod fetch_snapshot;

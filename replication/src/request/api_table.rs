@@ -253,6 +253,9 @@ macro_rules! with_api_rows {
         relay_zookeeper::RelayZooKeeperRequest 0..=0 (is_listed false), Broker,
             [ClusterAction Cluster]
             => start_zookeeper_relay;
+        execute_command::ExecuteCommandRequest 0..=0, ActiveController,
+            [Alter Cluster, Delete Topic, Create Cluster, Create Topic]
+            => respond_later(execute_command::handle);
     } };
 }
 pub use with_api_rows;
@@ -364,7 +367,8 @@ mod tests {
         `UPDATE=1 cargo test -p milena-broker protocol_support`.\n\n\
         The supported versions of each API. Any other request closes the connection, as in \
         Apache Kafka 4.4.0. Only Milena has DescribeNodeStatus, which reports a \
-        broker's health and recent metrics.\n\n\
+        broker's health and recent metrics, and ExecuteCommand, which carries an operator's \
+        commands.\n\n\
         - Handled by: the node that processes the request. Clients may send a controller request \
         to any broker, which forwards it to the active controller.\n\
         - Permissions: for those that a given request needs, see [Permissions](permissions.md).\n\n\

@@ -2,6 +2,7 @@
 //! `docs/reference/protocol-support.md` as Apache Kafka enforces it.
 
 mod cluster;
+mod commands;
 mod groups;
 pub mod records;
 pub mod share_groups;
@@ -17,6 +18,7 @@ use milena_broker::access::AclOperation::{ClusterAction, Describe};
 use milena_broker::access::AclResourceType::Cluster;
 use milena_broker::api::api_table::ServedApi;
 use milena_protocol::api::describe_node_status::DescribeNodeStatusRequest;
+use milena_protocol::api::execute_command::ExecuteCommandRequest;
 use milena_protocol::api::{ApiKey, Request};
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -129,11 +131,14 @@ pub const OFFSET_TOPIC: &str = "written";
 
 /// Returns the name of a served API, and the requests that test its permissions.
 pub fn named_cases(api: &ServedApi) -> (String, Vec<Case>) {
-    if api.number == DescribeNodeStatusRequest::NUMBER {
-        let cases = administration((Describe, Cluster), |_| DescribeNodeStatusRequest::default());
-        return ("DescribeNodeStatus".to_owned(), cases);
-    }
-    (format!("{:?}", api.key), cases(api.key))
+    let cases = match api.number {
+        DescribeNodeStatusRequest::NUMBER => {
+            administration((Describe, Cluster), |_| DescribeNodeStatusRequest::default())
+        }
+        ExecuteCommandRequest::NUMBER => commands::cases(),
+        _ => cases(api.key),
+    };
+    (api.name().to_owned(), cases)
 }
 
 /// Returns the requests that test an API's permissions; none for an API that is not served.

@@ -5,13 +5,12 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use milena_admin::command::CaCommand;
 use milena_auth::join_token::{JoinSecret, JoinToken};
 use milena_auth::node_certificate::{NodeCertificate, NodeKey};
 use milena_auth::rustls::{ClientConnection, StreamOwned};
 use milena_auth::tls::{PinnedCa, pinned_client_config};
-use milena_broker::tools::{
-    CA_COMMAND_KEY, CA_PROTOCOL, CaCommand, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL,
-};
+use milena_broker::tools::{CA_PROTOCOL, CaRequest, CertificateRequest, SHARED_JOIN_PROTOCOL};
 use milena_client::admin::{Admin, ConfigChange, Resource};
 use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::process::broker::until;
@@ -105,7 +104,7 @@ async fn token_of_new_user(node: &SecureNode, user: &str) -> String {
     let expires_at_ms = i64::try_from(secret.expires_at * 1000).unwrap();
     let command = CaCommand::AddJoinToken { hash: secret.hash(), expires_at_ms };
     let command = serde_json::to_string(&command).unwrap();
-    let change = [ConfigChange::Set(CA_COMMAND_KEY.to_owned(), command)];
+    let change = [ConfigChange::Set("milena.ca.command".to_owned(), command)];
     let settings = ClientSettings::read(PropertiesFile { profile: None, path }).unwrap();
     let admin = Admin::new(node.client(&settings).await);
     admin.alter_configs(&Resource::AllBrokers, &change, false).await.unwrap();

@@ -19,7 +19,7 @@ use crate::metadata::image::{ConfigOverrides, ConfigResource, TopicImage};
 use crate::metadata::topic_names::{METADATA_TOPIC, ambiguous_metric_name};
 pub use crate::metadata::topic_names::{check_name, is_valid_name};
 use crate::request_limits::MAX_CHANGES;
-use crate::tier::{DeletedTopic, RESTORE_TOPIC_KEY};
+use crate::tier::DeletedTopic;
 
 /// Upper bound on the partitions that one request creates.
 const MAX_PARTITIONS_PER_REQUEST: usize = MAX_CHANGES;
@@ -151,6 +151,20 @@ impl Controller {
             .collect();
         let records = if validate_only { Vec::new() } else { run.records };
         ControllerDecision { records, response }
+    }
+
+    /// Creates a deleted topic again around its records in the bucket. `id` selects among deleted
+    /// topics of that name, and may be empty.
+    pub fn restore_deleted_topic(
+        &self,
+        name: &str,
+        id: &str,
+        quota: &mut MutationQuota,
+    ) -> ControllerDecision<Result<CreatedTopic, ControllerError>> {
+        let (records, taken) = Default::default();
+        let mut run = TopicCreation { controller: self, quota, records, taken, next_broker: 0 };
+        let response = run.restore(name, id);
+        ControllerDecision { records: run.records, response }
     }
 
     /// The effective configuration of a new topic, for the response to its creation.
@@ -429,25 +443,7 @@ struct TopicCreation<'a> {
 
 impl TopicCreation<'_> {
     fn create(&mut self, topic: &NewTopic) -> Result<CreatedTopic, ControllerError> {
-        check_new_name(&topic.name)?;
-        if self.controller.image.topic(&topic.name).is_some() {
-            let message = format!("Topic '{}' already exists.", topic.name);
-            return Err(ControllerError::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
-        }
-        let metric_name = ambiguous_metric_name(&topic.name);
-        if let Some(other) = metric_name.as_ref().and_then(|name| self.collision(name)) {
-            let message = format!(
-                "Topic '{}' collides with existing topic: {other}. Metric names do not distinguish \
-                 '.' from '_'.",
-                topic.name
-            );
-            return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
-        }
-        if let Some((_, id)) = topic.configs.iter().find(|(key, _)| key == RESTORE_TOPIC_KEY) {
-            let restored = self.restore(&topic.name, id.as_deref().unwrap_or_default())?;
-            self.taken.extend(metric_name.map(|name| (name, topic.name.clone())));
-            return Ok(restored);
-        }
+        let metric_name = self.check_unused(&topic.name)?;
         let mut configs = self.controller.topic_overrides(&topic.configs)?;
         TopicTiering::apply_default(&self.controller.resolver(), &topic.name, &mut configs)
             .map_err(|message| ControllerError::new(ErrorCode::INVALID_CONFIG, message))?;
@@ -470,6 +466,7 @@ impl TopicCreation<'_> {
     }
 
     fn restore(&mut self, name: &str, id: &str) -> Result<CreatedTopic, ControllerError> {
+        self.check_unused(name)?;
         let saved = self.controller.find_deleted(name, id)?;
         let records = self.controller.restored_topic(&saved)?;
         self.quota.spend(saved.partition_count)?;
@@ -480,6 +477,24 @@ impl TopicCreation<'_> {
             partitions: saved.partition_count as i32,
             replication_factor: saved.replication_factor as i16,
         })
+    }
+
+    /// Checks that a new topic may have this name. Returns its name in metrics, if ambiguous.
+    fn check_unused(&self, name: &str) -> Result<Option<String>, ControllerError> {
+        check_new_name(name)?;
+        if self.controller.image.topic(name).is_some() {
+            let message = format!("Topic '{name}' already exists.");
+            return Err(ControllerError::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
+        }
+        let metric_name = ambiguous_metric_name(name);
+        if let Some(other) = metric_name.as_ref().and_then(|name| self.collision(name)) {
+            let message = format!(
+                "Topic '{name}' collides with existing topic: {other}. Metric names do not distinguish \
+                 '.' from '_'."
+            );
+            return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
+        }
+        Ok(metric_name)
     }
 
     fn collision(&self, metric_name: &str) -> Option<&Text> {

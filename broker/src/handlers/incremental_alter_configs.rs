@@ -4,14 +4,11 @@
 //! The receiving broker changes the levels of its own loggers; the active controller changes
 //! everything else.
 
-mod balance_command;
-mod ca_command;
-pub mod skip_damaged;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_admin::command::{Command, legacy};
 use milena_cluster::configs::{broker_keys, elements};
 use milena_cluster::controller::alter_configs::{ConfigAlteration, ConfigOperation as Change};
 use milena_cluster::metadata::image::ConfigResource;
@@ -21,6 +18,7 @@ use milena_protocol::api::incremental_alter_configs::{
 };
 use milena_protocol::error_code::ErrorCode;
 
+use super::execute_command;
 use crate::broker::{Broker, client_change, forward};
 use crate::config::{ConfigWarning, unknown_cordoned_dirs};
 use crate::request::RequestContext;
@@ -34,14 +32,17 @@ pub async fn handle(
     context: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    if ca_command::command_in(&request).is_some() {
-        return forward::forward_to_controller(broker, context, request, ca_command::decide).await;
+    if let [resource] = &request.resources[..]
+        && resource.resource_name.is_empty()
+        && let Some(command) = legacy::command_in_setting(resource)
+    {
+        if let Ok(response) = forward::try_forward(&broker, &context, &request).await {
+            return response;
+        }
+        let result = execute(&broker, &context, resource, command, request.validate_only).await;
+        return IncrementalAlterConfigsResponse { responses: vec![result], ..Default::default() };
     }
-    if balance_command::command_in(&request).is_some() {
-        let decide = balance_command::decide;
-        return forward::forward_to_controller(broker, context, request, decide).await;
-    }
-    let (loggers, mut resources): (Vec<_>, Vec<_>) =
+    let (loggers, others): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|it| it.resource_type == BROKER_LOGGER);
     let validate_only = request.validate_only;
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -51,19 +52,23 @@ pub async fn handle(
         alter_loggers(&broker, &context, logger, is_once, validate_only)
     });
     let mut responded: Vec<_> = changed.collect();
-    resources.retain(|resource| {
-        if let Some(response) = skip_damaged::handle(&broker, &context, resource, validate_only) {
-            responded.push(response);
-            return false;
+    let mut resources = Vec::new();
+    for resource in others {
+        let (kind, name) = (resource.resource_type, &resource.resource_name);
+        if !name.is_empty()
+            && let Some(command) = legacy::command_in_setting(&resource)
+        {
+            responded.push(execute(&broker, &context, &resource, command, validate_only).await);
+            continue;
         }
         // An unauthorized client must get only the controller's authorization error.
-        let (kind, name) = (resource.resource_type, &resource.resource_name);
-        let rejected = unknown_directory_of(&broker, resource)
+        let rejected = unknown_directory_of(&broker, &resource)
             .filter(|_| may_alter(&broker, &context, kind, name).is_ok());
-        let is_good = rejected.is_none();
-        responded.extend(rejected);
-        is_good
-    });
+        match rejected {
+            Some(response) => responded.push(response),
+            None => resources.push(resource),
+        }
+    }
     let mut response = if resources.is_empty() {
         IncrementalAlterConfigsResponse::default()
     } else {
@@ -72,6 +77,26 @@ pub async fn handle(
     };
     response.responses.extend(responded);
     response
+}
+
+/// Executes a command that an earlier release has sent as a setting.
+async fn execute(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    resource: &IncrementalAlterConfigsResource,
+    command: Result<Command, String>,
+    validate_only: bool,
+) -> IncrementalAlterConfigsResourceResponse {
+    let result = match command {
+        Ok(command) => execute_command::execute(broker, context, command, validate_only).await,
+        Err(message) => execute_command::malformed(&message),
+    };
+    IncrementalAlterConfigsResourceResponse {
+        error_code: result.error_code,
+        error_message: result.error_message,
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.detach(),
+    }
 }
 
 /// Rejects a resource that cordons directories which this broker does not have.

@@ -1,0 +1,76 @@
+//! The commands. Their JSON is part of the wire protocol.
+
+use std::ops::Range;
+
+use milena_cluster::controller::balance::BalanceCommand;
+use milena_protocol::api::execute_command::ExecuteCommandRequest;
+use milena_protocol::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// An operator's command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Command {
+    Balance(BalanceCommand),
+    Ca(CaCommand),
+    SkipDamaged(SkipDamaged),
+    RestoreTopic(RestoreTopic),
+}
+
+impl Command {
+    /// The broker that executes it; `None` if the active controller does.
+    pub fn broker(&self) -> Option<NodeId> {
+        match self {
+            Self::SkipDamaged(skip) => Some(NodeId(skip.broker)),
+            Self::Balance(_) | Self::Ca(_) | Self::RestoreTopic(_) => None,
+        }
+    }
+
+    /// The request that carries it.
+    pub fn to_request(&self) -> ExecuteCommandRequest {
+        ExecuteCommandRequest { command: to_json(self).into() }
+    }
+}
+
+/// A command for the CA of a secure cluster. Each can be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CaCommand {
+    /// Makes a join token valid.
+    AddJoinToken {
+        /// The hash of its secret.
+        hash: String,
+        /// When it expires, in milliseconds since 1970.
+        expires_at_ms: i64,
+    },
+    /// Begins to replace a CA, unless that has begun.
+    Rotate {
+        /// The generation of the CA.
+        replaced: u32,
+    },
+    /// Confirms that clients trust the new CA.
+    ConfirmClients { generation: u32 },
+    /// Revokes a node that is neither a registered broker nor a voter.
+    Revoke { node_id: i32 },
+}
+
+/// Skips offsets of a broker's replica that no replica has intact.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SkipDamaged {
+    pub broker: i32,
+    pub topic: String,
+    pub partition: i32,
+    pub offsets: Range<i64>,
+}
+
+/// Restores a deleted topic from the bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTopic {
+    pub name: String,
+    /// The topic's id; may be empty if only one deleted topic has the name.
+    pub id: String,
+}
+
+pub(super) fn to_json(command: &impl Serialize) -> String {
+    serde_json::to_string(command).expect("a command contains no map")
+}

@@ -1,0 +1,44 @@
+//! Sends a command in the form that the broker understands.
+
+use milena_client::admin::Admin;
+use milena_client::{ClientError, Refused};
+use milena_protocol::api::Request;
+use milena_protocol::api::execute_command::ExecuteCommandResponse;
+
+use super::kinds::Command;
+use super::legacy::{self, LegacyRequest};
+
+/// Has the cluster execute a command. An error code in the response becomes
+/// [`ClientError::Refused`].
+pub async fn execute(
+    admin: &Admin,
+    command: &Command,
+) -> Result<ExecuteCommandResponse, ClientError> {
+    let response = match send(admin, command, &command.to_request()).await {
+        Err(ClientError::Unsupported { .. }) => match LegacyRequest::of(command) {
+            LegacyRequest::Setting(it) => legacy::setting_result(send(admin, command, &it).await?),
+            LegacyRequest::Topic(it) => legacy::topic_result(send(admin, command, &it).await?),
+        },
+        response => response?,
+    };
+    let subject = match command {
+        Command::Balance(_) => "the balancer".to_owned(),
+        Command::Ca(_) => "the cluster's CA".to_owned(),
+        Command::SkipDamaged(skip) => format!("broker {}", skip.broker),
+        Command::RestoreTopic(restore) => format!("topic {}", restore.name),
+    };
+    Refused::check(response.error_code, response.error_message.as_deref())
+        .map_err(|rejected| rejected.of(subject))?;
+    Ok(response)
+}
+
+async fn send<R: Request>(
+    admin: &Admin,
+    command: &Command,
+    request: &R,
+) -> Result<R::Response, ClientError> {
+    match command.broker() {
+        Some(node) => admin.client().broker(node).await?.ask(request).await,
+        None => admin.client().ask_controller(request).await,
+    }
+}

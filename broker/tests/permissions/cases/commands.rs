@@ -1,0 +1,32 @@
+//! The commands of ExecuteCommand. None of these changes anything if it is allowed.
+
+use milena_admin::balance::BalanceCommand;
+use milena_admin::command::{CaCommand, Command, RestoreTopic, SkipDamaged};
+use milena_broker::access::AclOperation::{Alter, Create, Delete};
+use milena_broker::access::AclResourceType::{Cluster, Topic};
+
+use super::{CLUSTER, Case, TOPIC};
+
+/// One case for each kind of command.
+pub fn cases() -> Vec<Case> {
+    let case = |command: fn(String) -> Command| {
+        Case::new(0, move |names| command(names.name.to_string()).to_request())
+    };
+    let skip =
+        |topic| Command::SkipDamaged(SkipDamaged { broker: 1, topic, partition: 0, offsets: 0..1 });
+    vec![
+        case(|_| Command::Balance(BalanceCommand::CancelDrain { broker: 9 }))
+            .when("for the balancer")
+            .needs(&[(Alter, Cluster)], "error_code", CLUSTER),
+        case(|_| Command::Ca(CaCommand::Revoke { node_id: 9 })).when("for the CA").needs(
+            &[(Alter, Cluster)],
+            "error_code",
+            CLUSTER,
+        ),
+        case(skip).when("to skip damaged records").needs(&[(Delete, Topic)], "error_code", TOPIC),
+        case(|name| Command::RestoreTopic(RestoreTopic { name, id: String::new() }))
+            .when("to restore a topic")
+            .needs(&[(Create, Cluster), (Create, Topic)], "error_code", TOPIC)
+            .needs(&[(Alter, Cluster)], "error_code", TOPIC),
+    ]
+}
