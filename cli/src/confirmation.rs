@@ -20,18 +20,18 @@ impl Confirmation {
     ///
     /// # Errors
     /// When the user does not agree.
-    pub fn ask(self, connect: &Connect, question: &str) -> Result<(), CliError> {
+    pub fn confirm(self, connect: &Connect, question: &str) -> Result<(), CliError> {
         if !self.is_needed() {
             return Ok(());
         }
-        self.ask_locally(&format!("{question} on {}", connect.cluster_name()?))
+        self.confirm_locally(&format!("{question} on {}", connect.cluster_name()?))
     }
 
     /// Asks a question that concerns no cluster.
     ///
     /// # Errors
     /// When the user does not agree.
-    pub fn ask_locally(self, question: &str) -> Result<(), CliError> {
+    pub fn confirm_locally(self, question: &str) -> Result<(), CliError> {
         if !self.is_needed() {
             return Ok(());
         }

@@ -130,7 +130,7 @@ pub fn run(command: ProfileCommand, out: &mut impl Write) -> Result<(), CliError
         ProfileCommand::Use(Use { name, .. }) => select(&profiles, name.as_ref(), out),
         ProfileCommand::Remove(Remove { names, confirmation }) => {
             let listed: Vec<String> = names.iter().map(ToString::to_string).collect();
-            confirmation.ask_locally(&format!("Remove profile {}", listed.join(", ")))?;
+            confirmation.confirm_locally(&format!("Remove profile {}", listed.join(", ")))?;
             remove(&profiles, &names, out)
         }
     }

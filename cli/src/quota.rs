@@ -148,7 +148,7 @@ pub fn run(command: QuotaCommand, out: &mut impl Write) -> Result<(), CliError> 
             }
             QuotaCommand::Remove(Remove { limits, clients, shared, confirmation }) => {
                 let question = format!("Remove quotas of {}", clients.entity());
-                confirmation.ask(&shared.connect, &question)?;
+                confirmation.confirm(&shared.connect, &question)?;
                 remove(&shared, &clients.entity(), limits, out).await
             }
         }

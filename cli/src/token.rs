@@ -122,7 +122,7 @@ pub fn run(command: TokenCommand, out: &mut impl Write) -> Result<(), CliError> 
                 shared.print_expiry(&token, expires_at, out)
             }
             TokenCommand::Expire(Expire { token, period, shared, confirmation }) => {
-                confirmation.ask(&shared.connect, &format!("Expire token {token}"))?;
+                confirmation.confirm(&shared.connect, &format!("Expire token {token}"))?;
                 let admin = shared.admin().await?;
                 let secret = find(&admin, &token).await?.secret;
                 let expired = admin.expire_token(&secret, period);

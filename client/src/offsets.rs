@@ -74,7 +74,7 @@ pub struct FoundOffset {
 }
 
 /// Looks up one offset at the partition's leader.
-pub(crate) async fn ask_offset(
+pub(crate) async fn look_up_offset(
     client: &Client,
     topic: &str,
     partition: PartitionIndex,

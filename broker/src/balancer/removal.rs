@@ -26,7 +26,7 @@ pub(super) async fn remove(broker: &Broker, node: NodeId) -> Result<(), ErrorCod
             return Ok(());
         }
         let request = QuorumRequest::RemoveVoter(RemoveVoterRequest { voter });
-        let error = controller.ask(request).await?.error;
+        let error = controller.call_quorum(request).await?.error;
         if !error.is_none() {
             return Err(error);
         }
@@ -42,7 +42,7 @@ pub(super) async fn remove(broker: &Broker, node: NodeId) -> Result<(), ErrorCod
 /// Whether a majority of the other voters is caught up. The drain may have taken hours, so the
 /// check of `milena cluster remove` is out of date.
 async fn has_majority_without(broker: &Broker, node: NodeId) -> Result<bool, ErrorCode> {
-    let response = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await?;
+    let response = broker.controllers.local.call_quorum(QuorumRequest::DescribeQuorum).await?;
     let ResponseBody::DescribeQuorum(quorum) = response.body else { return Err(response.error) };
     let oldest = broker.clock.now().0 - LAGGING_VOTER_AFTER.as_millis() as i64;
     let others = || quorum.voters.iter().filter(|voter| voter.key.id != node);

@@ -63,7 +63,14 @@ pub async fn describe<G: DescribedGroup>(
     for id in duplicates::distinct(group_ids) {
         let found = match is_served {
             Ok(()) => {
-                groups::ask(broker, context, AclOperation::Describe, &id, ask(id.clone())).await
+                groups::authorize_and_call(
+                    broker,
+                    context,
+                    AclOperation::Describe,
+                    &id,
+                    ask(id.clone()),
+                )
+                .await
             }
             Err(code) => Err(code),
         };

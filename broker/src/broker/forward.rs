@@ -63,7 +63,7 @@ pub async fn try_forward<R: Request>(
             return Err(ErrorCode::NOT_CONTROLLER);
         }
         let _stage = stages::begin("forward to the active controller");
-        let requested = ask(broker, context, request);
+        let requested = send_envelope(broker, context, request);
         // Only the response shows whether a change was made, so wait for it without a deadline.
         let responded = if is_read {
             timeout_at(deadline, requested).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
@@ -80,7 +80,7 @@ pub async fn try_forward<R: Request>(
         if error == ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
             broker.controllers.active.log_forwarding_rejection();
         }
-        let gives_up = is_final(error) || !broker.controllers.active.rest(deadline).await;
+        let gives_up = is_final(error) || !broker.controllers.active.back_off(deadline).await;
         if gives_up || context.peer.session.as_ref().is_some_and(|it| it.end().is_some()) {
             return Err(error);
         }
@@ -104,7 +104,7 @@ fn is_final(error: ErrorCode) -> bool {
     )
 }
 
-async fn ask<R: Request>(
+async fn send_envelope<R: Request>(
     broker: &Broker,
     context: &RequestContext,
     request: &R,
@@ -115,7 +115,7 @@ async fn ask<R: Request>(
         client_host_address: address_bytes(context.peer.remote.ip()),
     };
     let mut is_sent = false;
-    let response = broker.controllers.active.ask_tracked(&envelope, &mut is_sent).await;
+    let response = broker.controllers.active.send_tracked(&envelope, &mut is_sent).await;
     if response.is_err() && is_sent && !is_read(R::KEY) {
         // It may have failed between appending the change and auditing it.
         let change = "possibly changed: the active controller did not respond";

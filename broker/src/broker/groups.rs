@@ -91,7 +91,7 @@ pub fn check(
 ///
 /// # Errors
 /// GROUP_AUTHORIZATION_FAILED, or why the coordinator is unavailable.
-pub async fn ask<T: TryFrom<Reply, Error = Reply>>(
+pub async fn authorize_and_call<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,
     operation: AclOperation,
@@ -102,11 +102,11 @@ pub async fn ask<T: TryFrom<Reply, Error = Reply>>(
     call_group_coordinator(broker, group, request).await
 }
 
-/// As [`ask`] with the operation Read, for a request that waits for other members. It fails as
+/// As [`authorize_and_call`] with the operation Read, for a request that waits for other members. It fails as
 /// soon as the ACLs no longer allow it.
 ///
 /// # Errors
-/// As [`ask`].
+/// As [`authorize_and_call`].
 pub async fn request_while_allowed<T: TryFrom<Reply, Error = Reply>>(
     broker: &Broker,
     context: &RequestContext,

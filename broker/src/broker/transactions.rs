@@ -37,16 +37,16 @@ const BROKERS_VERSION: i16 = 5;
 ///
 /// # Errors
 /// Why the coordinator is unavailable or no producer id could be allocated.
-pub async fn ask(
+pub async fn call_coordinator(
     broker: &Broker,
     id: &str,
     version: i16,
     ask: ProducerRequest,
 ) -> Result<TransactionResponse, ErrorCode> {
-    ask_for(broker, id, version, ask, MARKERS_TIMEOUT).await
+    call_coordinator_within(broker, id, version, ask, MARKERS_TIMEOUT).await
 }
 
-async fn ask_for(
+async fn call_coordinator_within(
     broker: &Broker,
     id: &str,
     version: i16,
@@ -56,14 +56,14 @@ async fn ask_for(
     let coordinator = broker.coordinators.transactions.of_key(id).await?;
     let mut requested =
         DeferrableRequest { version, max_wait: timeout, fresh_producer_id: None, ask };
-    let response = coordinator.ask(TransactionRequest::Ask(requested.clone())).await?;
+    let response = coordinator.ask(TransactionRequest::Producer(requested.clone())).await?;
     if response != TransactionResponse::NeedsProducerId {
         return Ok(response);
     }
     requested.fresh_producer_id = Some(
         broker.coordinators.producer_ids.next(&broker.metadata, &broker.controllers.active).await?,
     );
-    coordinator.ask(TransactionRequest::Ask(requested)).await
+    coordinator.ask(TransactionRequest::Producer(requested)).await
 }
 
 /// Sends a client's request about one transaction's partitions to the local coordinator.
@@ -93,7 +93,14 @@ async fn request_txn_partitions_within(
 ) -> AddPartitionsToTxnResult {
     let id = transaction.transactional_id.clone();
     let topics = transaction.topics.clone();
-    match ask_for(broker, &id, version, ProducerRequest::AddPartitions(transaction), timeout).await
+    match call_coordinator_within(
+        broker,
+        &id,
+        version,
+        ProducerRequest::AddPartitions(transaction),
+        timeout,
+    )
+    .await
     {
         Ok(TransactionResponse::AddPartitions(result)) => result,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
@@ -146,7 +153,7 @@ async fn call_remote_coordinator(
         .metadata
         .until(|image| broker.coordinators.transactions.leader_in(image, id) != Some(leader));
     tokio::select! {
-        response = broker.coordinators.txn_partitions.ask(leader, transaction.clone()) => {
+        response = broker.coordinators.txn_partitions.send(leader, transaction.clone()) => {
             response.map_err(|silence| match silence {
                 MissingResponse::NotSent => ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 MissingResponse::NoResponse => ErrorCode::NETWORK_EXCEPTION,

@@ -43,7 +43,7 @@ pub(super) async fn catch_up(broker: &Broker) -> Result<(), ErrorCode> {
 
 /// The voters and the nodes that are alive, as the active controller on this node sees them.
 pub(super) async fn cluster_nodes(broker: &Broker) -> Result<ClusterNodes, ErrorCode> {
-    let response = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await?;
+    let response = broker.controllers.local.call_quorum(QuorumRequest::DescribeQuorum).await?;
     let ResponseBody::DescribeQuorum(quorum) = response.body else {
         return Err(ErrorCode::NOT_CONTROLLER);
     };

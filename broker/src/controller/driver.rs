@@ -164,7 +164,7 @@ impl ControllerDriver {
     ///
     /// # Errors
     /// [`FatalError`].
-    pub fn ask(
+    pub fn on_request(
         &mut self,
         request: QuorumRequest,
         reply: oneshot::Sender<QuorumResponse>,

@@ -57,7 +57,7 @@ pub(super) enum ControllerEvent {
     /// A task requests an upgrade of `kraft.version`.
     Upgrade(i16, DecisionReply),
     /// Another member, or a client, sends a request to the quorum.
-    Ask(QuorumRequest, oneshot::Sender<QuorumResponse>),
+    QuorumRequest(QuorumRequest, oneshot::Sender<QuorumResponse>),
     /// Another member responded to a request.
     Answered(QuorumEnvelope),
     /// Another member did not respond to a request.
@@ -288,9 +288,9 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// BROKER_NOT_AVAILABLE if it does not respond.
-    pub async fn ask(&self, request: QuorumRequest) -> Result<QuorumResponse, ErrorCode> {
+    pub async fn call_quorum(&self, request: QuorumRequest) -> Result<QuorumResponse, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        let work = ControllerEvent::Ask(request, sender);
+        let work = ControllerEvent::QuorumRequest(request, sender);
         self.inbox.0.send(work).map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)?;
         receiver.await.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)
     }

@@ -148,7 +148,7 @@ impl DriverCluster {
         }
         if let Some(driver) = self.drivers.get_mut(&requested) {
             let (sender, response) = oneshot::channel();
-            driver.ask(carried(&request), sender).unwrap();
+            driver.on_request(carried(&request), sender).unwrap();
             self.calls.push(UnderWay { requester, requested, correlation, response });
         }
     }

@@ -166,7 +166,7 @@ impl ControllerDriver {
         match event {
             ControllerEvent::Decide(job, timing) => self.run_job(job, timing),
             ControllerEvent::Upgrade(level, reply) => self.upgrade_kraft_version(level, reply),
-            ControllerEvent::Ask(request, reply) => self.ask(request, reply),
+            ControllerEvent::QuorumRequest(request, reply) => self.on_request(request, reply),
             ControllerEvent::Answered(envelope) => self.on_response(envelope),
             ControllerEvent::ReadCommitted(reply) => {
                 // The task may have stopped waiting.

@@ -179,7 +179,7 @@ impl MarkerWriter {
         mut awaited: BTreeMap<TopicPartition, LeaderEpoch>,
     ) {
         let requested = self.request(awaited.keys());
-        let mut response = pin!(self.context.leaders.ask(leader, requested));
+        let mut response = pin!(self.context.leaders.send(leader, requested));
         let response = loop {
             tokio::select! {
                 response = &mut response => break response,

@@ -40,8 +40,8 @@ async fn add(
     }
     let count = broker.coordinators.groups.ensure_topic().await?;
     let offsets_partition = broker.coordinators.groups.partition_of(&request.group_id, count);
-    let ask = ProducerRequest::AddOffsets { request, offsets_partition };
-    match transactions::ask(broker, &id, context.version, ask).await? {
+    let operation = ProducerRequest::AddOffsets { request, offsets_partition };
+    match transactions::call_coordinator(broker, &id, context.version, operation).await? {
         TransactionResponse::AddOffsets(response) => Ok(response),
         other => unreachable!("unexpected coordinator response: {other:?}"),
     }

@@ -52,10 +52,10 @@ pub async fn handle(
         return AddPartitionsToTxnResponse { error_code, ..Default::default() };
     }
     // Run them concurrently, so that the response takes only as long as the slowest transaction.
-    let ask = |transaction| {
+    let add_partitions = |transaction| {
         transactions::request_txn_partitions_for_broker(&broker, context.version, transaction)
     };
-    let results = join_all(request.transactions.into_iter().map(ask)).await;
+    let results = join_all(request.transactions.into_iter().map(add_partitions)).await;
     AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
 }
 

@@ -25,8 +25,9 @@ pub async fn handle(
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let how = (groups::check_consumer_protocol(&broker), request.include_authorized_operations);
-    let ask = GroupRequest::ConsumerDescribe;
-    let groups = described_groups::describe(&broker, &context, request.group_ids, how, ask).await;
+    let describe = GroupRequest::ConsumerDescribe;
+    let groups =
+        described_groups::describe(&broker, &context, request.group_ids, how, describe).await;
     ConsumerGroupDescribeResponse { groups, ..Default::default() }
 }
 

@@ -40,10 +40,11 @@ async fn decide(
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return DescribeQuorumResponse { error_code, ..Default::default() };
     }
-    let response = match broker.controllers.local.ask(quorum::QuorumRequest::DescribeQuorum).await {
-        Ok(response) => response,
-        Err(error_code) => return DescribeQuorumResponse { error_code, ..Default::default() },
-    };
+    let response =
+        match broker.controllers.local.call_quorum(quorum::QuorumRequest::DescribeQuorum).await {
+            Ok(response) => response,
+            Err(error_code) => return DescribeQuorumResponse { error_code, ..Default::default() },
+        };
     let view = broker.controllers.local.quorum();
     let mut named = NamedPartitions::default();
     let topics = request.topics.iter().map(|topic| {

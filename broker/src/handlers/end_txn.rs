@@ -24,8 +24,13 @@ pub async fn handle(
     if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
         return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
-    match transactions::ask(&broker, &id, context.version, ProducerRequest::EndTransaction(request))
-        .await
+    match transactions::call_coordinator(
+        &broker,
+        &id,
+        context.version,
+        ProducerRequest::EndTransaction(request),
+    )
+    .await
     {
         Ok(TransactionResponse::EndTransaction(response)) => response,
         Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),

@@ -32,7 +32,7 @@ pub fn handle(
     let client_instance_id = if requested == Uuid::ZERO { new_uuid() } else { requested };
     let wanted = wanted_metrics(broker, context, client_instance_id);
     let clients = &broker.metrics.observed.clients;
-    if let Err(error_code) = clients.ask(client_instance_id, &wanted) {
+    if let Err(error_code) = clients.subscribe(client_instance_id, &wanted) {
         return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
     }
     GetTelemetrySubscriptionsResponse {

@@ -20,7 +20,8 @@ pub async fn handle(
 ) -> HeartbeatResponse {
     let group = request.group_id.clone();
     let request = GroupRequest::Heartbeat(request);
-    let requested = groups::ask(&broker, &context, AclOperation::Read, &group, request);
+    let requested =
+        groups::authorize_and_call(&broker, &context, AclOperation::Read, &group, request);
     requested
         .await
         .unwrap_or_else(|error_code| HeartbeatResponse { error_code, ..Default::default() })

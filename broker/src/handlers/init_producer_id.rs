@@ -33,8 +33,9 @@ pub async fn handle(
         if !broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource) {
             return fault(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
-        let ask = ProducerRequest::InitProducerId(request);
-        return match transactions::ask(&broker, &id, context.version, ask).await {
+        let operation = ProducerRequest::InitProducerId(request);
+        return match transactions::call_coordinator(&broker, &id, context.version, operation).await
+        {
             Ok(TransactionResponse::InitProducerId(response)) => response,
             Ok(other) => unreachable!("unexpected coordinator response: {other:?}"),
             Err(code) => fault(code),

@@ -28,7 +28,8 @@ pub async fn handle(
         request.members = vec![LeaveGroupMember { member_id, ..Default::default() }];
     }
     let request = GroupRequest::Leave(request);
-    let requested = groups::ask(&broker, &context, AclOperation::Read, &group, request).await;
+    let requested =
+        groups::authorize_and_call(&broker, &context, AclOperation::Read, &group, request).await;
     let mut response: LeaveGroupResponse = requested
         .unwrap_or_else(|error_code| LeaveGroupResponse { error_code, ..Default::default() });
     if context.version < FIRST_WITH_LIST

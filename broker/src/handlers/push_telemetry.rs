@@ -26,11 +26,11 @@ pub fn handle(
     context: &RequestContext,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
-    let error_code = take(broker, context, &request).err().unwrap_or_default();
+    let error_code = accept_metrics(broker, context, &request).err().unwrap_or_default();
     PushTelemetryResponse { error_code, ..Default::default() }
 }
 
-fn take(
+fn accept_metrics(
     broker: &Broker,
     context: &RequestContext,
     request: &PushTelemetryRequest,

@@ -86,7 +86,7 @@ pub async fn relay<M: WireMessage>(
     if message.sender().is_some_and(|node| node.0 >= 0 && !context.peer.may_act_as(node)) {
         return M::error_response(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
-    match broker.controllers.local.ask(message).await {
+    match broker.controllers.local.call_quorum(message).await {
         Ok(response) => M::to_api_response(&response, &broker.controllers.link),
         Err(code) => M::error_response(code),
     }

@@ -24,8 +24,9 @@ pub async fn handle(
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
     let how = (groups::check_share_protocol(&broker), request.include_authorized_operations);
-    let ask = GroupRequest::ShareDescribe;
-    let groups = described_groups::describe(&broker, &context, request.group_ids, how, ask).await;
+    let describe = GroupRequest::ShareDescribe;
+    let groups =
+        described_groups::describe(&broker, &context, request.group_ids, how, describe).await;
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 

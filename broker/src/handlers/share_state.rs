@@ -24,13 +24,14 @@ pub async fn handle<A: ShareStateApi>(
 ) -> A::Response {
     let (operation, resource) = (AclOperation::ClusterAction, AclResource::Cluster);
     let is_broker = broker.security.authorizer.allows(context.origin(), operation, resource);
-    let asks = if request.group().is_empty() { Vec::new() } else { request.into_operations() };
-    let mut asks = asks.into_iter();
-    let mut results = Vec::with_capacity(asks.len());
-    while asks.len() > 0 {
-        let some = asks.by_ref().take(MAX_AT_ONCE).map(|(key, ask)| {
-            let ask = if is_broker { ask } else { Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) };
-            respond::<A>(&broker, key, ask)
+    let inputs = if request.group().is_empty() { Vec::new() } else { request.into_operations() };
+    let mut inputs = inputs.into_iter();
+    let mut results = Vec::with_capacity(inputs.len());
+    while inputs.len() > 0 {
+        let some = inputs.by_ref().take(MAX_AT_ONCE).map(|(key, input)| {
+            let input =
+                if is_broker { input } else { Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) };
+            respond::<A>(&broker, key, input)
         });
         results.extend(join_all(some).await);
     }
@@ -40,12 +41,15 @@ pub async fn handle<A: ShareStateApi>(
 async fn respond<A: ShareStateApi>(
     broker: &Broker,
     key: SharePartitionKey,
-    ask: Result<A::Ask, ErrorCode>,
+    input: Result<A::Input, ErrorCode>,
 ) -> (SharePartitionKey, Result<A::Reply, ErrorCode>) {
     let response = async {
-        let ask = A::ask(ask?);
+        let operation = A::to_operation(input?);
         let coordinator = broker.share.coordinators.of_key(&key.to_string()).await?;
-        coordinator.ask(ShareStateRequest { key: key.clone(), ask }).await?.map(A::respond)
+        coordinator
+            .ask(ShareStateRequest { key: key.clone(), ask: operation })
+            .await?
+            .map(A::respond)
     };
     let response = response.await;
     (key, response)

@@ -33,9 +33,9 @@ pub async fn handle(
 ) -> StreamsGroupDescribeResponse {
     let is_topology_asked = request.include_topology_description;
     let how = (groups::check_streams_protocol(&broker), request.include_authorized_operations);
-    let ask = GroupRequest::StreamsDescribe;
+    let describe = GroupRequest::StreamsDescribe;
     let mut groups: Vec<StreamsGroupDescribeGroup> =
-        described_groups::describe(&broker, &context, request.group_ids, how, ask).await;
+        described_groups::describe(&broker, &context, request.group_ids, how, describe).await;
     for group in groups.iter_mut().filter(|group| group.error_code.is_none()) {
         let may_see =
             |topic: &Text| resolve::check(&broker, &context, AclOperation::Describe, topic).is_ok();

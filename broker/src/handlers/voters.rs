@@ -163,7 +163,7 @@ async fn call_quorum(
     upgrade(broker).await?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     loop {
-        let response = broker.controllers.local.ask(request.clone()).await?;
+        let response = broker.controllers.local.call_quorum(request.clone()).await?;
         if response.error != ErrorCode::REQUEST_TIMED_OUT || Instant::now() >= deadline {
             return Ok(response);
         }

@@ -58,7 +58,7 @@ pub async fn handle(
     }
     let mut markers = Vec::with_capacity(begun.len());
     for marker in begun {
-        markers.push(marker.settled(deadline).await);
+        markers.push(marker.await_replication(deadline).await);
     }
     WriteTxnMarkersResponse { markers }
 }
@@ -108,12 +108,12 @@ async fn append(
 }
 
 impl PendingMarker {
-    async fn settled(self, deadline: Instant) -> WriteTxnMarkersMarkerResult {
+    async fn await_replication(self, deadline: Instant) -> WriteTxnMarkersMarkerResult {
         let mut topics = Vec::with_capacity(self.topics.len());
         for (name, begun) in self.topics {
             let mut partitions = Vec::with_capacity(begun.len());
             for (partition_index, began) in begun {
-                let error_code = settled(began, deadline).await;
+                let error_code = await_replication(began, deadline).await;
                 partitions.push(WriteTxnMarkersPartitionResult { partition_index, error_code });
             }
             topics.push(WriteTxnMarkersTopicResult { name, partitions });
@@ -122,7 +122,7 @@ impl PendingMarker {
     }
 }
 
-async fn settled(began: MarkerAppendResult, deadline: Instant) -> ErrorCode {
+async fn await_replication(began: MarkerAppendResult, deadline: Instant) -> ErrorCode {
     match began {
         Ok((partition, placed)) => match committed(&partition, &placed, deadline).await {
             MarkerOutcome::Written | MarkerOutcome::Gone => ErrorCode::NONE,

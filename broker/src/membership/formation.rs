@@ -80,7 +80,12 @@ impl NewNode<'_> {
         let mut reception = formation_server::open(bound, &desk).map_err(JoinError::Io)?;
         let mut questions = JoinSet::new();
         for (place, server) in self.servers.iter().enumerate() {
-            questions.spawn(ask(self.dialer.clone(), place, server.clone(), Duration::ZERO));
+            questions.spawn(query_server(
+                self.dialer.clone(),
+                place,
+                server.clone(),
+                Duration::ZERO,
+            ));
         }
         let mut wait = FormationWait::new(self.patience);
         let mut outputs = Vec::new();
@@ -115,7 +120,12 @@ impl NewNode<'_> {
             if let Err(why) = received {
                 wait.check(self, &formation, why)?;
             }
-            questions.spawn(ask(self.dialer.clone(), place, server, wait.rest(has_changed)));
+            questions.spawn(query_server(
+                self.dialer.clone(),
+                place,
+                server,
+                wait.rest(has_changed),
+            ));
         }
     }
 
@@ -180,7 +190,7 @@ impl NewNode<'_> {
 }
 
 /// Queries a server after a delay.
-async fn ask(
+async fn query_server(
     dialer: NodeDialer,
     place: usize,
     server: HostPort,

@@ -79,7 +79,7 @@ impl NodeMembership {
         if local.is_active() {
             return Ok(Self::Voter);
         }
-        let response = channel.ask(&QuorumStatus::request()).await?;
+        let response = channel.send(&QuorumStatus::request()).await?;
         let quorum = QuorumStatus::read(&response).map_err(|rejected| match rejected.code {
             ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::NOT_CONTROLLER,
             code => code,

@@ -136,14 +136,14 @@ impl VoterCandidacy {
             view.high_watermark >= *progress.named_at.get_or_insert(view.log_end_offset)
         } else {
             progress.named_at = None;
-            self.ask(&view, progress).await?
+            self.request_promotion(&view, progress).await?
         };
         Ok(votes && self.stays(progress).await?)
     }
 
     /// Requests to become a voter if the limit allows it. Returns true once the quorum has
     /// committed that.
-    async fn ask(
+    async fn request_promotion(
         &self,
         view: &QuorumView,
         progress: &mut CandidacyProgress,
@@ -174,7 +174,7 @@ impl VoterCandidacy {
         }
         (progress.has_requested, progress.has_left) = (true, false);
         let request = AddVoterRequest { voter: self.me.clone(), ack_when_committed: true };
-        let response = self.channel.ask(&request.to_api_request(&self.link)).await?;
+        let response = self.channel.send(&request.to_api_request(&self.link)).await?;
         checked(response.error_code).map(|()| true)
     }
 
@@ -212,7 +212,7 @@ impl VoterCandidacy {
 
     async fn remove(&self, voter: ReplicaKey) -> Result<(), ErrorCode> {
         let request = RemoveVoterRequest { voter }.to_api_request(&self.link);
-        checked(self.channel.ask(&request).await?.error_code)
+        checked(self.channel.send(&request).await?.error_code)
     }
 
     /// The voters, as the leader sees them. The leader may be this node.
@@ -228,7 +228,7 @@ impl VoterCandidacy {
 
     /// The quorum, as the leader sees it.
     async fn status(&self) -> Result<QuorumStatus, ErrorCode> {
-        let described = self.channel.ask(&QuorumStatus::request()).await?;
+        let described = self.channel.send(&QuorumStatus::request()).await?;
         QuorumStatus::read(&described).map_err(|rejected| rejected.code)
     }
 

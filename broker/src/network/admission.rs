@@ -76,7 +76,7 @@ pub enum AdmissionError {
     /// A request that is not allowed before authentication.
     BadRequest(RequestRejection),
     /// Too many other clients are authenticating.
-    NoRoom,
+    OutOfMemory,
     /// The socket failed.
     Failed(io::Error),
 }
@@ -108,7 +108,7 @@ impl fmt::Display for AdmissionError {
             ),
             Self::BadFrame(frame) => write!(f, "a request has an invalid length: {frame}"),
             Self::BadRequest(rejection) => rejection.fmt(f),
-            Self::NoRoom => f.write_str("too many other clients are authenticating"),
+            Self::OutOfMemory => f.write_str("too many other clients are authenticating"),
             Self::Failed(error) => error.fmt(f),
         }
     }
@@ -339,7 +339,10 @@ impl<H: LoginHost> Admission<'_, H> {
                     client.write(self.host.respond_to_api_versions(request).await?).await?;
                     continue;
                 }
-                login.take(guard, &image, request).await.map_err(AdmissionError::BadRequest)?
+                login
+                    .handle_request(guard, &image, request)
+                    .await
+                    .map_err(AdmissionError::BadRequest)?
             };
             match step {
                 LoginStep::Continue(response) => client.write(response).await?,
@@ -391,7 +394,7 @@ impl<'a> UnauthenticatedConnection<'a> {
             }
             let capacity = self.buffer.wanted_capacity(max_bytes);
             if !self.memory.resize(capacity).await {
-                return Err(AdmissionError::NoRoom);
+                return Err(AdmissionError::OutOfMemory);
             }
             self.buffer.prepare_read(max_bytes);
             match self.stream.try_read_buf(self.buffer.incoming()) {

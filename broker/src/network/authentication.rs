@@ -100,7 +100,7 @@ impl SaslLogin {
     ///
     /// # Errors
     /// When the connection must close without a response.
-    pub async fn take(
+    pub async fn handle_request(
         &mut self,
         guard: AuthenticationGuard<'_>,
         image: &MetadataImage,
@@ -250,7 +250,7 @@ impl SaslSession {
             client: Some(context.peer.remote.to_string().into()),
             ..SaslLogin::new(self.settings.clone())
         });
-        let step = renewal.take(guard, image, request).await?;
+        let step = renewal.handle_request(guard, image, request).await?;
         let LoginStep::Done(reply, user) = step else { return Ok(step) };
         self.renewal = None;
         if (&user.principal, user.mechanism) != (&self.user.principal, self.user.mechanism) {

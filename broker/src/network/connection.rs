@@ -76,7 +76,7 @@ pub enum DisconnectReason {
     /// The client stopped in the middle of a frame, or sent it too slowly.
     PartialFrame,
     /// The client did not read its responses, or read them too slowly.
-    NotTaken,
+    UnreadResponses,
     /// A frame had an invalid length.
     BadFrame(BadFrame),
     /// A request was rejected without a response.
@@ -88,7 +88,7 @@ pub enum DisconnectReason {
     /// Re-authentication failed.
     BadLogin(LoginError),
     /// The memory for requests is used up.
-    NoRoom,
+    OutOfMemory,
     /// The client did not read a response, and others needed its memory.
     Evicted,
     /// The socket failed.
@@ -145,7 +145,7 @@ fn log_closed(
         DisconnectReason::PartialFrame => {
             tracing::debug!(%address, listener, "connection closed: incomplete frame");
         }
-        DisconnectReason::NotTaken => {
+        DisconnectReason::UnreadResponses => {
             tracing::debug!(
                 %address, listener,
                 "connection closed: the client does not read its responses"
@@ -174,7 +174,7 @@ fn log_closed(
         DisconnectReason::SessionEnded(end) => {
             tracing::debug!(%address, listener, "connection closed: {end}");
         }
-        DisconnectReason::NoRoom => {
+        DisconnectReason::OutOfMemory => {
             tracing::debug!(%address, listener, "connection closed: no memory for requests");
         }
         DisconnectReason::Failed(error) => {
@@ -278,22 +278,22 @@ impl<'a> ClientConnection<'a> {
         self.send().await?;
         deferred_wakes::yield_if_busy().await;
         if let Some(until) = self.peer.muted.until() {
-            return self.rest(until).await;
+            return self.wait_while_muted(until).await;
         }
         if self.pending.is_empty() {
             return self.receive().await;
         }
         if self.pending.len() >= MAX_PENDING {
-            return self.settle_one().await;
+            return self.await_oldest_response().await;
         }
-        self.receive_or_settle().await
+        self.receive_or_await_response().await
     }
 
     /// Stops reading until `until`, because the client has exceeded a quota. Responses are still
     /// sent.
-    async fn rest(&mut self, until: Instant) -> Result<(), DisconnectReason> {
+    async fn wait_while_muted(&mut self, until: Instant) -> Result<(), DisconnectReason> {
         if !self.pending.is_empty() {
-            return self.settle_one().await;
+            return self.await_oldest_response().await;
         }
         self.latest = None;
         let over = async move {
@@ -313,7 +313,7 @@ impl<'a> ClientConnection<'a> {
         if !request.may_overlap() {
             while !self.pending.is_empty() {
                 self.send().await?;
-                self.settle_one().await?;
+                self.await_oldest_response().await?;
             }
         }
         let end = self.revocation.end();
@@ -335,7 +335,9 @@ impl<'a> ClientConnection<'a> {
         self.latest = Some(mark);
         let begun = dispatch::start(self.broker, request);
         match begun.map_err(DisconnectReason::BadRequest)? {
-            StartedRequest::Done(response) if self.pending.is_empty() => self.take(response),
+            StartedRequest::Done(response) if self.pending.is_empty() => {
+                self.queue_response(response)
+            }
             StartedRequest::Done(response) => {
                 let response = Box::pin(std::future::ready(response));
                 self.pending.push_back(PendingProduce { mark, response });
@@ -349,13 +351,13 @@ impl<'a> ClientConnection<'a> {
                 // A produce that must first call another broker also waits for earlier ones.
                 while !self.pending.is_empty() {
                     self.send().await?;
-                    self.settle_one().await?;
+                    self.await_oldest_response().await?;
                 }
                 self.send().await?;
                 let response = self.unless_closed(later, ends_with_session).await?;
                 // Only a node gets a snapshot.
                 self.accounting.is_for_node = is_snapshot;
-                self.take(response)
+                self.queue_response(response)
             }
         }
     }
@@ -365,11 +367,13 @@ impl<'a> ClientConnection<'a> {
         let image = self.broker.metadata.image_owned();
         let guard = self.broker.guard(&self.peer.listener, self.peer.remote.ip());
         match session.renew(guard, &image, request).await.map_err(DisconnectReason::BadRequest)? {
-            LoginStep::Continue(response) | LoginStep::Done(response, _) => self.take(response),
+            LoginStep::Continue(response) | LoginStep::Done(response, _) => {
+                self.queue_response(response)
+            }
             LoginStep::Failed(response, error) => {
                 self.send().await?;
                 tokio::time::sleep(admission::pause_after_failure(&self.broker.config)).await;
-                self.take(response)?;
+                self.queue_response(response)?;
                 self.send().await?;
                 // As after a failed initial authentication.
                 let _ = timeout(admission::READING_TIME, self.stream.closed_or_readable()).await;
@@ -402,7 +406,7 @@ impl<'a> ClientConnection<'a> {
         }
     }
 
-    fn take(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
+    fn queue_response(&mut self, response: ResponseAction) -> Result<(), DisconnectReason> {
         match response {
             ResponseAction::Send(chunks) => {
                 self.ready.push(chunks, Vec::new());
@@ -417,7 +421,7 @@ impl<'a> ClientConnection<'a> {
                 self.traced.push(span);
                 self.accounting.mapped_bytes += accounting.mapped_bytes;
                 self.accounting.is_for_node |= accounting.is_for_node;
-                self.take(ResponseAction::Send(chunks))
+                self.queue_response(ResponseAction::Send(chunks))
             }
             ResponseAction::Nothing => Ok(()),
             ResponseAction::Close(rejection) => Err(DisconnectReason::BadRequest(rejection)),
@@ -430,35 +434,38 @@ impl<'a> ClientConnection<'a> {
     }
 
     /// Waits for the oldest pending response.
-    async fn settle_one(&mut self) -> Result<(), DisconnectReason> {
+    async fn await_oldest_response(&mut self) -> Result<(), DisconnectReason> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
         };
         let response = (&mut oldest.response).await;
-        self.take_settled(response).await
+        self.queue_finished_responses(response).await
     }
 
-    /// Takes the oldest pending response and the finished ones after it, so that one system call
+    /// Queues the oldest pending response and the finished ones after it, so that one system call
     /// sends them all.
-    async fn take_settled(&mut self, mut response: ResponseAction) -> Result<(), DisconnectReason> {
+    async fn queue_finished_responses(
+        &mut self,
+        mut response: ResponseAction,
+    ) -> Result<(), DisconnectReason> {
         loop {
             self.pending.pop_front();
             self.note_oldest();
-            self.take(response)?;
+            self.queue_response(response)?;
             let Some(next) = self.pending.front_mut() else { return Ok(()) };
             match poll_fn(|context| Poll::Ready(next.response.as_mut().poll(context))).await {
-                Poll::Ready(settled) => response = settled,
+                Poll::Ready(finished) => response = finished,
                 Poll::Pending => return Ok(()),
             }
         }
     }
 
     /// Waits for more requests or for the oldest pending response, whichever comes first.
-    async fn receive_or_settle(&mut self) -> Result<(), DisconnectReason> {
+    async fn receive_or_await_response(&mut self) -> Result<(), DisconnectReason> {
         let Some(oldest) = self.pending.front_mut() else {
             return Ok(());
         };
-        let settled = tokio::select! {
+        let finished = tokio::select! {
             biased;
             response = &mut oldest.response => Some(response),
             readable = self.stream.readable() => {
@@ -466,8 +473,8 @@ impl<'a> ClientConnection<'a> {
                 None
             }
         };
-        match settled {
-            Some(response) => self.take_settled(response).await,
+        match finished {
+            Some(response) => self.queue_finished_responses(response).await,
             // Readiness may be spurious; the loop then waits for the response again.
             None => self.read_once().await.map(|_| ()),
         }
@@ -505,7 +512,7 @@ impl<'a> ClientConnection<'a> {
             self.buffer.release();
         }
         if !self.memory.resize(self.buffer.wanted_capacity(max_bytes)).await {
-            return Err(DisconnectReason::NoRoom);
+            return Err(DisconnectReason::OutOfMemory);
         }
         self.buffer.prepare_read(max_bytes);
         match self.stream.try_read_buf(self.buffer.incoming()) {
@@ -585,7 +592,7 @@ impl<'a> ClientConnection<'a> {
         self.note_oldest();
         match ready {
             Ok(ready) => ready.map_err(DisconnectReason::Failed),
-            Err(_) => Err(DisconnectReason::NotTaken),
+            Err(_) => Err(DisconnectReason::UnreadResponses),
         }
     }
 

@@ -64,7 +64,7 @@ impl SharePersister {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<ShareState, ErrorCode> {
-        let state = self.ask(&self.clients.read, key, leader_epoch).await?;
+        let state = self.call_coordinator(&self.clients.read, key, leader_epoch).await?;
         Ok(ShareState { leader_epoch, ..state })
     }
 
@@ -78,7 +78,7 @@ impl SharePersister {
         key: &SharePartitionKey,
         change: ShareStateChange,
     ) -> Result<(), ErrorCode> {
-        self.ask(&self.clients.write, key, change).await
+        self.call_coordinator(&self.clients.write, key, change).await
     }
 
     /// Creates the state of a share partition, or resets it. `state_epoch` is the group's epoch.
@@ -94,7 +94,7 @@ impl SharePersister {
         start: Option<Offset>,
     ) -> Result<(), ErrorCode> {
         let start = ShareStateStart { state_epoch, start };
-        self.ask(&self.clients.initialize, key, start).await
+        self.call_coordinator(&self.clients.initialize, key, start).await
     }
 
     /// Reads a state summary for administrators. `leader_epoch` is the partition's epoch in the
@@ -107,7 +107,7 @@ impl SharePersister {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<ShareStateSummary, ErrorCode> {
-        self.ask(&self.clients.summary, key, leader_epoch).await
+        self.call_coordinator(&self.clients.summary, key, leader_epoch).await
     }
 
     /// Deletes the state of a share partition. It succeeds if there is none.
@@ -115,21 +115,21 @@ impl SharePersister {
     /// # Errors
     /// COORDINATOR_NOT_AVAILABLE if no coordinator responds within 20 seconds.
     pub async fn delete(&self, key: &SharePartitionKey) -> Result<(), ErrorCode> {
-        self.ask(&self.clients.delete, key, ()).await
+        self.call_coordinator(&self.clients.delete, key, ()).await
     }
 
-    async fn ask<A: ShareStateApi>(
+    async fn call_coordinator<A: ShareStateApi>(
         &self,
         others: &BatchingClient<ShareStateBatch<A>>,
         key: &SharePartitionKey,
-        ask: A::Ask,
+        ask: A::Input,
     ) -> Result<A::Reply, ErrorCode> {
         let name = key.to_string();
         let deadline = Instant::now() + TIMEOUT;
         let mut pause = FIRST_PAUSE;
         loop {
             let leader = self.coordinators.leader_of(&name);
-            let requested = self.ask_once(others, leader, (&name, key), ask.clone());
+            let requested = self.call_coordinator_once(others, leader, (&name, key), ask.clone());
             let response = timeout_at(deadline, requested).await;
             let code = match response.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
                 Err(code) if self.is_passing(code, key) => code,
@@ -146,23 +146,23 @@ impl SharePersister {
         }
     }
 
-    async fn ask_once<A: ShareStateApi>(
+    async fn call_coordinator_once<A: ShareStateApi>(
         &self,
         others: &BatchingClient<ShareStateBatch<A>>,
         leader: Option<NodeId>,
         (name, key): (&str, &SharePartitionKey),
-        ask: A::Ask,
+        ask: A::Input,
     ) -> Result<A::Reply, ErrorCode> {
         match leader {
             None => Err(self.create_topic().await),
             Some(NodeId::NONE) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
             Some(leader) if leader == self.node => {
                 let coordinator = self.coordinators.of_key(name).await?;
-                let request = ShareStateRequest { key: key.clone(), ask: A::ask(ask) };
+                let request = ShareStateRequest { key: key.clone(), ask: A::to_operation(ask) };
                 coordinator.ask(request).await?.map(A::respond)
             }
             Some(other) => tokio::select! {
-                response = others.ask(other, (key.clone(), ask)) => {
+                response = others.send(other, (key.clone(), ask)) => {
                     response.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
                 }
                 () = self.moved(name, leader) => Err(ErrorCode::NOT_COORDINATOR),

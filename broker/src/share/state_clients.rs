@@ -24,7 +24,7 @@ use crate::peers::{BrokerConnector, PeerPurpose};
 pub struct ShareStateBatch<A>(PhantomData<fn() -> A>);
 
 impl<A: ShareStateApi> BatchedRequest for ShareStateBatch<A> {
-    type Item = (SharePartitionKey, A::Ask);
+    type Item = (SharePartitionKey, A::Input);
     type Key = SharePartitionKey;
     type Reply = Result<A::Reply, ErrorCode>;
     type Request = A;

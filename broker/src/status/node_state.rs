@@ -35,7 +35,7 @@ pub async fn of_node(broker: &Arc<Broker>, address: Option<String>) -> NodeState
 
 /// Returns the progress of each replica of the metadata quorum, if this node is its leader.
 async fn quorum_replicas(broker: &Broker) -> Vec<QuorumReplicaState> {
-    let response = broker.controllers.local.ask(QuorumRequest::DescribeQuorum).await;
+    let response = broker.controllers.local.call_quorum(QuorumRequest::DescribeQuorum).await;
     let Ok(QuorumResponse { body: ResponseBody::DescribeQuorum(described), .. }) = response else {
         return Vec::new();
     };

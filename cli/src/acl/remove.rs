@@ -30,7 +30,7 @@ pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
     let filters = arguments.filters()?;
     let which = if arguments.permissions.resources.named().is_empty() { "all" } else { "the" };
     let question = format!("Remove {which} matching ACLs of {}", arguments.principal);
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     let results = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         Ok(admin.delete_acls(&filters).await?)

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_broker::monitoring::{ClientDetails, ClientQuery, ReportedValue, merge_details};
 use milena_client::admin::Admin;
 
-use super::known::{ask, format_age};
+use super::known::{format_age, query_brokers};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::{Table, printable};
@@ -27,7 +27,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
     let client = &arguments.client;
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask(&admin, &ClientQuery(client)).await
+        query_brokers(&admin, &ClientQuery(client)).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = merge_details(parts.responses.into_iter().map(|(_, clients)| clients));

@@ -10,7 +10,7 @@ use milena_client::admin::Admin;
 use crate::output::CliError;
 
 /// Queries each broker about its clients. Apache Kafka reports none.
-pub async fn ask<Q: StatusQuery<Report: Default>>(
+pub async fn query_brokers<Q: StatusQuery<Report: Default>>(
     admin: &Admin,
     query: &Q,
 ) -> Result<BrokerResponses<Q::Report>, CliError> {

@@ -6,7 +6,7 @@ use clap::Args;
 use milena_broker::monitoring::{ClientsQuery, connected_clients};
 use milena_client::admin::Admin;
 
-use super::known::{ask, format_age};
+use super::known::{format_age, query_brokers};
 use crate::connect::{Connect, block_on};
 use crate::output::{CliError, ensure_complete, write_json};
 use crate::table::Table;
@@ -24,7 +24,7 @@ pub struct List {
 pub fn run(arguments: &List, out: &mut impl Write) -> Result<(), CliError> {
     let parts = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
-        ask(&admin, &ClientsQuery).await
+        query_brokers(&admin, &ClientsQuery).await
     })?;
     let whole = ensure_complete(&parts.failures, "its clients are missing");
     let clients = connected_clients(parts.responses.into_iter().map(|(_, clients)| clients));

@@ -79,7 +79,7 @@ pub fn run(command: &MetricsCommand, out: &mut impl Write) -> Result<(), CliErro
                 shared.alter(name, changes, out).await
             }
             MetricsCommand::Remove(Remove { name, shared, confirmation }) => {
-                confirmation.ask(&shared.connect, &format!("Remove subscription {name}"))?;
+                confirmation.confirm(&shared.connect, &format!("Remove subscription {name}"))?;
                 let admin = Admin::new(shared.connect.client().await?);
                 if !admin.metrics_subscriptions().await?.contains(name) {
                     return Err(CliError::Cannot(format!(

@@ -45,17 +45,17 @@ impl SelectedBrokers {
     ///
     /// # Errors
     /// When the broker does not exist, a broker rejects the request, or no broker responds.
-    pub async fn ask<T>(
+    pub async fn query<T>(
         &self,
         admin: &Admin,
-        ask: impl AsyncFn(NodeId) -> Result<T, ClientError>,
+        query: impl AsyncFn(NodeId) -> Result<T, ClientError>,
     ) -> Result<BrokerResponses<T>, CliError> {
         match self.one() {
             Some(node_id) => {
                 check_known(admin, node_id).await?;
-                Ok(query_each_broker(std::iter::once(node_id), ask).await?)
+                Ok(query_each_broker(std::iter::once(node_id), query).await?)
             }
-            None => Ok(query_all_brokers(admin, ask).await?),
+            None => Ok(query_all_brokers(admin, query).await?),
         }
     }
 }

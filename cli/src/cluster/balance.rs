@@ -86,7 +86,7 @@ async fn show_and_balance(
     }
     if !arguments.dry_run && (report.planned_moves > 0 || report.is_running) {
         let question = format!("Move {}", counted(report.planned_moves, "partition"));
-        arguments.confirmation.ask(&arguments.shared.connect, &question)?;
+        arguments.confirmation.confirm(&arguments.shared.connect, &question)?;
         balancer_client::execute(admin, &BalanceCommand::Start).await?;
         report = follow(admin, (!is_json).then_some(&mut *out)).await?;
         has_run = true;

@@ -119,10 +119,13 @@ type SettingRow = (String, String, &'static str);
 
 impl Configs {
     /// Fetches the settings of all brokers, or of the selected one.
-    async fn ask(&self, admin: &Admin) -> Result<BrokerResponses<Vec<ConfigEntry>>, CliError> {
+    async fn fetch_settings(
+        &self,
+        admin: &Admin,
+    ) -> Result<BrokerResponses<Vec<ConfigEntry>>, CliError> {
         let entries =
             async |node_id| admin.describe_configs(&Resource::Broker(node_id), false).await;
-        self.brokers.ask(admin, entries).await
+        self.brokers.query(admin, entries).await
     }
 
     async fn confirm_record_loss(
@@ -135,7 +138,7 @@ impl Configs {
             return Ok(());
         }
         let mut losses = BTreeSet::new();
-        for (_, settings) in &self.ask(admin).await?.responses {
+        for (_, settings) in &self.fetch_settings(admin).await?.responses {
             losses.extend(deleting_changes(settings, changes));
         }
         if losses.is_empty() {
@@ -143,7 +146,7 @@ impl Configs {
         }
         let losses = Vec::from_iter(losses).join(" and ");
         let question = format!("{losses} can delete records of many topics.\nContinue");
-        confirmation.ask(&self.shared.connect, &question)
+        confirmation.confirm(&self.shared.connect, &question)
     }
 
     /// Prints settings, with one row for brokers that have the same value. Returns the number of
@@ -154,7 +157,7 @@ impl Configs {
         is_told: impl Fn(&ConfigEntry) -> bool,
         out: &mut impl Write,
     ) -> Result<usize, CliError> {
-        let parts = self.ask(admin).await?;
+        let parts = self.fetch_settings(admin).await?;
         let whole = ensure_complete(&parts.failures, "its settings are missing");
         let told = parts.responses.iter().flat_map(|(node_id, entries)| {
             entries.iter().filter(|entry| is_told(entry)).map(|entry| (*node_id, entry))
@@ -230,7 +233,7 @@ impl Configs {
         keys: &[&str],
         out: &mut impl Write,
     ) -> Result<(), CliError> {
-        for (node_id, entries) in self.ask(admin).await?.responses {
+        for (node_id, entries) in self.fetch_settings(admin).await?.responses {
             let is_own = |entry: &&ConfigEntry| {
                 entry.source == ConfigSource::Broker && keys.contains(&entry.name.as_str())
             };

@@ -56,7 +56,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
         return cancel(arguments, out);
     }
     let question = format!("Reassign all replicas of broker {}", arguments.node);
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let moved = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

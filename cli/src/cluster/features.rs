@@ -102,7 +102,7 @@ pub fn run(arguments: &Features, out: &mut impl Write) -> Result<(), CliError> {
             }
             Some(Change::Downgrade(Downgrade { levels, dry_run, confirmation })) => {
                 if !dry_run {
-                    confirmation.ask(&arguments.shared.connect, "Lower the feature levels")?;
+                    confirmation.confirm(&arguments.shared.connect, "Lower the feature levels")?;
                 }
                 let change = (LevelChange::Downgrade, *dry_run);
                 update(&admin, &before, levels, change, json, out).await

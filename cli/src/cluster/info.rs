@@ -27,7 +27,7 @@ pub struct Info {
 }
 
 pub fn run(info: &Info, out: &mut impl Write) -> Result<(), CliError> {
-    let report = block_on(ClusterReport::ask(&info.connect))?;
+    let report = block_on(ClusterReport::fetch(&info.connect))?;
     if info.json { Ok(write_json(&report.json(), out)?) } else { report.write(out) }
 }
 
@@ -56,7 +56,7 @@ struct ClusterReport {
 }
 
 impl ClusterReport {
-    async fn ask(connect: &Connect) -> Result<Self, CliError> {
+    async fn fetch(connect: &Connect) -> Result<Self, CliError> {
         let admin = Admin::new(connect.client().await?);
         let cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;

@@ -91,7 +91,7 @@ pub fn run(arguments: &Loggers, out: &mut impl Write) -> Result<(), CliError> {
             }
             admin.loggers(node_id).await
         };
-        arguments.brokers.ask(&admin, change_and_list).await
+        arguments.brokers.query(&admin, change_and_list).await
     });
     let answers = answers.map_err(explained)?;
     let whole = ensure_complete(&answers.failures, "its log levels are unknown");

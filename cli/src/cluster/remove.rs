@@ -36,7 +36,7 @@ pub fn run(arguments: &Leaving, out: &mut impl Write) -> Result<(), CliError> {
         return drain::cancel(arguments, out);
     }
     let question = format!("Permanently remove node {} from the cluster", arguments.node);
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     let node = NodeId(arguments.node);
     let done = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

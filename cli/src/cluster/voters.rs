@@ -51,7 +51,7 @@ enum Change {
 pub fn run(arguments: &Voters, out: &mut impl Write) -> Result<(), CliError> {
     if let Some(Change::Remove { node, confirmation }) = &arguments.change {
         confirmation
-            .ask(&arguments.shared.connect, &format!("Remove node {node} from the voters"))?;
+            .confirm(&arguments.shared.connect, &format!("Remove node {node} from the voters"))?;
     }
     let (status, already) = block_on(async {
         let admin = arguments.shared.admin().await?;

@@ -136,7 +136,7 @@ fn explain_running(
     // The meaning of a key does not depend on the configuration.
     let config = Config::load(&ConfigSources::default()).map_err(ExplainError::Config)?;
     let found = explanations(&config, key)?;
-    let running = ClusterValues::ask(connect, key, topic(key).is_some())?;
+    let running = ClusterValues::fetch(connect, key, topic(key).is_some())?;
     if json {
         let Some(first) = found.first() else { return Ok(()) };
         let mut told = serde_json::to_value(first).map_err(io::Error::from)?;

@@ -32,7 +32,7 @@ struct OfBrokers {
 
 impl ClusterValues {
     /// Requests the values from the brokers, and those of topics if it is a topic key.
-    pub fn ask(connect: &Connect, key: &str, is_of_topics: bool) -> Result<Self, CliError> {
+    pub fn fetch(connect: &Connect, key: &str, is_of_topics: bool) -> Result<Self, CliError> {
         block_on(async {
             let admin = Admin::new(connect.client().await?);
             let of_broker = async |node_id: NodeId| {

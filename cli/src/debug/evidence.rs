@@ -31,8 +31,11 @@ impl Evidence {
     pub fn gather(pid: u32) -> Option<Self> {
         let (before, began_at) = (threads(pid), Instant::now());
         let process = ProcessReport::read(pid)?;
-        let node =
-            if is_stopped(&before) { Err("it is stopped".to_owned()) } else { ask(&process) };
+        let node = if is_stopped(&before) {
+            Err("it is stopped".to_owned())
+        } else {
+            query_process(&process)
+        };
         std::thread::sleep(SAMPLE.saturating_sub(began_at.elapsed()));
         let after = threads(pid);
         let stacks = stacks_of(pid, &after);
@@ -51,10 +54,10 @@ fn threads(pid: u32) -> Vec<ThreadState> {
 }
 
 /// Queries a process over the socket in one of its data directories.
-fn ask(process: &ProcessReport) -> Result<NodeReport, String> {
+fn query_process(process: &ProcessReport) -> Result<NodeReport, String> {
     let mut why = "it has no data directory that you can read".to_owned();
     for directory in &process.directories {
-        match socket::ask(&directory.reachable) {
+        match socket::request_report(&directory.reachable) {
             Ok(report) => return Ok(report),
             Err(error) => why = error.to_string(),
         }

@@ -23,7 +23,7 @@ pub struct Delete {
 
 pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
     let question = format!("Delete group {} with all offsets", arguments.groups.join(", "));
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     let mut failed = false;
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

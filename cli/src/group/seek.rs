@@ -49,7 +49,7 @@ pub fn run(arguments: &Seek, out: &mut impl Write) -> Result<(), CliError> {
     let Seek { group, topic, .. } = arguments;
     if !arguments.dry_run {
         let question = format!("Overwrite the offsets of group {group} in topic {topic}");
-        arguments.confirmation.ask(&arguments.connect, &question)?;
+        arguments.confirmation.confirm(&arguments.connect, &question)?;
     }
     let plan = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

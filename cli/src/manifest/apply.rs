@@ -148,7 +148,7 @@ impl Apply {
             return Ok(());
         }
         let question = format!("Delete the following?\n  {}\nContinue", deletions.join("\n  "));
-        self.confirmation.ask(&self.connect, &question)
+        self.confirmation.confirm(&self.connect, &question)
     }
 
     fn print(

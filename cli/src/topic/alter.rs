@@ -101,7 +101,7 @@ impl Alter {
         if losses.is_empty() {
             return Ok(());
         }
-        self.confirmation.ask(&self.connect, &format!("{}Continue", losses.concat()))
+        self.confirmation.confirm(&self.connect, &format!("{}Continue", losses.concat()))
     }
 
     /// Changes one topic.

@@ -38,7 +38,7 @@ pub fn run(arguments: &Delete, out: &mut impl Write) -> Result<(), CliError> {
         }
     }
     let question = format!("Delete topic {} with all records", arguments.names.join(", "));
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
     let each = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

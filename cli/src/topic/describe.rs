@@ -40,7 +40,7 @@ pub fn run(arguments: &Describe, out: &mut impl Write) -> Result<(), CliError> {
         let admin = Admin::new(arguments.connect.client().await?);
         let mut described = Vec::new();
         for name in &arguments.names {
-            described.push(TopicDescription::ask(&admin, name, arguments.all).await?);
+            described.push(TopicDescription::fetch(&admin, name, arguments.all).await?);
         }
         Ok(described)
     })?;
@@ -67,7 +67,7 @@ struct TopicDescription {
 }
 
 impl TopicDescription {
-    async fn ask(admin: &Admin, name: &str, all: bool) -> Result<Self, CliError> {
+    async fn fetch(admin: &Admin, name: &str, all: bool) -> Result<Self, CliError> {
         let topic = admin.describe_topic(name).await?;
         let mut configs = admin.describe_configs(&Resource::Topic(name.to_owned()), false).await?;
         configs.retain(|entry| all || entry.source == ConfigSource::Topic);

@@ -71,7 +71,7 @@ impl Trim {
 type TrimmedPartition = (PartitionIndex, Offset);
 
 pub fn run(arguments: &Trim, out: &mut impl Write) -> Result<(), CliError> {
-    arguments.confirmation.ask(&arguments.connect, &arguments.question())?;
+    arguments.confirmation.confirm(&arguments.connect, &arguments.question())?;
     let (trimmed, ended) = block_on(trim(arguments))?;
     if arguments.json {
         let told: Vec<_> = trimmed

@@ -34,7 +34,7 @@ pub struct Abort {
 }
 
 pub fn run(arguments: &Abort, out: &mut impl Write) -> Result<(), CliError> {
-    arguments.confirmation.ask(&arguments.connect, "Abort the transaction")?;
+    arguments.confirmation.confirm(&arguments.connect, "Abort the transaction")?;
     let place = arguments.topic.clone().zip(arguments.partition).zip(arguments.start_offset);
     let said = block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);

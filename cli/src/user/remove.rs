@@ -33,7 +33,7 @@ pub struct Remove {
 pub fn run(arguments: &Remove, out: &mut impl Write) -> Result<(), CliError> {
     let what = if arguments.mechanism.is_some() { "a password of user" } else { "user" };
     let question = format!("Remove {what} {}", arguments.names.join(", "));
-    arguments.confirmation.ask(&arguments.connect, &question)?;
+    arguments.confirmation.confirm(&arguments.connect, &question)?;
     block_on(async {
         let admin = Admin::new(arguments.connect.client().await?);
         let mut told = Vec::new();

@@ -125,7 +125,7 @@ impl Watch {
         let end = loop {
             let question = async {
                 tokio::time::sleep(PROBE_INTERVAL).await;
-                probe::ask(&self.connect, patience).await
+                probe::check_responds(&self.connect, patience).await
             };
             let answer = tokio::select! {
                 status = child.wait() => break RunEnd::Exited(status?),

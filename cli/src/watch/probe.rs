@@ -26,7 +26,8 @@ pub async fn check_address(connect: &Connect) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("any of {servers} could respond: {advice}")));
     }
     let connected = timeout(OTHER_BROKER_TIMEOUT, TcpStream::connect(&servers)).await;
-    if matches!(connected, Ok(Ok(_))) && ask(connect, OTHER_BROKER_TIMEOUT).await.is_ok() {
+    if matches!(connected, Ok(Ok(_))) && check_responds(connect, OTHER_BROKER_TIMEOUT).await.is_ok()
+    {
         let why = format!("a broker is already running at {servers}: stop it, or {advice}");
         return Err(CliError::Cannot(why));
     }
@@ -42,7 +43,7 @@ fn servers(connect: &Connect) -> Result<String, String> {
 ///
 /// # Errors
 /// If the broker does not respond within `limit`. The message gives the reason.
-pub async fn ask(connect: &Connect, limit: Duration) -> Result<(), String> {
+pub async fn check_responds(connect: &Connect, limit: Duration) -> Result<(), String> {
     let settings = connect.settings().map_err(|error| error.to_string())?;
     let security = settings.security().map_err(|error| error.to_string())?;
     let mut options = ClientOptions::new(&servers(connect)?);

@@ -71,7 +71,7 @@ pub fn run(command: ZooKeeperCommand, out: &mut impl Write) -> Result<(), CliErr
         }
         ZooKeeperCommand::Delete { delete: WithServers { arguments, servers }, confirmation } => {
             let (path, addresses) = (arguments.path.escape_debug(), servers.options()?.servers);
-            confirmation.ask_locally(&format!("Delete {path} on {}", addresses.join(",")))?;
+            confirmation.confirm_locally(&format!("Delete {path} on {}", addresses.join(",")))?;
             in_session(&servers, async |session| write::delete(&arguments, session).await)
         }
         ZooKeeperCommand::Watch(WithServers { arguments, servers }) => {

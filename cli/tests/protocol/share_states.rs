@@ -33,7 +33,7 @@ fn key(topic_id: Uuid, partition: i32) -> SharePartitionKey {
 fn ask<A: ShareStateApi>(
     connection: &mut Connection,
     key: &SharePartitionKey,
-    ask: A::Ask,
+    ask: A::Input,
 ) -> Result<A::Reply, ErrorCode> {
     let request = A::of_group(key.group.clone(), vec![(key.clone(), ask)]);
     let response = connection.ask(&request, A::VERSIONS.max);

@@ -52,7 +52,7 @@ impl Admin {
         let mut found = BTreeMap::new();
         for (node_id, partitions) in of_leaders {
             for (index, response) in
-                self.ask_leader(node_id, topic, &partitions, spec, isolation).await
+                self.send_to_leader(node_id, topic, &partitions, spec, isolation).await
             {
                 found.insert(index, response?);
             }
@@ -75,7 +75,7 @@ impl Admin {
         for (node_id, partitions) in of_leaders {
             let (admin, name) = (self.clone(), Arc::clone(&topic.name));
             requested.spawn(async move {
-                admin.ask_leader(node_id, &name, &partitions, spec, isolation).await
+                admin.send_to_leader(node_id, &name, &partitions, spec, isolation).await
             });
         }
         // A task that panicked returns no result.
@@ -117,7 +117,7 @@ impl Admin {
         found
     }
 
-    async fn ask_leader(
+    async fn send_to_leader(
         &self,
         node_id: NodeId,
         topic: &str,

@@ -47,7 +47,7 @@ pub async fn fetch(
     node_id: NodeId,
     wanted: Vec<FetchTarget>,
 ) -> FetchOutcome {
-    let outcome = ask(&client, &options, node_id, &wanted).await.map(|response| {
+    let outcome = send_fetch(&client, &options, node_id, &wanted).await.map(|response| {
         // The response may be full before it covers every partition.
         let read = |wanted: FetchTarget| {
             let partition = read(find(&response, &wanted)?, &wanted, &options);
@@ -58,7 +58,7 @@ pub async fn fetch(
     FetchOutcome { node_id, outcome }
 }
 
-async fn ask(
+async fn send_fetch(
     client: &Client,
     options: &ConsumerOptions,
     node_id: NodeId,

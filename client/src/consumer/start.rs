@@ -37,13 +37,13 @@ pub async fn resolve_starts(
 ) -> ResolvedStarts {
     let first: Vec<(&StartLookup, OffsetSpec)> =
         sought.iter().map(|sought| (sought, first(sought.start))).collect();
-    let found = ask(&client, isolation, node_id, &first).await;
+    let found = list_offsets(&client, isolation, node_id, &first).await;
     let behind: Vec<(&StartLookup, OffsetSpec)> = sought
         .iter()
         .filter_map(|sought| Some((sought, second(sought.start)?)))
         .filter(|(sought, _)| matches!(found.get(&sought.key), Some(Ok(_))))
         .collect();
-    let mut also = ask(&client, isolation, node_id, &behind).await;
+    let mut also = list_offsets(&client, isolation, node_id, &behind).await;
     let mut found = found;
     let outcome = |sought: StartLookup| {
         let first = found.remove(&sought.key).unwrap_or_else(|| Err(on_no_response(&sought)));
@@ -88,7 +88,7 @@ fn on_no_response(sought: &StartLookup) -> ClientError {
     missing().of(format!("offsets of {} {}", sought.key.0, sought.key.1))
 }
 
-async fn ask(
+async fn list_offsets(
     client: &Client,
     isolation: Isolation,
     node_id: NodeId,

@@ -201,7 +201,7 @@ impl MembershipDriver {
         self.outputs.extend(outputs);
         while let Some(output) = self.outputs.pop_front() {
             match output {
-                MemberAction::Ask(question) => self.ask(question),
+                MemberAction::Ask(question) => self.spawn_request(question),
                 MemberAction::FindCoordinator => {
                     self.coordinator = None;
                 }
@@ -247,7 +247,7 @@ impl MembershipDriver {
         self.tasks.spawn(async move { DriverEvent::Found(find(&client, &group).await) });
     }
 
-    fn ask(&mut self, question: CoordinatorRequest) {
+    fn spawn_request(&mut self, question: CoordinatorRequest) {
         let (client, group) = (self.client.clone(), self.options.group.clone());
         let known = self.coordinator.clone().filter(|coordinator| !coordinator.is_lost());
         let held = self.options.max_poll_interval;
@@ -258,7 +258,7 @@ impl MembershipDriver {
                     None => find(&client, &group).await?,
                 };
                 let held = held.saturating_add(client.options().connection.request_timeout);
-                ask(&coordinator, question, held).await
+                call_coordinator(&coordinator, question, held).await
             };
             DriverEvent::Replied(response.await)
         });
@@ -360,7 +360,7 @@ async fn find(client: &Client, group: &str) -> Result<Arc<Connection>, ClientErr
     Ok(client.coordinator(group).await?.1)
 }
 
-async fn ask(
+async fn call_coordinator(
     coordinator: &Connection,
     question: CoordinatorRequest,
     held: Duration,

@@ -60,7 +60,7 @@ impl ClientPace {
     /// # Errors
     /// THROTTLING_QUOTA_EXCEEDED within the interval after the last request, unless the last error
     /// required the client to fetch its subscription again.
-    pub fn ask(&mut self, now: MonotonicTime) -> Result<(), ErrorCode> {
+    pub fn subscribe(&mut self, now: MonotonicTime) -> Result<(), ErrorCode> {
         let told_to_ask =
             [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE];
         if !self.is_due(now) && !told_to_ask.contains(&self.last_error) {
@@ -151,17 +151,17 @@ mod tests {
     fn the_interval_is_kept() {
         let mut client = client();
         let too_soon = Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-        assert_eq!(client.ask(at(100)), Ok(()));
-        assert_eq!(client.ask(at(101)), too_soon);
+        assert_eq!(client.subscribe(at(100)), Ok(()));
+        assert_eq!(client.subscribe(at(101)), too_soon);
         assert_eq!(client.push(at(105), &PUSH, 100), Ok(()), "the first one is free");
         assert_eq!(client.push(at(114), &PUSH, 100), too_soon);
         assert_eq!(client.push(at(115), &PUSH, 100), Ok(()));
-        assert_eq!(client.ask(at(116)), too_soon);
+        assert_eq!(client.subscribe(at(116)), too_soon);
         let last = AnnouncedPush { is_last: true, ..PUSH };
         assert_eq!(client.push(at(117), &last, 100), Ok(()), "the last one is free");
         assert_eq!(client.push(at(200), &PUSH, 100), Err(ErrorCode::INVALID_REQUEST));
         client.follow(8, INTERVAL);
-        assert_eq!(client.ask(at(201)), Ok(()), "another subscription begins anew");
+        assert_eq!(client.subscribe(at(201)), Ok(()), "another subscription begins anew");
     }
 
     /// The wrong code makes a client stop permanently instead of retrying.
@@ -172,7 +172,7 @@ mod tests {
         let mut client = client();
         let mut now = 100;
         let mut rejected = |push: &AnnouncedPush| {
-            assert_eq!(client.ask(at(now)), Ok(()), "an error that tells to ask allows it");
+            assert_eq!(client.subscribe(at(now)), Ok(()), "an error that tells to ask allows it");
             let rejected = client.push(at(now), push, 100).unwrap_err();
             now += u64::from(rejected == ErrorCode::TELEMETRY_TOO_LARGE) * 10;
             rejected
@@ -183,7 +183,7 @@ mod tests {
         push.compression = 1;
         assert_eq!(rejected(&push), ErrorCode::TELEMETRY_TOO_LARGE);
         push.size_bytes = 100;
-        assert_eq!(client.ask(at(now)), Ok(()));
+        assert_eq!(client.subscribe(at(now)), Ok(()));
         assert_eq!(client.push(at(now), &push, 100), Ok(()));
     }
 }

@@ -49,14 +49,14 @@ impl ClientTable {
     /// Admits a subscription request.
     ///
     /// # Errors
-    /// As [`ClientPace::ask`].
-    pub fn ask(
+    /// As [`ClientPace::subscribe`].
+    pub fn subscribe(
         &mut self,
         now: MonotonicTime,
         id: Uuid,
         wanted: &RequestedMetrics,
     ) -> Result<(), ErrorCode> {
-        self.seen(now, id, wanted).pace.ask(now)
+        self.seen(now, id, wanted).pace.subscribe(now)
     }
 
     /// Admits a metrics push.
@@ -204,16 +204,16 @@ mod tests {
         let (mut table, wanted) = (ClientTable::default(), wanted());
         let id = |number: usize| Uuid::from_u128(number as u128);
         for number in 0..MAX_CLIENTS {
-            table.ask(at(1), id(number), &wanted).unwrap();
+            table.subscribe(at(1), id(number), &wanted).unwrap();
             table.keep(at(1), id(number), report("a", PointKind::Gauge, 1.0));
         }
-        assert!(table.ask(at(2), id(0), &wanted).is_err(), "it is known");
-        table.ask(at(2), id(MAX_CLIENTS), &wanted).unwrap();
+        assert!(table.subscribe(at(2), id(0), &wanted).is_err(), "it is known");
+        table.subscribe(at(2), id(MAX_CLIENTS), &wanted).unwrap();
         assert_eq!((table.count(at(2)), table.turns.len()), (MAX_CLIENTS, MAX_CLIENTS));
         let known = table.reports(at(2));
         assert_eq!((known[0].0, known[1].0), (id(0), id(2)), "1 was silent for longest");
         assert_eq!(table.count(at(182)), 2, "the others have not asked for three intervals");
-        table.ask(at(190), id(7), &wanted).unwrap();
+        table.subscribe(at(190), id(7), &wanted).unwrap();
         assert_eq!((table.clients.len(), table.turns.len()), (1, 1));
         assert_eq!(table.report_bytes, 0);
     }
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn changes_are_summed_up() {
         let (mut table, wanted, id) = (ClientTable::default(), wanted(), Uuid::from_u128(1));
-        table.ask(at(1), id, &wanted).unwrap();
+        table.subscribe(at(1), id, &wanted).unwrap();
         table.keep(at(1), id, report("sum", PointKind::Delta, 2.0));
         table.keep(at(2), id, report("sum", PointKind::Delta, 3.0));
         table.keep(at(3), id, report("now", PointKind::Gauge, 1.0));

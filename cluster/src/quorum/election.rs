@@ -67,7 +67,7 @@ impl<R: QuorumRules> QuorumParticipant<R> {
             let correlation = self.send(id, QuorumRequest::Vote(request), outputs);
             let repeat_at = now.instant.plus(self.timing.request_timeout);
             if let Some(tally) = self.tally_mut() {
-                tally.ask(id, correlation, repeat_at);
+                tally.record_request(id, correlation, repeat_at);
             }
         }
         self.conclude_election(now, outputs);

@@ -216,7 +216,12 @@ impl VoteTally {
     }
 
     /// Records a request to a voter.
-    pub fn ask(&mut self, voter: NodeId, correlation: CorrelationId, repeat_at: MonotonicTime) {
+    pub fn record_request(
+        &mut self,
+        voter: NodeId,
+        correlation: CorrelationId,
+        repeat_at: MonotonicTime,
+    ) {
         let is_away = self.requested.get(&voter).is_some_and(|ask| ask.is_away);
         self.requested.insert(voter, VoterPoll { awaited: Some(correlation), repeat_at, is_away });
     }

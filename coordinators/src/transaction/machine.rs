@@ -184,7 +184,12 @@ impl<R: TransactionRules> TransactionMachine<R> {
         self.step_end = self.end;
     }
 
-    fn ask(&mut self, ticket: RequestTicket, requested: DeferrableRequest, step: &mut StepOutputs) {
+    fn on_producer_request(
+        &mut self,
+        ticket: RequestTicket,
+        requested: DeferrableRequest,
+        step: &mut StepOutputs,
+    ) {
         let id = requested.ask.transactional_id();
         let id = self.entries.get_key_value(&id).map_or_else(|| id.detach(), |(id, _)| id.clone());
         let deadline = self.now.instant.plus(requested.max_wait);
@@ -456,7 +461,9 @@ impl<R: TransactionRules> CoordinatorMachine for TransactionMachine<R> {
         self.begin(now);
         let mut step = StepOutputs::default();
         match request {
-            TransactionRequest::Ask(requested) => self.ask(ticket, requested, &mut step),
+            TransactionRequest::Producer(requested) => {
+                self.on_producer_request(ticket, requested, &mut step)
+            }
             TransactionRequest::Describe(id) => {
                 let known = self.entries.get(&id).map(|entry| {
                     let left = entry.marking.as_ref().map(|marking| &marking.remaining);

@@ -23,7 +23,7 @@ use super::attempt::MarkerAttempt;
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     /// A request from a producer, or from a broker on its behalf.
-    Ask(DeferrableRequest),
+    Producer(DeferrableRequest),
     /// DescribeTransactions for one transactional id.
     Describe(Text),
     /// ListTransactions for this coordinator's partition.

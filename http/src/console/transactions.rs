@@ -48,7 +48,7 @@ async fn of_coordinator(
             silent_for: None,
         };
     }
-    context.nodes.transactions.ask(node, TIMEOUT, move || query(caller.clone(), node)).await
+    context.nodes.transactions.refresh(node, TIMEOUT, move || query(caller.clone(), node)).await
 }
 
 /// Shows the transactions.

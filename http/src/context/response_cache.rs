@@ -77,13 +77,13 @@ where
     K: Ord + Clone + Send + 'static,
     T: Send + Sync + 'static,
 {
-    /// Refreshes an entry, waiting at most `patience` for the response. `ask` returns `None` if no
+    /// Refreshes an entry, waiting at most `patience` for the response. `fetch` returns `None` if no
     /// response arrived.
-    pub async fn ask<F>(
+    pub async fn refresh<F>(
         &self,
         key: K,
         patience: Duration,
-        ask: impl Fn() -> F + Send + 'static,
+        fetch: impl Fn() -> F + Send + 'static,
     ) -> CachedResponse<T>
     where
         F: Future<Output = Option<T>> + Send + 'static,
@@ -104,7 +104,7 @@ where
             let attempts = question.attempts.subscribe();
             let was_asking = std::mem::replace(&mut question.is_asking, true);
             if !was_asking {
-                tokio::spawn(self.clone().pursue(key.clone(), ask));
+                tokio::spawn(self.clone().pursue(key.clone(), fetch));
             }
             (attempts, was_asking && now - since >= patience)
         };
@@ -121,12 +121,12 @@ where
     }
 
     /// Retries until a response arrives or no page needs it any more.
-    async fn pursue<F>(self, key: K, ask: impl Fn() -> F + Send)
+    async fn pursue<F>(self, key: K, fetch: impl Fn() -> F + Send)
     where
         F: Future<Output = Option<T>> + Send,
     {
         loop {
-            let answer = ask().await;
+            let answer = fetch().await;
             {
                 let mut known = self.0.lock();
                 let Some(question) = known.get_mut(&key) else { return };
@@ -159,9 +159,9 @@ mod tests {
     async fn a_page_does_not_wait_for_a_node_that_hangs() {
         let answers = LastAnswers::default();
         let (hang, asked) = (watch::Sender::new(false), Arc::new(AtomicU32::new(0)));
-        let ask = || {
+        let fetch = || {
             let (hang, asked) = (hang.subscribe(), asked.clone());
-            answers.ask(7, TIMEOUT, move || {
+            answers.refresh(7, TIMEOUT, move || {
                 let (mut hang, number) = (hang.clone(), asked.fetch_add(1, Ordering::Relaxed));
                 async move {
                     hang.wait_for(|hangs| !hangs).await.ok()?;
@@ -169,21 +169,21 @@ mod tests {
                 }
             })
         };
-        let first = ask().await;
+        let first = fetch().await;
         assert_eq!((first.response.as_deref(), first.silent_for), (Some(&0), None));
         hang.send_replace(true);
-        let late = ask().await;
+        let late = fetch().await;
         assert_eq!((late.response.as_deref(), late.silent_for), (Some(&0), None), "it may be slow");
         tokio::time::advance(SLOW).await;
         for _ in 0..3 {
-            let old = ask().await;
+            let old = fetch().await;
             assert_eq!(old.response.as_deref(), Some(&0), "the last answer is still shown");
             assert!(old.silent_for.is_some());
         }
         assert_eq!(asked.load(Ordering::Relaxed), 2, "one question is under way");
         hang.send_replace(false);
         tokio::task::yield_now().await;
-        let new = ask().await;
+        let new = fetch().await;
         assert_eq!((new.response.as_deref(), new.silent_for), (Some(&2), None));
     }
 }

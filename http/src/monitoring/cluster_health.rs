@@ -50,7 +50,7 @@ impl HttpRequestContext {
             return BrokerResponse { report, state: Responsiveness::Responding };
         }
         let (broker, began_at) = (self.broker.clone(), Instant::now());
-        let cached = self.nodes.reports.ask(node, timeout, move || {
+        let cached = self.nodes.reports.refresh(node, timeout, move || {
             let broker = broker.clone();
             async move {
                 let sent_at = Instant::now();
@@ -81,7 +81,7 @@ impl HttpRequestContext {
 
     async fn query_quorum(&self, timeout: Duration) -> CachedResponse<QuorumStatus> {
         let context = self.clone();
-        let cached = self.nodes.quorum.ask((), timeout, move || {
+        let cached = self.nodes.quorum.refresh((), timeout, move || {
             let context = context.clone();
             async move { context.quorum_status().await.ok() }
         });

@@ -113,7 +113,7 @@ impl HttpRequestContext {
         let partitions: Arc<[_]> = moving.map(|one| (one.topic.clone(), one.partition)).collect();
         let asked = brokers.into_iter().filter(|id| *id != NodeId::NONE).map(async |node| {
             let (admin, partitions) = (self.unfiltered_admin(), partitions.clone());
-            let last = self.nodes.sizes.ask(node, TIMEOUT, move || {
+            let last = self.nodes.sizes.refresh(node, TIMEOUT, move || {
                 let (admin, partitions) = (admin.clone(), partitions.clone());
                 async move { admin.replica_sizes(node, &partitions).await.ok() }
             });

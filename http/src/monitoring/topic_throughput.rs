@@ -51,7 +51,7 @@ impl HttpRequestContext {
         }
         let requests = self.live_brokers().into_iter().map(|node| {
             let broker = self.broker.clone();
-            self.nodes.topic_sizes.ask(node, TIMEOUT, move || {
+            self.nodes.topic_sizes.refresh(node, TIMEOUT, move || {
                 let broker = broker.clone();
                 async move { query_status(&broker, node, &TopicSizesQuery).await.ok() }
             })
@@ -70,7 +70,7 @@ impl HttpRequestContext {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
             let (at, node) = (self.clone(), *node);
-            self.nodes.rates.ask(node, TIMEOUT, move || {
+            self.nodes.rates.refresh(node, TIMEOUT, move || {
                 let at = at.clone();
                 async move { query_status(&at.broker, node, &TopicRatesQuery).await.ok()? }
             })

@@ -31,7 +31,7 @@ impl HttpRequestContext {
         let nodes = self.live_brokers();
         let answers = join_all(nodes.iter().map(|node| {
             let (at, node) = (self.clone(), *node);
-            self.nodes.clients.ask(node, TIMEOUT, move || {
+            self.nodes.clients.refresh(node, TIMEOUT, move || {
                 let at = at.clone();
                 async move { query_status(&at.broker, node, &ClientsQuery).await.ok()? }
             })

@@ -60,7 +60,7 @@ impl<J: BatchedRequest> BatchingClient<J> {
     ///
     /// # Errors
     /// [`MissingResponse`].
-    pub async fn ask(&self, broker: NodeId, item: J::Item) -> Result<J::Reply, MissingResponse> {
+    pub async fn send(&self, broker: NodeId, item: J::Item) -> Result<J::Reply, MissingResponse> {
         let (reply, response) = oneshot::channel();
         if self.queue(broker).try_send(QueuedItem { item, reply }).is_err() {
             return Err(MissingResponse::NotSent);
@@ -101,7 +101,8 @@ async fn send_batches<J: BatchedRequest>(
             continue;
         }
         let mut responses = BTreeMap::new();
-        let requested = ask::<J>(&network, broker, &mut connection, items, &mut responses).await;
+        let requested =
+            send_items::<J>(&network, broker, &mut connection, items, &mut responses).await;
         let missing = requested.err().unwrap_or(MissingResponse::NoResponse);
         for (key, response) in responses {
             if let Some(reply) = replies.remove(&key) {
@@ -134,7 +135,7 @@ fn take_batch<J: BatchedRequest>(waiting: &mut Vec<QueuedItem<J>>) -> PendingBat
 }
 
 /// Sends all requests before waiting for their responses.
-async fn ask<J: BatchedRequest>(
+async fn send_items<J: BatchedRequest>(
     network: &BrokerConnector,
     broker: NodeId,
     known: &mut Option<Connection>,

@@ -69,15 +69,15 @@ impl ActiveController {
     /// # Errors
     /// NOT_CONTROLLER if no active controller is known or it is on this node; BROKER_NOT_AVAILABLE
     /// if no response arrived.
-    pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
-        self.ask_tracked(request, &mut false).await
+    pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, ErrorCode> {
+        self.send_tracked(request, &mut false).await
     }
 
-    /// As [`Self::ask`]. Sets `is_sent` once the request may have reached the controller.
+    /// As [`Self::send`]. Sets `is_sent` once the request may have reached the controller.
     ///
     /// # Errors
-    /// As [`Self::ask`].
-    pub async fn ask_tracked<R: Request>(
+    /// As [`Self::send`].
+    pub async fn send_tracked<R: Request>(
         &self,
         request: &R,
         is_sent: &mut bool,
@@ -87,12 +87,12 @@ impl ActiveController {
         let is_over = |now: &QuorumView| (now.leader, now.epoch) != (view.leader, view.epoch);
         tokio::select! {
             biased;
-            response = self.ask_leader(&view, request, is_sent) => response,
+            response = self.send_to_leader(&view, request, is_sent) => response,
             _ = watch.wait_for(is_over) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
         }
     }
 
-    async fn ask_leader<R: Request>(
+    async fn send_to_leader<R: Request>(
         &self,
         view: &QuorumView,
         request: &R,
@@ -151,7 +151,7 @@ impl ActiveController {
 
     /// Backs off before the next attempt, waking early if this node learns of a new leader. Returns
     /// false once the deadline has passed.
-    pub async fn rest(&self, deadline: Instant) -> bool {
+    pub async fn back_off(&self, deadline: Instant) -> bool {
         let mut view = self.local.watch();
         view.mark_unchanged();
         let _ = tokio::time::timeout(RETRY_INTERVAL, view.changed()).await;

@@ -33,7 +33,7 @@ impl ActiveController {
             let made = decide(topic).await.map_err(code)?;
             made.into_iter().find_map(Result::err)
         } else {
-            let response = self.ask(&creation(topic)).await.map_err(code)?;
+            let response = self.send(&creation(topic)).await.map_err(code)?;
             let topic = response.topics.into_iter().find(|topic| !topic.error_code.is_none());
             topic.map(|topic| {
                 let message = topic.error_message.unwrap_or_default();
@@ -56,7 +56,7 @@ impl ActiveController {
         R::Response: Send,
     {
         if !self.local().is_active() {
-            return self.ask(&request).await;
+            return self.send(&request).await;
         }
         let decide = move |DecisionContext { controller, sessions, now }: DecisionContext<'_>| {
             request.decide(now, controller, sessions)

@@ -84,7 +84,7 @@ impl ProduceOutcome {
 pub struct UnverifiedProduce {
     broker: Arc<Broker>,
     context: RequestContext,
-    question: VerificationRequest,
+    verification: VerificationRequest,
     request: ProducedBatches,
 }
 
@@ -124,20 +124,20 @@ pub fn begin(
     let request = ProducedBatches::parse(request, context.version);
     match transaction_verification::status(broker, context, &request) {
         VerificationStatus::Cleared(verified) => append(broker, context, request, verified, None),
-        VerificationStatus::Refused(code) => {
+        VerificationStatus::Rejected(code) => {
             append(broker, context, request, VerificationResults::new(), Some(code))
         }
-        VerificationStatus::Ask(question) => {
+        VerificationStatus::Required(verification) => {
             let (broker, context) = (broker.clone(), context.clone());
-            ProduceOutcome::Requesting(UnverifiedProduce { broker, context, question, request })
+            ProduceOutcome::Requesting(UnverifiedProduce { broker, context, verification, request })
         }
     }
 }
 
 impl UnverifiedProduce {
     async fn verify_and_append(self) -> ProduceOutcome {
-        let Self { broker, context, question, request } = self;
-        let verified = question.ask(&broker, &context).await;
+        let Self { broker, context, verification, request } = self;
+        let verified = verification.verify(&broker, &context).await;
         append(&broker, &context, request, verified, None)
     }
 }

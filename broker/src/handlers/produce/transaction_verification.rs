@@ -42,9 +42,9 @@ pub enum VerificationStatus {
     /// No further verification is needed.
     Cleared(VerificationResults),
     /// The coordinator must be called.
-    Ask(VerificationRequest),
+    Required(VerificationRequest),
     /// The whole request is rejected.
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 /// The maximum number of coordinator calls if a marker overtakes every response.
@@ -100,10 +100,10 @@ pub fn status(
         broker.security.authorizer.allows(context.origin(), AclOperation::Write, resource)
     };
     let Some(id) = request.transactional_id.as_ref().filter(may_write) else {
-        return VerificationStatus::Refused(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+        return VerificationStatus::Rejected(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     };
     if producers.any(|other| other != producer) {
-        return VerificationStatus::Refused(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+        return VerificationStatus::Rejected(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     }
     let places = unopened(broker, context, request, producer);
     let is_implicit = context.version >= FIRST_IMPLICIT;
@@ -128,7 +128,7 @@ pub fn status(
         verify_only: !is_implicit,
         topics,
     };
-    VerificationStatus::Ask(VerificationRequest { transaction, producer, places })
+    VerificationStatus::Required(VerificationRequest { transaction, producer, places })
 }
 
 /// Returns the partitions in which the producer has no open transaction. Unwritable ones are
@@ -173,11 +173,11 @@ pub fn start_of(context: &RequestContext) -> InitialSequence {
 impl VerificationRequest {
     /// Calls the coordinator, and repeats the call for partitions where a marker overtook the
     /// response: the response may have waited for that marker and still be correct.
-    pub async fn ask(self, broker: &Broker, context: &RequestContext) -> VerificationResults {
+    pub async fn verify(self, broker: &Broker, context: &RequestContext) -> VerificationResults {
         let Self { transaction, producer, mut places } = self;
         let _stage = stages::begin("verify the transaction");
         for _ in 1..MAX_VERIFY_ATTEMPTS {
-            let verified = ask_once(broker, context, &transaction, &places).await;
+            let verified = verify_once(broker, context, &transaction, &places).await;
             let is_overtaken = |place: &UnverifiedPartition| {
                 let is_confirmed = verified.get(&place.at).is_some_and(Result::is_ok);
                 is_confirmed && !place.partition.is_verified(producer, place.guard)
@@ -189,11 +189,11 @@ impl VerificationRequest {
                 place.guard = place.partition.begin_verification(producer).unwrap_or(place.guard);
             }
         }
-        ask_once(broker, context, &transaction, &places).await
+        verify_once(broker, context, &transaction, &places).await
     }
 }
 
-async fn ask_once(
+async fn verify_once(
     broker: &Broker,
     context: &RequestContext,
     transaction: &AddPartitionsToTxnTransaction,

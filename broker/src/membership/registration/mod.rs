@@ -189,7 +189,7 @@ impl BrokerLifecycle {
                 );
                 log_at = Instant::now() + LOG_INTERVAL;
             }
-            if !self.channel.rest(deadline).await {
+            if !self.channel.back_off(deadline).await {
                 return Err(match code {
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION => JoinError::Refused(code),
                     code => JoinError::NoController(code),
@@ -254,7 +254,7 @@ impl BrokerLifecycle {
             return self.register_here().await;
         }
         let request = self.unchecked_registration().to_request(&self.cluster_id);
-        broker_epoch(&self.channel.ask(&request).await?)
+        broker_epoch(&self.channel.send(&request).await?)
     }
 
     fn unchecked_registration(&self) -> UncheckedRegistration {

@@ -100,7 +100,7 @@ pub fn exists(directory: &Path) -> bool {
 ///
 /// # Errors
 /// When the directory has no socket, or the node does not respond within seconds.
-pub fn ask(directory: &Path) -> io::Result<NodeReport> {
+pub fn request_report(directory: &Path) -> io::Result<NodeReport> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.connect_timeout(&address(&File::open(directory)?)?, TIMEOUT)?;
     let stream = UnixStream::from(socket);

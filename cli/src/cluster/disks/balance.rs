@@ -30,7 +30,7 @@ impl Balance {
         json: bool,
         out: &mut impl Write,
     ) -> Result<(), CliError> {
-        let told = brokers.ask(admin, async |id| admin.all_log_dirs(id).await).await?;
+        let told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
         let mut planned: Vec<(NodeId, DiskMove)> = Vec::new();
         for (broker, directories) in &told.responses {
             let disks: Vec<DiskState> = directories.iter().map(disk_state).collect();

@@ -45,14 +45,14 @@ pub async fn show(
     json: bool,
     out: &mut impl Write,
 ) -> Result<(), CliError> {
-    let mut told = brokers.ask(admin, async |id| admin.all_log_dirs(id).await).await?;
+    let mut told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
     let mut moves = moving(&told.responses);
     if !moves.is_empty() {
         let before: BTreeMap<_, i64> =
             moves.iter().map(|one| (one.key(), one.copied_bytes)).collect();
         let began = Instant::now();
         tokio::time::sleep(MEASURED_OVER).await;
-        told = brokers.ask(admin, async |id| admin.all_log_dirs(id).await).await?;
+        told = brokers.query(admin, async |id| admin.all_log_dirs(id).await).await?;
         let seconds = began.elapsed().as_secs_f64();
         moves = moving(&told.responses);
         for one in &mut moves {

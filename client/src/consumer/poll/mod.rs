@@ -19,7 +19,7 @@ use crate::backoff::Backoff;
 use crate::client::{Client, Topics};
 use crate::error::{ClientError, Refused};
 use crate::metadata::Metadata;
-use crate::offsets::{Isolation, OffsetSpec, ask_offset};
+use crate::offsets::{Isolation, OffsetSpec, look_up_offset};
 
 /// A consumer of manually assigned partitions. It uses its own connections.
 ///
@@ -587,7 +587,7 @@ impl Consumer {
     ) -> Result<Option<Offset>, ClientError> {
         let spec = OffsetSpec::Time(timestamp);
         let isolation = self.options.isolation;
-        let found = ask_offset(&self.client, topic, partition, spec, isolation).await?;
+        let found = look_up_offset(&self.client, topic, partition, spec, isolation).await?;
         Ok((found.offset != Offset::NONE).then_some(found.offset))
     }
 }

@@ -194,7 +194,7 @@ impl ClassicMember {
             self.rejoin(now, outputs);
         }
         self.count_if_due(now, outputs);
-        self.ask(now, outputs);
+        self.send_due_request(now, outputs);
     }
 
     fn on_response(
@@ -451,7 +451,7 @@ impl ClassicMember {
     }
 
     /// Sends the next request that is due, unless one is in flight.
-    fn ask(&mut self, now: Instant, outputs: &mut Vec<MemberAction>) {
+    fn send_due_request(&mut self, now: Instant, outputs: &mut Vec<MemberAction>) {
         if self.phase == ClassicPhase::Over {
             return outputs.push(MemberAction::End);
         }

@@ -164,7 +164,7 @@ impl ConsumerMember {
             MemberInput::Tick | MemberInput::Answered(_) | MemberInput::Counted(_) => {}
         }
         self.leave_if_poll_overdue(now, outputs);
-        self.ask(now, outputs);
+        self.send_due_heartbeat(now, outputs);
     }
 
     fn on_response(
@@ -326,7 +326,7 @@ impl ConsumerMember {
     }
 
     /// Sends a heartbeat if one is due and no request is in flight.
-    fn ask(&mut self, now: Instant, outputs: &mut Vec<MemberAction>) {
+    fn send_due_heartbeat(&mut self, now: Instant, outputs: &mut Vec<MemberAction>) {
         if self.state == MemberState::Over {
             self.requested = None;
             outputs.push(MemberAction::End);

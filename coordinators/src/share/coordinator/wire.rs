@@ -20,24 +20,24 @@ use crate::share::state::{
 /// One of the APIs of the share coordinator. It is implemented for its requests.
 pub trait ShareStateApi: Request + Send + Sync + 'static {
     /// The request for one share partition.
-    type Ask: Clone + Send + Sync + 'static;
+    type Input: Clone + Send + Sync + 'static;
     /// The successful result for one share partition.
     type Reply: Send + 'static;
 
     /// Converts a partition's request to a coordinator operation.
-    fn ask(ask: Self::Ask) -> ShareStateOperation;
+    fn to_operation(ask: Self::Input) -> ShareStateOperation;
 
     /// Extracts the result from the state that the coordinator returned.
     fn respond(state: ShareState) -> Self::Reply;
 
     /// A request for share partitions of one group. Topics are merged if their partitions follow
     /// each other.
-    fn of_group(group: Text, asks: Vec<(SharePartitionKey, Self::Ask)>) -> Self;
+    fn of_group(group: Text, asks: Vec<(SharePartitionKey, Self::Input)>) -> Self;
 
     fn group(&self) -> &Text;
 
     /// Splits the request by share partition. Invalid entries become INVALID_REQUEST.
-    fn into_operations(self) -> Vec<(SharePartitionKey, Result<Self::Ask, ErrorCode>)>;
+    fn into_operations(self) -> Vec<(SharePartitionKey, Result<Self::Input, ErrorCode>)>;
 
     /// The response with the result for each share partition.
     fn response(
@@ -66,10 +66,10 @@ macro_rules! share_state_api {
         read_answer: $read_answer:expr $(,)?
     ) => {
         impl ShareStateApi for $request {
-            type Ask = $ask;
+            type Input = $ask;
             type Reply = $answer;
 
-            fn ask(ask: $ask) -> ShareStateOperation {
+            fn to_operation(ask: $ask) -> ShareStateOperation {
                 $to_ask(ask)
             }
 

@@ -162,13 +162,16 @@ impl TransactionFixture {
     pub fn ask(&mut self, version: i16, ask: ProducerRequest) -> RequestTicket {
         let requested =
             DeferrableRequest { version, max_wait: TIMEOUT, fresh_producer_id: None, ask };
-        let ticket = self.request(TransactionRequest::Ask(requested.clone()));
+        let ticket = self.request(TransactionRequest::Producer(requested.clone()));
         if self.responses.get(&ticket) != Some(&TransactionResponse::NeedsProducerId) {
             return ticket;
         }
         let fresh_producer_id = Some(ProducerId(self.producer_ids));
         self.producer_ids += 1;
-        self.request(TransactionRequest::Ask(DeferrableRequest { fresh_producer_id, ..requested }))
+        self.request(TransactionRequest::Producer(DeferrableRequest {
+            fresh_producer_id,
+            ..requested
+        }))
     }
 
     /// Summarises the response to a request as the producer or the error code.

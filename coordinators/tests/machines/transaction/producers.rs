@@ -32,12 +32,12 @@ fn a_producer_id_is_requested_only_if_needed() {
         fresh_producer_id: fresh.map(ProducerId),
         ask: init(None),
     };
-    let ticket = node.request(TransactionRequest::Ask(requested(None)));
+    let ticket = node.request(TransactionRequest::Producer(requested(None)));
     assert_eq!(node.responses[&ticket], TransactionResponse::NeedsProducerId);
     assert!(node.machine.transaction(ID).is_none() && node.log.is_empty());
-    let ticket = node.request(TransactionRequest::Ask(requested(Some(77))));
+    let ticket = node.request(TransactionRequest::Producer(requested(Some(77))));
     assert_eq!(node.on_response(ticket), Some(Ok(producer(77, 0))));
-    let ticket = node.request(TransactionRequest::Ask(requested(Some(78))));
+    let ticket = node.request(TransactionRequest::Producer(requested(Some(78))));
     assert_eq!(node.on_response(ticket), Some(Ok(producer(77, 1))));
 }
 

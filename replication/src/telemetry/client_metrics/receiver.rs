@@ -50,9 +50,9 @@ impl ClientMetrics {
     /// Handles a client's request for its subscription.
     ///
     /// # Errors
-    /// As [`ClientTable::ask`].
-    pub fn ask(&self, id: Uuid, wanted: &RequestedMetrics) -> Result<(), ErrorCode> {
-        self.table.lock().ask(self.clock.now(), id, wanted)
+    /// As [`ClientTable::subscribe`].
+    pub fn subscribe(&self, id: Uuid, wanted: &RequestedMetrics) -> Result<(), ErrorCode> {
+        self.table.lock().subscribe(self.clock.now(), id, wanted)
     }
 
     /// Admits a client's push. The metrics are then stored with [`ClientMetrics::keep`] or rejected

@@ -382,7 +382,7 @@ impl<R: TransactionRules> TransactionSimulation<R> {
             PendingProducerRequest { client, attempt, requested: requested.clone(), deadline };
         live.pending.insert(ticket, pending);
         let now = self.clock();
-        let request = TransactionRequest::Ask(requested);
+        let request = TransactionRequest::Producer(requested);
         self.with_machine(|machine, outputs| machine.handle(now, ticket, request, outputs))?;
         let waits = self.live.as_ref().is_some_and(|live| live.pending.contains_key(&ticket));
         if waits {
