@@ -102,8 +102,8 @@ pub async fn authorize_and_call<T: TryFrom<Reply, Error = Reply>>(
     call_group_coordinator(broker, group, request).await
 }
 
-/// As [`authorize_and_call`] with the operation Read, for a request that waits for other members. It fails as
-/// soon as the ACLs no longer allow it.
+/// As [`authorize_and_call`] with the operation Read, for a request that waits for other members.
+/// It fails as soon as the ACLs no longer allow it.
 ///
 /// # Errors
 /// As [`authorize_and_call`].

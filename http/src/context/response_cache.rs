@@ -77,8 +77,8 @@ where
     K: Ord + Clone + Send + 'static,
     T: Send + Sync + 'static,
 {
-    /// Refreshes an entry, waiting at most `patience` for the response. `fetch` returns `None` if no
-    /// response arrived.
+    /// Refreshes an entry, waiting at most `patience` for the response. `fetch` returns `None` if
+    /// no response arrived.
     pub async fn refresh<F>(
         &self,
         key: K,

@@ -489,8 +489,8 @@ impl TopicCreation<'_> {
         let metric_name = ambiguous_metric_name(name);
         if let Some(other) = metric_name.as_ref().and_then(|name| self.collision(name)) {
             let message = format!(
-                "Topic '{name}' collides with existing topic: {other}. Metric names do not distinguish \
-                 '.' from '_'."
+                "Topic '{name}' collides with existing topic: {other}. Metric names do not \
+                 distinguish '.' from '_'."
             );
             return Err(ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
         }
