@@ -106,7 +106,7 @@ pub mod monitoring {
     };
     pub use crate::telemetry::logging;
     pub use crate::telemetry::metrics::Metrics;
-    pub use crate::telemetry::scrape::ExpositionFormat;
+    pub use crate::telemetry::scrape::{ExpositionFormat, LabelFilter};
     pub use crate::telemetry::state::{NodeState, ThrottledClient};
     pub use crate::telemetry::topic_rates::{
         RecentTopicRatesQuery, TopicRate, TopicRatesQuery, TopicSizesQuery,

@@ -8,4 +8,3 @@ pub mod stop_check;
 pub mod storage;
 pub mod time_series;
 pub mod topic_throughput;
-pub mod visible_metrics;

@@ -1,5 +1,7 @@
 //! Liveness, readiness and metrics of the node.
 
+use std::sync::Arc;
+
 use axum::Json;
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
@@ -13,11 +15,12 @@ use utoipa::ToSchema;
 use crate::context::error::Failure;
 use crate::context::request_context::HttpRequestContext;
 use crate::context::request_limits;
-use crate::monitoring::visible_metrics;
 use milena_admin::format::counts::counted;
 use milena_admin::health::{Finding, OfflineStorage, full_disks};
 use milena_broker::access::{AclOperation, AclResource, RequestedApi};
-use milena_broker::monitoring::{ExpositionFormat, Metrics, NodeState, directories, node_state};
+use milena_broker::monitoring::{
+    ExpositionFormat, LabelFilter, Metrics, NodeState, directories, node_state,
+};
 use milena_broker::os::blocking;
 
 /// Scrapes that may run at the same time. Each holds all metrics in memory.
@@ -191,7 +194,7 @@ async fn page(
     call: HttpRequestContext,
     headers: &HeaderMap,
     path: &'static str,
-    encode: fn(&Metrics, NodeState, ExpositionFormat) -> String,
+    encode: fn(&Metrics, NodeState, ExpositionFormat, Option<LabelFilter>) -> String,
 ) -> Result<impl IntoResponse + use<>, Failure> {
     call.check(RequestedApi::Http(path), (AclOperation::Describe, AclResource::Cluster))?;
     let permit = request_limits::acquire(&SCRAPES, "scrapes").await?;
@@ -203,11 +206,11 @@ async fn page(
     let text = blocking::spawn(move || {
         // This task keeps running if the client disconnects, so it must own the permit.
         let _permit = permit;
-        let (page, view) = (encode(&call.broker.metrics, state, format), call.visibility());
-        if view.sees_all() {
-            return page;
-        }
-        visible_metrics::filter(&page, |name, value| view.sees_label(name, value))
+        let (broker, sees_all) = (call.broker.clone(), call.visibility().sees_all());
+        let filter: LabelFilter = Arc::new(move |name, value| {
+            call.broker.security.authorizer.sees_label(call.requester(), name, value)
+        });
+        encode(&broker.metrics, state, format, (!sees_all).then_some(filter))
     });
     let text = text.await.unwrap_or_default();
     Ok(([(CONTENT_TYPE, format.content_type())], text))

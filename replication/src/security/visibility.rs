@@ -51,12 +51,7 @@ impl<'a> Visibility<'a> {
 
     /// Whether the requester may see a metric with this label.
     pub fn sees_label(&self, name: &str, value: &str) -> bool {
-        match name.strip_prefix("redpanda_").unwrap_or(name) {
-            "topic" => self.sees(AclResource::Topic(value)),
-            "group" | "group_id" | "consumergroup" => self.sees(AclResource::Group(value)),
-            "transactional_id" => self.sees(AclResource::TransactionalId(value)),
-            _ => true,
-        }
+        self.sees_all || self.authorizer.sees_label(self.requester, name, value)
     }
 
     /// The name of a resource, or a placeholder such as `(hidden 1)`.
@@ -89,5 +84,18 @@ impl<'a> Visibility<'a> {
             }
         }
         redacted
+    }
+}
+
+impl Authorizer {
+    /// Whether a requester may describe the resource that a metric's label names, if it names one.
+    pub fn sees_label(&self, requester: &Requester, name: &str, value: &str) -> bool {
+        let resource = match name.strip_prefix("redpanda_").unwrap_or(name) {
+            "topic" => AclResource::Topic(value),
+            "group" | "group_id" | "consumergroup" => AclResource::Group(value),
+            "transactional_id" => AclResource::TransactionalId(value),
+            _ => return true,
+        };
+        self.sees(requester, AclOperation::Describe, resource)
     }
 }

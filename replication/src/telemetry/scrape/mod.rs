@@ -35,18 +35,26 @@ use otlp::OtlpMetrics;
 use page::{MetricsPage, NO_LABELS};
 
 pub use format::ExpositionFormat;
+pub use page::LabelFilter;
 
 impl Metrics {
-    /// The page of all metrics: the counters, and the state of the node.
-    pub fn encode(&self, state: NodeState, format: ExpositionFormat) -> String {
-        text_of(self.collector(state), format)
+    /// The page of all metrics: the counters, and the state of the node. It omits the series
+    /// with a label that `filter` rejects.
+    pub fn encode(
+        &self,
+        state: NodeState,
+        format: ExpositionFormat,
+        filter: Option<LabelFilter>,
+    ) -> String {
+        let collector = self.collector(state);
+        text_of(Box::new(move |page| collector.write(page)), format, filter)
     }
 
     /// Returns the same metrics for an OTLP message, in its JSON mapping.
     pub fn encode_for_otlp(&self, state: NodeState, now: Timestamp) -> Vec<serde_json::Value> {
         let mut metrics = OtlpMetrics::new(self.started_at_unix_seconds(), now);
         // Only the text encoder can fail.
-        let _ = self.collector(state).write(MetricsPage::Otlp(&mut metrics));
+        let _ = self.collector(state).write(&mut MetricsPage::Otlp(&mut metrics));
         metrics.finish()
     }
 
@@ -56,9 +64,27 @@ impl Metrics {
     }
 }
 
-fn text_of(collector: impl Collector, format: ExpositionFormat) -> String {
+type PageWriter = Box<dyn Fn(&mut MetricsPage<'_>) -> fmt::Result + Send + Sync>;
+
+struct TextCollector(PageWriter, Option<LabelFilter>);
+
+impl fmt::Debug for TextCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TextCollector")
+    }
+}
+
+impl Collector for TextCollector {
+    fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
+        let mut page = MetricsPage::text(encoder, self.1.clone());
+        (self.0)(&mut page)?;
+        page.finish()
+    }
+}
+
+fn text_of(write: PageWriter, format: ExpositionFormat, filter: Option<LabelFilter>) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(collector));
+    registry.register_collector(Box::new(TextCollector(write, filter)));
     let mut text = String::with_capacity(16 * 1024);
     prometheus_client::encoding::text::encode(&mut text, &registry)
         .expect("writing to a String cannot fail");
@@ -73,32 +99,26 @@ struct MetricsCollector {
     idle: f64,
 }
 
-impl Collector for MetricsCollector {
-    fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
-        self.write(MetricsPage::Text(encoder))
-    }
-}
-
 impl MetricsCollector {
-    fn write(&self, mut page: MetricsPage<'_>) -> fmt::Result {
-        self.topics(&mut page)?;
-        self.replicas(&mut page)?;
-        self.controller(&mut page)?;
-        self.quorum(&mut page)?;
-        self.network(&mut page)?;
-        self.quotas(&mut page)?;
-        self.partitions(&mut page)?;
-        self.groups(&mut page)?;
-        self.clients(&mut page)?;
-        self.directories(&mut page)?;
-        self.moves(&mut page)?;
-        self.losses(&mut page)?;
-        self.zookeeper(&mut page)?;
-        self.certificates(&mut page)?;
-        self.compaction(&mut page)?;
-        self.damage(&mut page)?;
-        self.tiering(&mut page)?;
-        self.process(&mut page)
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        self.topics(page)?;
+        self.replicas(page)?;
+        self.controller(page)?;
+        self.quorum(page)?;
+        self.network(page)?;
+        self.quotas(page)?;
+        self.partitions(page)?;
+        self.groups(page)?;
+        self.clients(page)?;
+        self.directories(page)?;
+        self.moves(page)?;
+        self.losses(page)?;
+        self.zookeeper(page)?;
+        self.certificates(page)?;
+        self.compaction(page)?;
+        self.damage(page)?;
+        self.tiering(page)?;
+        self.process(page)
     }
 
     fn topics(&self, page: &mut MetricsPage<'_>) -> fmt::Result {

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -67,19 +68,50 @@ impl From<f64> for Number {
     }
 }
 
-/// The page while it is written.
+/// Whether the caller may see a series with this label, given as a name and a value.
+pub type LabelFilter = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
+/// Decides which series are rendered, and counts the others.
+pub(super) struct SeriesFilter {
+    /// `None` if everything is visible.
+    is_visible: Option<LabelFilter>,
+    hidden: usize,
+}
+
+impl SeriesFilter {
+    fn admit(&mut self, labels: &[(&str, Cow<'_, str>)]) -> bool {
+        let Some(is_visible) = &self.is_visible else { return true };
+        let is_admitted = labels.iter().all(|(name, value)| is_visible(name, value));
+        self.hidden += usize::from(!is_admitted);
+        is_admitted
+    }
+}
+
+/// The page while it is written. Every series of a text page passes its filter, including those
+/// that clients report.
 pub(super) enum MetricsPage<'a> {
-    Text(DescriptorEncoder<'a>),
+    Text(DescriptorEncoder<'a>, SeriesFilter),
     Otlp(&'a mut OtlpMetrics),
 }
 
 /// The series of one metric name while they are written.
 pub(super) enum Family<'a> {
-    Text { encoder: MetricEncoder<'a>, is_counter: bool },
+    Text { encoder: MetricEncoder<'a>, is_counter: bool, filter: &'a mut SeriesFilter },
     Otlp(&'a mut OtlpMetrics),
 }
 
-impl MetricsPage<'_> {
+impl<'a> MetricsPage<'a> {
+    pub(super) fn text(encoder: DescriptorEncoder<'a>, is_visible: Option<LabelFilter>) -> Self {
+        Self::Text(encoder, SeriesFilter { is_visible, hidden: 0 })
+    }
+
+    /// Ends the page with the number of hidden series, if there are any.
+    pub(super) fn finish(mut self) -> fmt::Result {
+        let Self::Text(_, SeriesFilter { hidden: hidden @ 1.., .. }) = self else { return Ok(()) };
+        let help = "Series about resources that the caller may not describe";
+        self.gauge("milena_hidden_series", help, hidden)
+    }
+
     pub(super) fn family<'s>(
         &'s mut self,
         name: &'s str,
@@ -87,7 +119,8 @@ impl MetricsPage<'_> {
         kind: MetricType,
     ) -> Result<Family<'s>, fmt::Error> {
         Ok(match self {
-            Self::Text(page) => Family::Text {
+            Self::Text(page, filter) => Family::Text {
+                filter,
                 is_counter: matches!(kind, MetricType::Counter),
                 encoder: page.encode_descriptor(name, help, None, kind)?,
             },
@@ -137,12 +170,22 @@ impl Family<'_> {
         self.add_number(labels.pairs(), value.into())
     }
 
-    fn add_number(&mut self, labels: Vec<(&str, Cow<'_, str>)>, value: Number) -> fmt::Result {
+    fn admit(&mut self, labels: &[(&str, Cow<'_, str>)]) -> bool {
         match self {
-            Self::Text { encoder, is_counter } if labels.is_empty() => {
+            Self::Text { filter, .. } => filter.admit(labels),
+            Self::Otlp(_) => true,
+        }
+    }
+
+    fn add_number(&mut self, labels: Vec<(&str, Cow<'_, str>)>, value: Number) -> fmt::Result {
+        if !self.admit(&labels) {
+            return Ok(());
+        }
+        match self {
+            Self::Text { encoder, is_counter, .. } if labels.is_empty() => {
                 encode_number(encoder, *is_counter, value)
             }
-            Self::Text { encoder, is_counter } => {
+            Self::Text { encoder, is_counter, .. } => {
                 encode_number(&mut encoder.encode_family(&labels)?, *is_counter, value)
             }
             Self::Otlp(metrics) => {
@@ -164,6 +207,9 @@ impl Family<'_> {
         let buckets: Vec<(f64, u64)> = bounds.chain([f64::INFINITY]).zip(durations).collect();
         let seconds = counts.duration_us.now() as f64 / 1e6;
         let labels = labels.pairs();
+        if !self.admit(&labels) {
+            return Ok(());
+        }
         match self {
             Self::Text { encoder, .. } => {
                 // Requests continue while the buckets are read, so only the sum of the buckets is a

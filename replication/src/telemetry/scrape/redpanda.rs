@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use milena_protocol::api::ApiKey;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
 use super::partitions::MAX_PARTITIONS;
-use super::{ExpositionFormat, MetricsCollector, MetricsPage, text_of};
+use super::{ExpositionFormat, LabelFilter, MetricsCollector, MetricsPage, text_of};
 use crate::telemetry::metrics::{Metrics, MonotonicCounter};
 use crate::telemetry::process::unix_seconds;
 use crate::telemetry::state::{LogDirectoryState, NodeState, PartitionState};
@@ -22,8 +20,14 @@ const LOW_SPACE_PARTS: u64 = 20;
 
 impl Metrics {
     /// The page of the metrics that dashboards for Redpanda know.
-    pub fn encode_for_redpanda(&self, state: NodeState, format: ExpositionFormat) -> String {
-        text_of(RedpandaCollector(self.collector(state)), format)
+    pub fn encode_for_redpanda(
+        &self,
+        state: NodeState,
+        format: ExpositionFormat,
+        filter: Option<LabelFilter>,
+    ) -> String {
+        let collector = RedpandaCollector(self.collector(state));
+        text_of(Box::new(move |page| collector.write(page)), format, filter)
     }
 }
 
@@ -31,19 +35,16 @@ impl Metrics {
 #[derive(Debug)]
 struct RedpandaCollector(MetricsCollector);
 
-impl Collector for RedpandaCollector {
-    fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
-        let mut page = MetricsPage::Text(encoder);
-        self.node(&mut page)?;
-        self.disks(&mut page)?;
-        self.requests(&mut page)?;
-        self.topics(&mut page)?;
-        self.partitions(&mut page)?;
-        self.groups(&mut page)
-    }
-}
-
 impl RedpandaCollector {
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        self.node(page)?;
+        self.disks(page)?;
+        self.requests(page)?;
+        self.topics(page)?;
+        self.partitions(page)?;
+        self.groups(page)
+    }
+
     fn node(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
         let MetricsCollector { metrics, state, process, .. } = &self.0;
         let uptime = unix_seconds() - metrics.started_at_unix_seconds();

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use milena_admin::health::PartitionHealth;
@@ -125,7 +126,7 @@ fn page() -> String {
     metrics.produced(&metrics.topic("orders"), 3, 300);
     metrics.request(ApiKey::Produce, Duration::from_micros(70), 350, 40);
     metrics.connection_opened();
-    metrics.encode(node(), ExpositionFormat::OpenMetrics)
+    metrics.encode(node(), ExpositionFormat::OpenMetrics, None)
 }
 
 #[test]
@@ -133,7 +134,7 @@ fn redpandas_dashboards_find_their_series() {
     let metrics = Metrics::new();
     metrics.produced(&metrics.topic("orders"), 3, 300);
     metrics.request(ApiKey::Produce, Duration::from_micros(70), 350, 40);
-    let page = metrics.encode_for_redpanda(node(), ExpositionFormat::OpenMetrics);
+    let page = metrics.encode_for_redpanda(node(), ExpositionFormat::OpenMetrics, None);
     let topic = "redpanda_namespace=\"kafka\",redpanda_topic=\"orders\"";
     for line in [
         "redpanda_cluster_brokers 1".to_owned(),
@@ -258,7 +259,7 @@ fn the_last_bucket_of_a_histogram_is_infinite_and_holds_all() {
     for millis in [0, 3, 3_600_000] {
         metrics.request(ApiKey::Fetch, Duration::from_millis(millis), 1, 1);
     }
-    let page = metrics.encode(node(), ExpositionFormat::Text);
+    let page = metrics.encode(node(), ExpositionFormat::Text, None);
     let buckets: Vec<(&str, u64)> = page
         .lines()
         .filter_map(|line| line.strip_prefix("milena_request_duration_seconds_bucket{le=\""))
@@ -280,7 +281,7 @@ fn partitions_are_capped() {
     state.partitions = (0..MAX_PARTITIONS as i32 + 7)
         .map(|index| PartitionState { partition: PartitionIndex(index), ..one.clone() })
         .collect();
-    let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics);
+    let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics, None);
     let reported = page.lines().filter(|line| line.starts_with("kafka_log_log_size{")).count();
     assert_eq!(reported, MAX_PARTITIONS);
     assert!(page.contains("milena_partitions_left_out 7\n"));
@@ -293,8 +294,21 @@ fn only_the_leader_counts_a_partition_for_the_cluster() {
     for partition in &mut state.partitions {
         partition.is_leader = false;
     }
-    let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics);
+    let page = Metrics::new().encode(state, ExpositionFormat::OpenMetrics, None);
     let reported = page.lines().filter(|line| line.starts_with("kafka_cluster_partition_"));
     assert_eq!(reported.clone().count(), 5);
     assert!(reported.clone().all(|line| line.ends_with(" 0")), "{page}");
+}
+
+#[test]
+fn a_series_is_omitted_and_counted_if_any_label_is_hidden() {
+    for encode in [Metrics::encode, Metrics::encode_for_redpanda] {
+        let page = |filter| encode(&Metrics::new(), node(), ExpositionFormat::OpenMetrics, filter);
+        let filter: LabelFilter = Arc::new(|_, value| value != "billing");
+        let (whole, filtered) = (page(None), page(Some(filter)));
+        let hidden = whole.lines().filter(|line| line.contains("billing")).count();
+        assert!(hidden > 0 && !whole.contains("milena_hidden_series"), "{whole}");
+        assert!(filtered.contains("orders") && !filtered.contains("billing"), "{filtered}");
+        assert!(filtered.ends_with(&format!("\nmilena_hidden_series {hidden}\n# EOF\n")));
+    }
 }
