@@ -43,7 +43,8 @@ pub use partition::{PartitionHealth, PartitionState};
 pub use quorum::LAGGING_VOTER_AFTER;
 pub use replica_losses::ReplicaLosses;
 pub use report::{
-    BrokerReport, DirectoryReport, ObservationsQuery, RepairCounts, long_transactions_request,
+    BrokerReport, DirectoryReport, HealthQuery, ObservationsQuery, RepairCounts,
+    long_transactions_request,
 };
 pub use stop_check::{StopCheck, StopVerdict};
 pub use survey::{BrokerResponse, BrokerSurvey, RESPONSE_TIMEOUT, Responsiveness, survey_brokers};

@@ -75,7 +75,9 @@ pub struct RepairCounts {
     pub skipped_offsets: u64,
 }
 
-struct HealthQuery;
+/// Requests a broker's [`BrokerReport`].
+#[derive(Clone, Copy, Debug)]
+pub struct HealthQuery;
 
 impl StatusQuery for HealthQuery {
     const KIND: StatusKind = StatusKind::Health;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use milena_admin::status::StatusKind;
 use milena_cluster::configs::{
     ConfigDescription, ConfigResolver, describe_broker, describe_client_metrics, describe_group_of,
@@ -20,9 +21,9 @@ use milena_protocol::ids::NodeId;
 
 use super::incremental_alter_configs::check_config_permission;
 use crate::broker::Broker;
+use crate::reports::visible_report;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
-use crate::status::{reports, visibility};
 use crate::telemetry::broker_loggers::{self, BROKER_LOGGER};
 
 const TOPIC: i8 = 2;
@@ -156,7 +157,8 @@ fn observed(
         return None;
     }
     let (kind, name) = StatusKind::from_setting(key)?;
-    let value = reports::immediate_report(broker, kind, name)?;
+    // No report that has a setting needs to wait.
+    let value = visible_report(broker, &context.peer.requester, kind, name).now_or_never()??;
     if !broker.security.authorizer.allows(
         context.origin(),
         AclOperation::Describe,
@@ -165,8 +167,6 @@ fn observed(
         let denied = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
         return Some(Err((denied, denied.text().unwrap_or_default().into())));
     }
-    let mut view = broker.visibility(&context.peer.requester);
-    let value = visibility::filter(&mut view, kind, name, value)?;
     let config = |part: &str| DescribeConfigsConfig {
         name: key.clone(),
         value: Some(part.into()),

@@ -8,11 +8,10 @@ use milena_protocol::api::describe_node_status::{
 };
 use milena_protocol::error_code::ErrorCode;
 
-use crate::backup::flush_report;
 use crate::broker::Broker;
+use crate::reports::visible_report;
 use crate::request::RequestContext;
 use crate::security::{AclOperation, AclResource};
-use crate::status::{reports, visibility};
 
 /// Returns a report, without the names that the client may not describe.
 pub async fn handle(
@@ -30,13 +29,6 @@ pub async fn handle(
     let Some(kind) = StatusKind::from_number(request.kind) else {
         return rejected(ErrorCode::UNSUPPORTED_VERSION);
     };
-    let report = if is_flush {
-        let topic = Some(request.name.as_str()).filter(|name| !name.is_empty());
-        flush_report(&broker, topic).await.and_then(|report| serde_json::to_string(&report).ok())
-    } else {
-        reports::report(&broker, kind, &request.name).await
-    };
-    let mut view = broker.visibility(&context.peer.requester);
-    let report = report.and_then(|json| visibility::filter(&mut view, kind, &request.name, json));
+    let report = visible_report(&broker, &context.peer.requester, kind, &request.name).await;
     DescribeNodeStatusResponse { report: report.unwrap_or_default().into(), ..Default::default() }
 }

@@ -36,12 +36,12 @@ use crate::broker::groups::is_unconfirmed;
 use crate::handlers::{
     alter_share_group_offsets, delete_groups, delete_records, fetch, offset_delete,
 };
+use crate::reports::filter_relayed;
 use crate::request::{IncomingRequest, RequestContext, RequestRejection, ResponseAction};
 use crate::security::AclOperation::{self, Delete, Describe, DescribeConfigs, Read, Write};
 use crate::security::AclResource::{self, Cluster, Group, Topic, TransactionalId};
 use crate::security::AclResourceType;
 use crate::security::audit::{self, AuditedChange};
-use crate::status::visibility;
 
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
@@ -281,7 +281,7 @@ impl Rule for DescribeNodeStatusRequest {
         let mut view = caller.broker.visibility(&caller.context.peer.requester);
         let json = String::from_utf8_lossy(&response.report).into_owned();
         let kind = StatusKind::from_number(self.kind);
-        let report = kind.and_then(|kind| visibility::filter(&mut view, kind, &self.name, json));
+        let report = kind.and_then(|kind| filter_relayed(&mut view, kind, &self.name, json));
         response.report = report.unwrap_or_default().into();
     }
 }

@@ -17,7 +17,8 @@ use tokio::time::timeout;
 use crate::broker::Broker;
 use crate::system::blocking;
 
-struct LoadQuery;
+/// Requests a broker's load.
+pub struct LoadQuery;
 
 impl StatusQuery for LoadQuery {
     const KIND: StatusKind = StatusKind::Load;

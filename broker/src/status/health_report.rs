@@ -48,7 +48,7 @@ pub async fn request_health_report(broker: &Broker, node: NodeId) -> Option<Brok
 }
 
 /// Returns the problems that only this node can detect.
-pub(super) fn observations(broker: &Broker) -> NodeObservations {
+pub fn observations(broker: &Broker) -> NodeObservations {
     NodeObservations {
         // Not from the last sample: a node that has just started must not seem healthy.
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),

@@ -14,13 +14,12 @@ pub mod marker_lag;
 pub mod node_state;
 pub mod offset_ranges;
 mod otlp_metrics;
-pub mod reports;
 mod sampler;
 pub mod share_lag;
-mod tier_report;
+pub mod tier_report;
 pub mod visibility;
-mod zookeeper;
+pub mod zookeeper;
 
-pub use health_report::{directories, health_report, request_health_report};
+pub use health_report::{directories, health_report, observations, request_health_report};
 pub use otlp_metrics::export_metrics;
 pub use sampler::sample;

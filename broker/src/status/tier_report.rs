@@ -17,7 +17,7 @@ use crate::telemetry::tier_status::PartitionTierStatus;
 const LATE_AFTER: Duration = Duration::from_secs(60);
 
 /// Returns the report; `None` if neither this node nor the cluster has a bucket.
-pub(super) fn tier_report(broker: &Broker) -> Option<TierReport> {
+pub fn tier_report(broker: &Broker) -> Option<TierReport> {
     let StoreCounts { get, put, delete, list } = match broker.tiering.store() {
         Some(store) => store.counts(),
         None => TopicTiering::has_bucket(&broker.metadata.image()).then(StoreCounts::default)?,

@@ -9,90 +9,44 @@ use milena_admin::balance::BalanceReport;
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
-use milena_admin::status::StatusKind;
 use milena_admin::tier::{FlushReport, TierProblems, TierReport};
-use milena_cluster::balance::BrokerLoad;
-use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::security::{AclResource, Visibility};
 use crate::telemetry::client_metrics::{ClientDetails, ClientSummary};
-use crate::telemetry::topic_rates::TopicRate;
 
-/// Filters a report in JSON. `name` is the topic, group or client that it is about.
-pub fn filter(
-    view: &mut Visibility<'_>,
-    kind: StatusKind,
-    name: &str,
-    json: String,
-) -> Option<String> {
-    if view.sees_all() {
-        return Some(json);
-    }
-    let no_samples = || serde_json::to_string(&Samples::default()).ok();
-    match kind {
-        // These name only nodes.
-        StatusKind::Ca | StatusKind::NodeHistory => Some(json),
-        StatusKind::ZooKeeper => view.sees(AclResource::Topic(ZOOKEEPER_TOPIC)).then_some(json),
-        StatusKind::Health => edit(&json, |report: &mut BrokerReport| {
-            hide_in_problems(view, &mut report.observations);
-            report.long_transactions.retain(|id| view.sees(AclResource::TransactionalId(id)));
-            let degraded = view.hidden_partitions().filter_map(HiddenPartition::if_degraded);
-            report.hidden_partitions = degraded.take(HiddenPartition::LIMIT).collect();
-        }),
-        StatusKind::Observations => edit(&json, |problems| hide_in_problems(view, problems)),
-        StatusKind::TopicRates => edit(&json, |rates: &mut BTreeMap<String, TopicRate>| {
-            rates.retain(|topic, _| view.sees(AclResource::Topic(topic)));
-        }),
-        StatusKind::TopicSizes => edit(&json, |sizes: &mut BTreeMap<String, u64>| {
-            sizes.retain(|topic, _| view.sees(AclResource::Topic(topic)));
-        }),
-        StatusKind::Load => edit(&json, |load: &mut BrokerLoad| {
-            load.replicas.retain(|topic, _| view.sees(AclResource::Topic(topic)));
-        }),
-        StatusKind::Balance => edit(&json, |report| hide_in_balance(view, report)),
-        StatusKind::Tier => edit(&json, |report: &mut TierReport| {
-            report.topics.retain(|topic, _| view.sees(AclResource::Topic(topic)));
-            report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
-            hide_in_tier_problems(view, &mut report.problems);
-        }),
-        StatusKind::TierFlush => edit(&json, |report| hide_in_flush(view, name, report)),
-        StatusKind::Clients => edit(&json, |clients: &mut Vec<ClientSummary>| {
-            clients.iter_mut().for_each(|client| hide_in_client(view, client));
-        }),
-        StatusKind::Client => edit(&json, |clients: &mut Vec<ClientDetails>| {
-            clients.iter_mut().for_each(|client| hide_in_client_details(view, client));
-        }),
-        StatusKind::RecentTopicRates | StatusKind::TopicHistory
-            if view.sees(AclResource::Topic(name)) =>
-        {
-            Some(json)
-        }
-        StatusKind::GroupHistory if view.sees(AclResource::Group(name)) => {
-            edit(&json, |samples: &mut Samples| {
-                if !samples.topics.iter().all(|topic| view.sees(AclResource::Topic(topic))) {
-                    *samples = Samples::default();
-                }
-            })
-        }
-        StatusKind::RecentTopicRates => Some("[]".to_owned()),
-        StatusKind::TopicHistory | StatusKind::GroupHistory => no_samples(),
+/// Hides the names in a health report, and adds the hidden partitions that are degraded.
+pub fn hide_in_health(view: &mut Visibility<'_>, report: &mut BrokerReport) {
+    hide_in_problems(view, &mut report.observations);
+    report.long_transactions.retain(|id| view.sees(AclResource::TransactionalId(id)));
+    let degraded = view.hidden_partitions().filter_map(HiddenPartition::if_degraded);
+    report.hidden_partitions = degraded.take(HiddenPartition::LIMIT).collect();
+}
+
+/// Makes the report about a hidden resource look like that about an unknown one.
+pub fn clear_if_hidden<T: Default>(view: &Visibility<'_>, about: AclResource<'_>, report: &mut T) {
+    if !view.sees(about) {
+        *report = T::default();
     }
 }
 
-fn edit<T: Serialize + DeserializeOwned>(
-    json: &str,
-    change: impl FnOnce(&mut T),
-) -> Option<String> {
-    let mut value = serde_json::from_str(json).ok()?;
-    change(&mut value);
-    serde_json::to_string(&value).ok()
+/// A group's lag is a sum, so it is visible only if all its topics are.
+pub fn hide_in_group_history(view: &Visibility<'_>, group: &str, samples: &mut Samples) {
+    let sees_topics = samples.topics.iter().all(|topic| view.sees(AclResource::Topic(topic)));
+    if !sees_topics || !view.sees(AclResource::Group(group)) {
+        *samples = Samples::default();
+    }
+}
+
+/// Removes the hidden topics, and hides their names in the problems.
+pub fn hide_in_tier_report(view: &mut Visibility<'_>, report: &mut TierReport) {
+    view.retain_topics(&mut report.topics);
+    report.deleted_topics.retain(|_, topic| view.sees(AclResource::Topic(&topic.name)));
+    hide_in_tier_problems(view, &mut report.problems);
 }
 
 /// A flush of all topics must wait for the hidden ones too, so they stay, under an alias that is
 /// the same in every report. One that is `requested` by name looks as if it did not exist.
-fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushReport) {
+pub fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushReport) {
     for (name, mut topic) in take(&mut report.topics) {
         if view.sees(AclResource::Topic(&name)) {
             report.topics.insert(name, topic);
@@ -139,7 +93,8 @@ fn hide_in_tier_problems(view: &mut Visibility<'_>, problems: &mut TierProblems)
     }
 }
 
-fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
+/// Replaces the hidden names in a node's problems with placeholders.
+pub fn hide_in_problems(view: &mut Visibility<'_>, problems: &mut NodeObservations) {
     hide_in_tier_problems(view, &mut problems.tier);
     let (losses, offline) = (&mut problems.replica_losses, &mut problems.offline_storage);
     rename_keys(&mut problems.restless_groups, |group| view.name(AclResource::Group(group)));

@@ -28,7 +28,7 @@ pub(super) fn state(broker: &Broker) -> Option<ZooKeeperState> {
 }
 
 /// Lists the sessions and their ephemeral nodes; `None` unless this node leads the service.
-pub(super) fn report(broker: &Broker) -> Option<ZooKeeperStatus> {
+pub fn report(broker: &Broker) -> Option<ZooKeeperStatus> {
     broker.zookeeper.leader()?.inspect(|server| {
         let (counters, mut nodes_left) = (server.counters(), MAX_LISTED);
         let sessions = server.sessions().take(MAX_LISTED).map(|session| {

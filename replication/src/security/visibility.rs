@@ -43,6 +43,11 @@ impl<'a> Visibility<'a> {
         self.sees_all || self.authorizer.sees(self.requester, AclOperation::Describe, resource)
     }
 
+    /// Removes the entries of the topics that the requester may not describe.
+    pub fn retain_topics<T>(&self, by_topic: &mut BTreeMap<String, T>) {
+        by_topic.retain(|topic, _| self.sees(AclResource::Topic(topic)));
+    }
+
     /// The partitions of the topics that the requester may not describe.
     pub fn hidden_partitions(&self) -> impl Iterator<Item = &PartitionImage> {
         let hidden = self.image.topics().filter(|it| !self.sees(AclResource::Topic(it.name())));

@@ -1,0 +1,191 @@
+//! The table of the reports that a node serves about itself. A report is a typed value until it
+//! leaves the process, and is filtered before it is serialized.
+
+use futures_util::future::BoxFuture;
+use milena_admin::balance::BalanceQuery;
+use milena_admin::health::{BrokerReport, HealthQuery, ObservationsQuery};
+use milena_admin::history::{GroupHistoryQuery, NodeHistoryQuery, TopicHistoryQuery};
+use milena_admin::status::{StatusKind, StatusQuery, query_over};
+use milena_admin::tier::{FlushQuery, TierQuery};
+use milena_admin::zookeeper_status::ZooKeeperQuery;
+use milena_client::ClientError;
+use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
+use milena_protocol::ids::NodeId;
+
+use crate::backup::flush_report;
+use crate::broker::Broker;
+use crate::ca::{CaStatus, CaStatusQuery};
+use crate::security::{AclResource, Requester, Visibility};
+use crate::status::balance::{LoadQuery, balance_report, own_load};
+use crate::status::tier_report::tier_report;
+use crate::status::{health_report, observations, visibility, zookeeper};
+use crate::telemetry::client_metrics::{ClientQuery, ClientsQuery};
+use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery};
+
+/// A query with a row in the table. `name` is the topic, group or client that it is about.
+pub trait ServedQuery: StatusQuery {
+    /// Builds this node's report, not filtered for any caller; `None` if it has none.
+    fn build<'a>(broker: &'a Broker, name: &'a str) -> BoxFuture<'a, Option<Self::Report>>;
+
+    /// Removes what a requester may not describe; `None` if that is the whole report.
+    fn hide(view: &mut Visibility<'_>, name: &str, report: &mut Self::Report) -> Option<()>;
+}
+
+/// Every kind needs a row, and every row a filter. In both expressions, `?` withholds the report.
+macro_rules! reports {
+    (
+        |$broker:ident, $name:ident, $view:ident, $report:ident|
+        $($kind:ident: $query:ty { build: $build:expr, hide: $hide:expr, })*
+    ) => {
+        $(#[allow(unused_variables, reason = "few rows need every argument")]
+        impl ServedQuery for $query {
+            fn build<'a>(
+                $broker: &'a Broker,
+                $name: &'a str,
+            ) -> BoxFuture<'a, Option<Self::Report>> {
+                Box::pin(async move {
+                    let report = $build;
+                    Some(report)
+                })
+            }
+
+            fn hide(
+                $view: &mut Visibility<'_>,
+                $name: &str,
+                $report: &mut Self::Report,
+            ) -> Option<()> {
+                $hide;
+                Some(())
+            }
+        })*
+
+        /// Returns one of this node's reports in JSON, as a requester may see it.
+        pub async fn visible_report(
+            broker: &Broker,
+            requester: &Requester,
+            kind: StatusKind,
+            name: &str,
+        ) -> Option<String> {
+            match kind {
+                $(StatusKind::$kind => {
+                    let report = <$query>::build(broker, name).await?;
+                    encode::<$query>(&mut broker.visibility(requester), name, report)
+                })*
+            }
+        }
+
+        /// Filters a report that this node has received from another on behalf of a requester.
+        pub fn filter_relayed(
+            view: &mut Visibility<'_>,
+            kind: StatusKind,
+            name: &str,
+            json: String,
+        ) -> Option<String> {
+            match kind {
+                _ if view.sees_all() => Some(json),
+                $(StatusKind::$kind => {
+                    encode::<$query>(view, name, serde_json::from_str(&json).ok()?)
+                })*
+            }
+        }
+    };
+}
+
+reports! {
+    |broker, name, view, report|
+    Health: HealthQuery {
+        build: health_report(broker, BrokerReport::TRANSACTIONS_TIMEOUT).await,
+        hide: visibility::hide_in_health(view, report),
+    }
+    Observations: ObservationsQuery {
+        build: observations(broker),
+        hide: visibility::hide_in_problems(view, report),
+    }
+    TopicRates: TopicRatesQuery {
+        build: broker.metrics.observed.rates.busiest(),
+        hide: view.retain_topics(report),
+    }
+    TopicSizes: TopicSizesQuery {
+        build: broker.metrics.observed.rates.sizes(),
+        hide: view.retain_topics(report),
+    }
+    RecentTopicRates: RecentTopicRatesQuery<'_> {
+        build: broker.metrics.observed.rates.recent(name),
+        hide: visibility::clear_if_hidden(view, AclResource::Topic(name), report),
+    }
+    TopicHistory: TopicHistoryQuery<'_> {
+        build: broker.metrics.observed.rates.history(name),
+        hide: visibility::clear_if_hidden(view, AclResource::Topic(name), report),
+    }
+    GroupHistory: GroupHistoryQuery<'_> {
+        build: broker.metrics.observed.history.of_group(name),
+        hide: visibility::hide_in_group_history(view, name, report),
+    }
+    NodeHistory: NodeHistoryQuery {
+        build: broker.metrics.observed.history.of_node(),
+        hide: { /* It names nothing. */ },
+    }
+    Clients: ClientsQuery {
+        build: broker.diagnostics.clients.with_metrics(broker.metrics.observed.clients.list()),
+        hide: report.iter_mut().for_each(|client| visibility::hide_in_client(view, client)),
+    }
+    Client: ClientQuery<'_> {
+        build: broker.metrics.observed.clients.details(name),
+        hide: report.iter_mut().for_each(|client| visibility::hide_in_client_details(view, client)),
+    }
+    Ca: CaStatusQuery {
+        build: broker.config.secure.as_ref().map(|_| CaStatus::of(&broker.config.nodes.view()))?,
+        hide: { /* It names only nodes. */ },
+    }
+    Load: LoadQuery {
+        build: own_load(broker),
+        hide: view.retain_topics(&mut report.replicas),
+    }
+    Balance: BalanceQuery {
+        build: balance_report(broker).await?,
+        hide: visibility::hide_in_balance(view, report),
+    }
+    ZooKeeper: ZooKeeperQuery {
+        build: zookeeper::report(broker)?,
+        hide: view.sees(AclResource::Topic(ZOOKEEPER_TOPIC)).then_some(())?,
+    }
+    Tier: TierQuery {
+        build: tier_report(broker)?,
+        hide: visibility::hide_in_tier_report(view, report),
+    }
+    TierFlush: FlushQuery<'_> {
+        build: flush_report(broker, Some(name).filter(|name| !name.is_empty())).await?,
+        hide: visibility::hide_in_flush(view, name, report),
+    }
+}
+
+fn encode<Q: ServedQuery>(
+    view: &mut Visibility<'_>,
+    name: &str,
+    mut report: Q::Report,
+) -> Option<String> {
+    if !view.sees_all() {
+        Q::hide(view, name, &mut report)?;
+    }
+    serde_json::to_string(&report).ok()
+}
+
+/// Requests a report from any broker, including this one. The query runs as this node, so the
+/// caller must filter the report. Returns `None` if the broker does not have the report.
+///
+/// # Errors
+/// If the broker does not respond.
+pub async fn query_status<Q: ServedQuery>(
+    broker: &Broker,
+    node: NodeId,
+    query: &Q,
+) -> Result<Option<Q::Report>, ClientError> {
+    if node == broker.node_id {
+        return Ok(Q::build(broker, query.name()).await);
+    }
+    let Some(connection) = broker.peers.questions.connection(node).await else {
+        let tried = vec![(format!("broker {node}"), "it does not respond".to_owned())];
+        return Err(ClientError::Unreachable { tried });
+    };
+    query_over(&connection, node, query).await
+}
