@@ -94,12 +94,12 @@ pub mod admission {
 
 /// Logging, metrics, and what a node observes about itself and its clients.
 pub mod monitoring {
+    pub use crate::balancer::{balance_report, hide_in_balance};
     pub use crate::reports::query_status;
-    pub use crate::status::balance::balance_report;
     pub use crate::status::group_lag::{local_range, read_age};
     pub use crate::status::marker_lag::clear_marker_lags;
     pub use crate::status::offset_ranges::OffsetRanges;
-    pub use crate::status::visibility::{hide_in_balance, hide_in_client, hide_in_client_details};
+    pub use crate::status::visibility::{hide_in_client, hide_in_client_details};
     pub use crate::status::{directories, health_report, node_state, request_health_report};
     pub use crate::telemetry::client_metrics::{
         ClientDetails, ClientQuery, ClientSummary, ClientsQuery, ReportedValue, connected_clients,

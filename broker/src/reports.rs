@@ -13,10 +13,10 @@ use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::ids::NodeId;
 
 use crate::backup::flush_report;
+use crate::balancer::{self, LoadQuery};
 use crate::broker::Broker;
 use crate::ca::{CaStatus, CaStatusQuery};
 use crate::security::{AclResource, Requester, Visibility};
-use crate::status::balance::{LoadQuery, balance_report, own_load};
 use crate::status::tier_report::tier_report;
 use crate::status::{health_report, observations, visibility, zookeeper};
 use crate::telemetry::client_metrics::{ClientQuery, ClientsQuery};
@@ -138,12 +138,12 @@ reports! {
         hide: { /* It names only nodes. */ },
     }
     Load: LoadQuery {
-        build: own_load(broker),
+        build: balancer::own_load(&broker.balancer),
         hide: view.retain_topics(&mut report.replicas),
     }
     Balance: BalanceQuery {
-        build: balance_report(broker).await?,
-        hide: visibility::hide_in_balance(view, report),
+        build: balancer::balance_report(&broker.balancer).await?,
+        hide: balancer::hide_in_balance(view, report),
     }
     ZooKeeper: ZooKeeperQuery {
         build: zookeeper::report(broker)?,

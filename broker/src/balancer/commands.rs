@@ -3,12 +3,12 @@
 use milena_cluster::controller::ControllerError;
 use milena_cluster::controller::balance::BalanceCommand;
 
-use crate::broker::Broker;
+use super::state::Balancer;
 use crate::security::audit::AuditedChange;
 
 /// Executes an authorized command on the active controller, and returns the change to audit.
 pub async fn execute(
-    broker: &Broker,
+    balancer: &Balancer,
     command: BalanceCommand,
 ) -> Result<AuditedChange, ControllerError> {
     let change = match &command {
@@ -22,7 +22,7 @@ pub async fn execute(
         BalanceCommand::Pin { topic, is_pinned: true } => format!("topic {topic} pinned"),
         BalanceCommand::Pin { topic, is_pinned: false } => format!("topic {topic} unpinned"),
     };
-    let controller = &broker.controllers.local;
+    let controller = &balancer.controller;
     let decided = controller.call(move |controller, _| controller.command_balancer(&command));
     decided.await??;
     Ok(AuditedChange::of_cluster(change))

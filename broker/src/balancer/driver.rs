@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use milena_cluster::balance::ledger::{self, BalanceOrders};
 use milena_cluster::balance::{BalanceHold, BalanceStep, BalanceWatch, MoveReason};
-use milena_cluster::configs::{BalanceMode, broker_keys};
+use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::error_code::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::observer::broker_states;
+use super::observer::{broker_states, measure_and_advise, watch_brokers};
 use super::removal;
-use crate::broker::Broker;
-use crate::status::balance::plan_round;
+use super::report::plan_round;
+use super::state::Balancer;
+use crate::config::Config;
 use crate::system::log_suppressor::LogSuppressor;
+use crate::system::named_task::TaskBoard;
 
 /// The pause after a round that changed something, one that waits for moves or brokers, and one
 /// that found nothing to do.
@@ -26,16 +28,28 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(600);
 /// Each round is followed by a pause of at least this many times its duration.
 const REST_FACTOR: u32 = 3;
 
+impl Balancer {
+    /// Starts the tasks of this node's roles. `is_new` says that the node has never run before.
+    pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskBoard, config: &Config, is_new: bool) {
+        tasks.spawn("broker watch", watch_brokers(self.clone(), is_new));
+        if config.process_roles.broker {
+            tasks.spawn("balancer advice", measure_and_advise(self.clone()));
+        }
+        if config.process_roles.controller {
+            tasks.spawn("balancer", drive(self.clone()));
+        }
+    }
+}
+
 /// Runs until the controller stops.
-pub async fn drive(broker: Arc<Broker>) {
-    let controller = &broker.controllers.local;
-    let mode =
-        |image: &MetadataImage| broker.resolver(image).broker(broker_keys::MILENA_BALANCE_MODE);
-    let triggers =
-        |image: &MetadataImage| (BalanceOrders::of(image), mode(image), broker_states(image));
+async fn drive(balancer: Arc<Balancer>) {
+    let controller = &balancer.controller;
+    let triggers = |image: &MetadataImage| {
+        (BalanceOrders::of(image), balancer.mode(image), broker_states(image))
+    };
     let (mut quorum, mut watch) = (controller.watch(), BalanceWatch::default());
     let (mut pruned_at, mut missing_reports) = (Instant::now(), LogSuppressor::default());
-    broker.metadata.until(ledger::is_available).await;
+    balancer.metadata.until(ledger::is_available).await;
     loop {
         if !controller.is_active() {
             watch = BalanceWatch::default();
@@ -43,12 +57,12 @@ pub async fn drive(broker: Arc<Broker>) {
         if quorum.wait_for(|view| view.is_leading).await.is_err() {
             return;
         }
-        let seen = triggers(&broker.metadata.image());
+        let seen = triggers(&balancer.metadata.image());
         let (orders, mode, brokers) = &seen;
         let mut pause = PRUNE_INTERVAL;
         if orders.has_work() || (*mode == BalanceMode::On && brokers.len() > 1) {
             let began_at = Instant::now();
-            pause = run_round(&broker, &mut watch, &mut missing_reports).await;
+            pause = run_round(&balancer, &mut watch, &mut missing_reports).await;
             sleep((began_at.elapsed() * REST_FACTOR).min(IDLE_PAUSE)).await;
         }
         if pruned_at.elapsed() >= PRUNE_INTERVAL {
@@ -56,17 +70,17 @@ pub async fn drive(broker: Arc<Broker>) {
             // If this fails, the next active controller prunes.
             let _ = controller.call(|controller, now| controller.prune_balance_ledger(now)).await;
         }
-        let _ = timeout(pause, broker.metadata.until(|image| triggers(image) != seen)).await;
+        let _ = timeout(pause, balancer.metadata.until(|image| triggers(image) != seen)).await;
     }
 }
 
 /// Plans and applies one step, and returns the pause before the next.
 async fn run_round(
-    broker: &Broker,
+    balancer: &Balancer,
     watch: &mut BalanceWatch,
     missing_reports: &mut LogSuppressor,
 ) -> Duration {
-    let Some(planned) = plan_round(broker, std::mem::take(watch), false).await else {
+    let Some(planned) = plan_round(balancer, std::mem::take(watch), false).await else {
         return IDLE_PAUSE;
     };
     *watch = planned.watch;
@@ -93,7 +107,7 @@ async fn run_round(
             _ => IDLE_PAUSE,
         };
     }
-    match apply(broker, step).await {
+    match apply(balancer, step).await {
         Ok(true) => SHORT_PAUSE,
         Ok(false) => WAITING_PAUSE,
         Err(error) => {
@@ -104,8 +118,8 @@ async fn run_round(
 }
 
 /// Returns whether any move has started.
-async fn apply(broker: &Broker, step: BalanceStep) -> Result<bool, ErrorCode> {
-    let controller = &broker.controllers.local;
+async fn apply(balancer: &Balancer, step: BalanceStep) -> Result<bool, ErrorCode> {
+    let controller = &balancer.controller;
     let is_removed = |id: &_| step.orders.drains.get(id).is_some_and(|drain| drain.removes);
     let removed: Vec<_> = step.drained.iter().copied().filter(is_removed).collect();
     let (cancel, has_ended) =
@@ -113,7 +127,7 @@ async fn apply(broker: &Broker, step: BalanceStep) -> Result<bool, ErrorCode> {
     let started =
         controller.call(|controller, now| controller.apply_balance_step(step, now)).await?;
     for partition in cancel {
-        let image = broker.metadata.image();
+        let image = balancer.metadata.image();
         let now = image.topic(&partition.topic).and_then(|it| it.partition(partition.partition));
         if now.is_some_and(|it| !it.is_reassigning()) {
             tracing::warn!(%partition, "cancelled a move that made no progress");
@@ -134,7 +148,7 @@ async fn apply(broker: &Broker, step: BalanceStep) -> Result<bool, ErrorCode> {
         controller.call(|controller, _| controller.run_maintenance()).await?;
     }
     for node in removed {
-        removal::remove(broker, node).await?;
+        removal::remove(balancer, node).await?;
     }
     Ok(!started.is_empty())
 }

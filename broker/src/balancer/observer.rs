@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use milena_admin::balance::BalanceAdvice;
 use milena_cluster::balance::BalanceWatch;
-use milena_cluster::configs::{BalanceMode, broker_keys};
+use milena_cluster::configs::BalanceMode;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::ids::{BrokerEpoch, NodeId, Offset};
 use milena_protocol::partition::TopicIdPartition;
 use tokio::time::{Instant, sleep};
 
-use crate::broker::Broker;
-use crate::status::balance::plan_round;
+use super::report::plan_round;
+use super::state::Balancer;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of samples that a rate averages.
@@ -25,19 +25,18 @@ pub(super) fn broker_states(image: &MetadataImage) -> Vec<(NodeId, BrokerEpoch, 
 }
 
 /// Keeps this node's watch up to date. `is_new` says that the node has never run before.
-pub async fn watch_brokers(broker: Arc<Broker>, is_new: bool) {
-    let state = &broker.balancer;
+pub async fn watch_brokers(balancer: Arc<Balancer>, is_new: bool) {
     if !is_new {
-        *state.watch.lock() = BalanceWatch::after_restart(state.clock.now());
+        *balancer.watch.lock() = BalanceWatch::after_restart(balancer.clock.now());
     }
     loop {
         let seen = {
-            let mut watch = state.watch.lock();
-            let image = broker.metadata.image();
-            watch.observe(&image, state.clock.now());
+            let mut watch = balancer.watch.lock();
+            let image = balancer.metadata.image();
+            watch.observe(&image, balancer.clock.now());
             broker_states(&image)
         };
-        broker.metadata.until(|image| broker_states(image) != seen).await;
+        balancer.metadata.until(|image| broker_states(image) != seen).await;
     }
 }
 
@@ -50,40 +49,41 @@ struct WriteRate {
 }
 
 /// Measures this broker's replicas once a minute. The broker with the lowest id also plans.
-pub async fn measure_and_advise(broker: Arc<Broker>) {
+pub async fn measure_and_advise(balancer: Arc<Balancer>) {
     let (mut rates, mut sampled_at) = (BTreeMap::new(), Instant::now());
     loop {
         sleep(SAMPLE_INTERVAL).await;
-        let image = broker.metadata.image_owned();
-        let mode = broker.resolver(&image).broker(broker_keys::MILENA_BALANCE_MODE);
+        let image = balancer.metadata.image_owned();
+        let mode = balancer.mode(&image);
         let is_needed = mode != BalanceMode::Off && image.brokers().len() > 1;
         let seconds = std::mem::replace(&mut sampled_at, Instant::now()).elapsed().as_secs_f64();
-        rates = if is_needed { sample(&broker, &image, &rates, seconds) } else { BTreeMap::new() };
+        rates =
+            if is_needed { sample(&balancer, &image, &rates, seconds) } else { BTreeMap::new() };
         let measured = rates.iter().filter(|(_, rate)| rate.samples == SAMPLES);
         let measured = measured.map(|(key, rate)| (*key, rate.bytes_per_second as u64)).collect();
-        *broker.balancer.rates.lock() = measured;
+        *balancer.rates.lock() = measured;
         let first = image.brokers().find(|it| it.is_active()).map(|it| it.id);
         let mut advice = BalanceAdvice::default();
         if is_needed
-            && first == Some(broker.node_id)
-            && let Some(planned) = plan_round(&broker, BalanceWatch::default(), false).await
+            && first == Some(balancer.node_id)
+            && let Some(planned) = plan_round(&balancer, BalanceWatch::default(), false).await
         {
             advice = BalanceAdvice::of(&planned.round, planned.copy_rate);
         }
-        *broker.balancer.advice.lock() = advice;
+        *balancer.advice.lock() = advice;
     }
 }
 
 fn sample(
-    broker: &Broker,
+    balancer: &Balancer,
     image: &MetadataImage,
     earlier: &BTreeMap<TopicIdPartition, WriteRate>,
     seconds: f64,
 ) -> BTreeMap<TopicIdPartition, WriteRate> {
-    let rates = broker.replicas.all().into_iter().filter_map(|partition| {
+    let rates = balancer.replicas.all().into_iter().filter_map(|partition| {
         // A replica that catches up writes faster than the producers do.
         let known = image.partition(partition.topic_id(), partition.index())?;
-        known.isr.contains(&broker.node_id).then_some(())?;
+        known.isr.contains(&balancer.node_id).then_some(())?;
         let (key, offsets) = (partition.key(), partition.reader().offsets());
         let end_offset = offsets.log_end_offset;
         let mut rate = WriteRate { end_offset, bytes_per_second: 0.0, samples: 0 };

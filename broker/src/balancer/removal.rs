@@ -8,20 +8,21 @@ use milena_cluster::quorum::{QuorumRequest, RemoveVoterRequest, ResponseBody};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 
-use crate::broker::Broker;
+use super::state::Balancer;
+use crate::system::clock::WallClock;
 
 /// How long this node waits for a successor if it is the one to be removed.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Takes the node's vote and unregisters it, or does as much of that as is safe now.
-pub(super) async fn remove(broker: &Broker, node: NodeId) -> Result<(), ErrorCode> {
-    let controller = &broker.controllers.local;
+pub(super) async fn remove(balancer: &Balancer, node: NodeId) -> Result<(), ErrorCode> {
+    let controller = &balancer.controller;
     let voter = controller.quorum().members.iter().map(|it| it.key).find(|key| key.id == node);
     if let Some(voter) = voter {
-        if !has_majority_without(broker, node).await? {
+        if !has_majority_without(balancer, node).await? {
             return Ok(());
         }
-        if node == broker.node_id {
+        if node == balancer.node_id {
             controller.resign(HAND_OVER_TIMEOUT).await;
             return Ok(());
         }
@@ -41,12 +42,12 @@ pub(super) async fn remove(broker: &Broker, node: NodeId) -> Result<(), ErrorCod
 
 /// Whether a majority of the other voters is caught up. The drain may have taken hours, so the
 /// check of `milena cluster remove` is out of date.
-async fn has_majority_without(broker: &Broker, node: NodeId) -> Result<bool, ErrorCode> {
-    let response = broker.controllers.local.call_quorum(QuorumRequest::DescribeQuorum).await?;
+async fn has_majority_without(balancer: &Balancer, node: NodeId) -> Result<bool, ErrorCode> {
+    let response = balancer.controller.call_quorum(QuorumRequest::DescribeQuorum).await?;
     let ResponseBody::DescribeQuorum(quorum) = response.body else { return Err(response.error) };
-    let oldest = broker.clock.now().0 - LAGGING_VOTER_AFTER.as_millis() as i64;
+    let oldest = WallClock.now().0 - LAGGING_VOTER_AFTER.as_millis() as i64;
     let others = || quorum.voters.iter().filter(|voter| voter.key.id != node);
     let live =
-        others().filter(|it| it.key.id == broker.node_id || it.last_caught_up_at.0 >= oldest);
+        others().filter(|it| it.key.id == balancer.node_id || it.last_caught_up_at.0 >= oldest);
     Ok(live.count() > others().count() / 2)
 }

@@ -2,7 +2,6 @@
 //! it: resolving topics, calling a coordinator and forwarding a change to the active controller.
 
 pub mod advertised_endpoints;
-pub mod balancer_state;
 pub mod client_change;
 pub mod described_groups;
 pub mod forward;

@@ -11,8 +11,8 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::NodeId;
 
 use super::advertised_endpoints::AdvertisedEndpoints;
-use super::balancer_state::BalancerState;
 use super::readiness::Readiness;
+use crate::balancer::Balancer;
 use crate::config::Config;
 use crate::controller::Controllers;
 use crate::coordinators::Coordinators;
@@ -81,7 +81,7 @@ pub struct Subsystems {
     pub tracer: Option<Arc<Tracer>>,
     /// The connected clients, recent requests and running tasks.
     pub diagnostics: Diagnostics,
-    pub balancer: BalancerState,
+    pub balancer: Arc<Balancer>,
     /// Whether clients are served.
     pub readiness: Readiness,
     pub clock: WallClock,

@@ -8,8 +8,8 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::wire::WireContext;
 
 use super::resources::NodeResources;
+use crate::balancer::Balancer;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
-use crate::broker::balancer_state::BalancerState;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
 use crate::config::Config;
@@ -94,12 +94,15 @@ pub(super) fn new_broker(
     let change_states = state_changes::changer(share.states.clone());
     let coordinators =
         Coordinators::new(resources.node_id, config, coordinators, tracer.clone(), change_states);
+    let peers = InterBrokerClients::new(config, &metadata);
+    let balancer =
+        Balancer::new(resources.node_id, config, &metadata, &replicas, controller, &peers);
     Broker::new(Subsystems {
         node_id: resources.node_id,
         cluster_id: resources.cluster_id.as_str().into(),
         replicas,
         tiering,
-        peers: InterBrokerClients::new(config, &metadata),
+        peers,
         controllers: Controllers {
             local: controller.clone(),
             active: to_controller(),
@@ -121,7 +124,7 @@ pub(super) fn new_broker(
         tracer,
         diagnostics: Diagnostics::default(),
         metrics,
-        balancer: BalancerState::default(),
+        balancer,
         readiness: Readiness::default(),
         clock: WallClock,
         config: config.clone(),

@@ -24,7 +24,6 @@ use super::start::Node;
 use super::startup_banner::{StartupBanner, StartupMode};
 use super::{audit_topic, client_metrics_export};
 use crate::backup;
-use crate::balancer;
 use crate::broker::Broker;
 use crate::ca::{certificates, rotation};
 use crate::config::check_stored_settings;
@@ -170,7 +169,7 @@ impl Node {
         tasks.spawn("client metrics topic", client_metrics_export::write_to_topic(broker.clone()));
         tasks::spawn(client_metrics_export::send_to_collector(broker.clone()));
         tasks.spawn("health sampling", status::sample(broker.clone()));
-        start_balancer(&broker, self.is_new);
+        broker.balancer.spawn_tasks(&broker.diagnostics.tasks, &broker.config, self.is_new);
         tasks::spawn(status::export_metrics(broker.clone()));
         start_self_checks(&broker, logs);
         if let Some(tracer) = broker.tracer.clone() {
@@ -325,17 +324,6 @@ fn start_failure_detection(broker: &Broker) {
     let listener = broker.controllers.link.listener.clone();
     let watch = PeerWatch::new(&broker.config, controller.clone(), metadata.clone(), listener);
     tasks.spawn("failure detection", watch_peers(watch));
-}
-
-fn start_balancer(broker: &Arc<Broker>, is_new: bool) {
-    let (tasks, roles) = (&broker.diagnostics.tasks, &broker.config.process_roles);
-    tasks.spawn("broker watch", balancer::watch_brokers(broker.clone(), is_new));
-    if roles.broker {
-        tasks.spawn("balancer advice", balancer::measure_and_advise(broker.clone()));
-    }
-    if roles.controller {
-        tasks.spawn("balancer", balancer::drive(broker.clone()));
-    }
 }
 
 /// Starts the tasks with which a node checks itself: the scrubber and the stall watch.

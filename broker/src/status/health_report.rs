@@ -54,7 +54,7 @@ pub fn observations(broker: &Broker) -> NodeObservations {
         offline_storage: broker.replicas.storage_failures().into_iter().collect(),
         replica_losses: broker.replicas.losses(),
         tier: tier_problems(broker),
-        balance: broker.balancer.advice.lock().clone(),
+        balance: broker.balancer.advice(),
         zookeeper_outage: broker.zookeeper.lasting_outage(),
         ..broker.metrics.observed.current()
     }

@@ -4,7 +4,6 @@
 //! `telemetry::observations`. Other nodes and the command line request them with
 //! DescribeNodeStatus.
 
-pub mod balance;
 mod blocked_consumers;
 pub mod group_lag;
 mod group_samples;

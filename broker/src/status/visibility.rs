@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem::take;
 
-use milena_admin::balance::BalanceReport;
 use milena_admin::format::names::{Name, NameKind, rewrite_names};
 use milena_admin::health::{BrokerReport, HiddenPartition, NodeObservations};
 use milena_admin::history::Samples;
@@ -59,12 +58,6 @@ pub fn hide_in_flush(view: &Visibility<'_>, requested: &str, report: &mut FlushR
             report.topics.insert(format!("(hidden topic {:016x})", hasher.finish()), topic);
         }
     }
-}
-
-/// Removes the moves and the pins of hidden topics. They still count in the totals.
-pub fn hide_in_balance(view: &Visibility<'_>, report: &mut BalanceReport) {
-    report.moves.retain(|step| view.sees(AclResource::Topic(&step.topic_name)));
-    report.pinned_topics.retain(|topic| view.sees(AclResource::Topic(topic)));
 }
 
 /// Removes a client's group and transactional id, unless they are visible.

@@ -21,7 +21,7 @@ impl HttpRequestContext {
     /// If the caller may not describe the cluster.
     pub async fn balance_report(&self, route: &'static str) -> Result<BalanceReport, Failure> {
         self.check(RequestedApi::Http(route), DESCRIBE_CLUSTER)?;
-        let report = balance_report(&self.broker).await;
+        let report = balance_report(&self.broker.balancer).await;
         let mut report = report.ok_or_else(|| Failure::unprocessable("the node is stopping"))?;
         hide_in_balance(&self.visibility(), &mut report);
         Ok(report)

@@ -99,7 +99,7 @@ async fn run(
     authorize(broker, context, &command)?;
     let change = match command {
         Command::Balance(_) | Command::Ca(_) if validate_only => None,
-        Command::Balance(command) => Some(balancer::execute(broker, command).await?),
+        Command::Balance(command) => Some(balancer::execute(&broker.balancer, command).await?),
         Command::Ca(command) => ca::execute(broker, context, command).await?,
         Command::SkipDamaged(command) => skip_damaged::execute(broker, &command, validate_only)?,
         Command::RestoreTopic(command) => {

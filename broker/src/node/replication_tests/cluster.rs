@@ -30,6 +30,7 @@ use milena_storage::{DirectoryOptions, LogDirectory, RealDisk, RecordValidation}
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use crate::balancer::Balancer;
 use crate::broker::advertised_endpoints::AdvertisedEndpoints;
 use crate::broker::readiness::Readiness;
 use crate::broker::{Broker, Subsystems};
@@ -264,6 +265,8 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
     let share = ShareGroups::new(node, &config, &ground, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators = Coordinators::new(node, &config, ground, None, change_states);
+    let peers = InterBrokerClients::new(&config, &metadata);
+    let balancer = Balancer::new(node, &config, &metadata, &replicas, &controller, &peers);
     Broker::new(Subsystems {
         node_id: node,
         cluster_id: "cluster".into(),
@@ -274,8 +277,8 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
             active: ActiveController::disconnected(node),
             link: WireContext { cluster_id: "cluster".into(), listener: "CONTROLLER".into() },
         },
-        peers: InterBrokerClients::new(&config, &metadata),
-        balancer: Default::default(),
+        peers,
+        balancer,
         readiness: Readiness::default(),
         metadata,
         coordinators,

@@ -1,4 +1,4 @@
-//! Collects the brokers' loads, and plans a round of the balancer with them.
+//! Collects the brokers' loads, plans a round of the balancer with them, and reports both.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,10 @@ use milena_cluster::time::ClockReading;
 use milena_protocol::ids::NodeId;
 use tokio::time::timeout;
 
-use crate::broker::Broker;
+use super::state::Balancer;
+use crate::security::{AclResource, Visibility};
 use crate::system::blocking;
+use crate::system::clock::WallClock;
 
 /// Requests a broker's load.
 pub struct LoadQuery;
@@ -35,16 +37,16 @@ pub struct PlannedRound {
 }
 
 /// Describes this broker's disks and replicas.
-pub fn own_load(broker: &Broker) -> BrokerLoad {
+pub fn own_load(balancer: &Balancer) -> BrokerLoad {
     let mut load = BrokerLoad::default();
-    for usage in broker.replicas.directories().iter().map(|directory| directory.usage()) {
+    for usage in balancer.replicas.directories().iter().map(|directory| directory.usage()) {
         if let Some(space) = usage.space.filter(|_| usage.offline_reason.is_none()) {
             load.total_bytes += space.total_bytes;
             load.free_bytes += space.usable_bytes;
         }
     }
-    let partitions = broker.replicas.all();
-    let rates = broker.balancer.rates.lock();
+    let partitions = balancer.replicas.all();
+    let rates = balancer.rates.lock();
     for partition in partitions {
         let rate = rates.get(&partition.key()).copied();
         let of_topic = load.replicas.entry(partition.topic().to_string()).or_default();
@@ -53,13 +55,12 @@ pub fn own_load(broker: &Broker) -> BrokerLoad {
     load
 }
 
-async fn load_of(broker: &Broker, node: NodeId) -> Option<(NodeId, BrokerLoad)> {
-    if node == broker.node_id {
-        return Some((node, own_load(broker)));
+async fn load_of(balancer: &Balancer, node: NodeId) -> Option<(NodeId, BrokerLoad)> {
+    if node == balancer.node_id {
+        return Some((node, own_load(balancer)));
     }
-    let pool = broker.balancer.connections.get_or_init(|| broker.peers.questions.apart());
     let query = async {
-        let connection = pool.connection(node).await?;
+        let connection = balancer.connections.connection(node).await?;
         status::query_over(&connection, node, &LoadQuery).await.ok()?
     };
     Some((node, timeout(RESPONSE_TIMEOUT, query).await.ok()??))
@@ -67,23 +68,23 @@ async fn load_of(broker: &Broker, node: NodeId) -> Option<(NodeId, BrokerLoad)> 
 
 /// Plans a round. `earlier` is the watch of the previous one. Returns `None` at shutdown.
 pub async fn plan_round(
-    broker: &Broker,
+    balancer: &Balancer,
     earlier: BalanceWatch,
     is_thorough: bool,
 ) -> Option<PlannedRound> {
-    let _turn = broker.balancer.planning.lock().await;
-    let image = broker.metadata.image_owned();
-    let live = image.brokers().filter(|it| !it.fenced).map(|it| load_of(broker, it.id));
+    let _turn = balancer.planning.lock().await;
+    let image = balancer.metadata.image_owned();
+    let live = image.brokers().filter(|it| !it.fenced).map(|it| load_of(balancer, it.id));
     let loads: BTreeMap<_, _> = join_all(live).await.into_iter().flatten().collect();
     // The queries may have taken seconds.
-    let image = broker.metadata.image_owned();
-    let now = ClockReading { instant: broker.balancer.clock.now(), wall: broker.clock.now() };
+    let image = balancer.metadata.image_owned();
+    let now = ClockReading { instant: balancer.clock.now(), wall: WallClock.now() };
     let mut watch = {
-        let mut shared = broker.balancer.watch.lock();
+        let mut shared = balancer.watch.lock();
         shared.observe(&image, now.instant);
         shared.clone().with_progress_of(earlier)
     };
-    let (node, static_values) = (broker.node_id, broker.config.static_values().clone());
+    let (node, static_values) = (balancer.node_id, balancer.static_values.clone());
     let planning = blocking::spawn(move || {
         let resolver = ConfigResolver { node, static_values: &static_values, image: &image };
         let input = BalanceInput { resolver, loads: &loads, now };
@@ -94,7 +95,13 @@ pub async fn plan_round(
 }
 
 /// Reports what a requested run would do, not filtered for any caller.
-pub async fn balance_report(broker: &Broker) -> Option<BalanceReport> {
-    let planned = plan_round(broker, BalanceWatch::default(), true).await?;
+pub async fn balance_report(balancer: &Balancer) -> Option<BalanceReport> {
+    let planned = plan_round(balancer, BalanceWatch::default(), true).await?;
     Some(BalanceReport::of(&planned.round, planned.copy_rate))
+}
+
+/// Removes the moves and the pins of hidden topics. They still count in the totals.
+pub fn hide_in_balance(view: &Visibility<'_>, report: &mut BalanceReport) {
+    report.moves.retain(|step| view.sees(AclResource::Topic(&step.topic_name)));
+    report.pinned_topics.retain(|topic| view.sees(AclResource::Topic(topic)));
 }
