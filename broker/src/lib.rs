@@ -12,6 +12,7 @@ mod backup;
 mod balancer;
 mod broker;
 mod ca;
+mod client_stream;
 mod controller;
 mod coordinators;
 mod diagnostics;

@@ -20,12 +20,12 @@ use milena_protocol::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::authentication::{LoginError, LoginStep, SaslLogin, SaslSession, bare_frame};
-use super::client_stream::{ClientStream, TlsServerStream, is_temporary};
 use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer};
 use super::node_gate::NodeGate;
 use crate::broker::Broker;
 use crate::ca::identity::protocol::MAX_MESSAGE_BYTES;
+use crate::client_stream::{ClientStream, TlsServerStream, is_temporary};
 use crate::config::{Config, ListenerSecurity};
 use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};
 use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};

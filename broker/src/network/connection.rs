@@ -21,12 +21,12 @@ use tokio::time::{Instant, timeout};
 
 use super::admission::{self, AdmittedConnection};
 use super::authentication::{LoginError, LoginStep, SaslSession};
-use super::client_stream::{ClientStream, is_temporary};
 use super::dispatch;
 use super::frame::{BadFrame, FrameBuffer, IDLE_BYTES};
 use super::outbox::Outbox;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
+use crate::client_stream::{ClientStream, is_temporary};
 use crate::controller::broker_liveness;
 use crate::diagnostics::flight_recorder::{ConnectionActivity, RequestMark, Stage};
 use crate::limits::connection_quotas::{ConnectionPermit, ConnectionPriority};

@@ -10,12 +10,12 @@ use milena_cluster::configs::broker_keys;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::admission::{self, AdmissionError, AdmittedConnection, LOGIN_BUDGET_BYTES};
-use super::client_stream::ClientStream;
 use super::connection;
 use super::frame::FrameBuffer;
 use super::node_gate::NodeGate;
 use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
+use crate::client_stream::ClientStream;
 use crate::config::{Config, ListenerSecurity, NODE_LISTENER};
 use crate::limits::memory_budget::MemoryBudget;
 use crate::request::{ConnectionPeer, ListenerScope};

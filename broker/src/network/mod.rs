@@ -4,7 +4,6 @@
 pub mod admission;
 pub mod advertised_address;
 pub mod authentication;
-pub mod client_stream;
 pub mod connection;
 pub mod dispatch;
 pub mod frame;

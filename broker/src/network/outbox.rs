@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use bytes::{Buf, Bytes};
 use milena_storage::FileView;
 
-use super::client_stream::ClientStream;
+use crate::client_stream::ClientStream;
 
 /// The maximum number of chunks per vectored write.
 const MAX_SLICES: usize = 64;

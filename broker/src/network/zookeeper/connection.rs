@@ -13,9 +13,9 @@ use milena_zookeeper::wire::{DecodeError, MAX_FRAME_BYTES, frame_length};
 use milena_zookeeper::{Client, Output, SENT_REPORT_BYTES};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::super::client_stream::{ClientStream, is_temporary};
 use super::four_letter_words;
 use crate::broker::Broker;
+use crate::client_stream::{ClientStream, is_temporary};
 use crate::limits::memory_budget::MemoryReservation;
 use crate::security::SessionWatch;
 use crate::zookeeper::{ClientInput, ClientLink};

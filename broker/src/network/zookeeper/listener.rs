@@ -11,11 +11,11 @@ use milena_zookeeper::Client;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::super::admission::AdmissionError;
-use super::super::client_stream::{ClientStream, TlsServerStream};
 use super::super::listener::BoundListener;
 use super::super::rejected_clients::RejectedClients;
 use super::connection::{self, NewConnection};
 use crate::broker::Broker;
+use crate::client_stream::{ClientStream, TlsServerStream};
 use crate::system::log_suppressor::LogSuppressor;
 use crate::system::{descriptors, tasks};
 
