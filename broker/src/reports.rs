@@ -9,7 +9,6 @@ use milena_admin::status::{StatusKind, StatusQuery, query_over};
 use milena_admin::tier::{FlushQuery, TierQuery};
 use milena_admin::zookeeper_status::ZooKeeperQuery;
 use milena_client::ClientError;
-use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_protocol::ids::NodeId;
 
 use crate::backup::flush_report;
@@ -18,9 +17,10 @@ use crate::broker::Broker;
 use crate::ca::{CaStatus, CaStatusQuery};
 use crate::security::{AclResource, Requester, Visibility};
 use crate::status::tier_report::tier_report;
-use crate::status::{health_report, observations, visibility, zookeeper};
+use crate::status::{health_report, observations, visibility};
 use crate::telemetry::client_metrics::{ClientQuery, ClientsQuery};
 use crate::telemetry::topic_rates::{RecentTopicRatesQuery, TopicRatesQuery, TopicSizesQuery};
+use crate::zookeeper;
 
 /// A query with a row in the table. `name` is the topic, group or client that it is about.
 pub trait ServedQuery: StatusQuery {
@@ -146,8 +146,8 @@ reports! {
         hide: balancer::hide_in_balance(view, report),
     }
     ZooKeeper: ZooKeeperQuery {
-        build: zookeeper::report(broker)?,
-        hide: view.sees(AclResource::Topic(ZOOKEEPER_TOPIC)).then_some(())?,
+        build: zookeeper::report(&broker.zookeeper)?,
+        hide: zookeeper::is_report_visible(view).then_some(())?,
     }
     Tier: TierQuery {
         build: tier_report(broker)?,

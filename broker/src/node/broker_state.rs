@@ -89,7 +89,7 @@ pub(super) fn new_broker(
     let authorizer = Authorizer::new(config.authorizer_rules(), &metadata, &audit);
     let sessions = config.get(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     let tracer = tracer(config);
-    let zookeeper = ZooKeeperService::new(config, coordinators.clone());
+    let zookeeper = ZooKeeperService::new(resources.node_id, config, coordinators.clone());
     let share = ShareGroups::new(resources.node_id, config, &coordinators, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());
     let coordinators =

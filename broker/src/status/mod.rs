@@ -17,7 +17,6 @@ mod sampler;
 pub mod share_lag;
 pub mod tier_report;
 pub mod visibility;
-pub mod zookeeper;
 
 pub use health_report::{directories, health_report, observations, request_health_report};
 pub use otlp_metrics::export_metrics;

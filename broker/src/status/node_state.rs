@@ -116,7 +116,7 @@ fn without_groups(broker: &Broker, address: Option<String>) -> NodeState {
         },
         log_directories: log_directories(broker),
         replica_losses: broker.replicas.losses(),
-        zookeeper: super::zookeeper::state(broker),
+        features: vec![broker.zookeeper.clone()],
         tiered: broker.tiering.status(),
         directory_moves: broker.replicas.moves().state(),
         certificates: certificates(&broker.config),

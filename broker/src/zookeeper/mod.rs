@@ -1,6 +1,6 @@
 //! The ZooKeeper service. It runs `milena_zookeeper::Server` on the leader of an internal topic's
-//! only partition, and other brokers relay their clients there. `network::zookeeper` has the
-//! sockets.
+//! only partition, and other brokers relay their clients there. `network::zookeeper` admits the
+//! clients.
 //!
 //! | file | responsibility |
 //! | --- | --- |
@@ -12,19 +12,25 @@
 //! | `backup` | reads the tree for the bucket, tracks how much of it is there, and restores it |
 //! | `relay` | a broker's connections to the leader |
 //! | `messages` | what those connections carry |
+//! | `connection`, `four_letter_words` | serve one client |
+//! | `report`, `metrics` | the status report with its visibility, and the metrics |
 //! | `traffic` | counters of this node's client connections |
 
 mod backup;
+pub mod connection;
+mod four_letter_words;
 mod leader;
 mod log;
 mod messages;
+mod metrics;
 mod relay;
+mod report;
 mod roles;
 mod service;
 mod standby;
 mod traffic;
 
 pub use backup::TreeSave;
-pub use messages::ClientInput;
-pub use service::{ClientLink, ZooKeeperService};
+pub use report::{is_report_visible, report};
+pub use service::ZooKeeperService;
 pub use standby::Standby;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::metadata::image::ZOOKEEPER_TOPIC;
 use milena_cluster::tier::Checkpoint;
-use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
 use milena_zookeeper::{Client, Output, ServerCounters, ServerSettings};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -68,6 +68,7 @@ pub struct ZooKeeperService {
     pub traffic: Traffic,
     /// Notified when a flush waits for the tree.
     pub wants_backup: Notify,
+    pub(super) node_id: NodeId,
     pub(super) backup: Mutex<Option<BackupState>>,
     pub(super) resources: CoordinatorResources,
     pub(super) connector: BrokerConnector,
@@ -87,11 +88,12 @@ pub struct ZooKeeperService {
 }
 
 impl ZooKeeperService {
-    pub fn new(config: &Config, resources: CoordinatorResources) -> Arc<Self> {
+    pub fn new(node_id: NodeId, config: &Config, resources: CoordinatorResources) -> Arc<Self> {
         let metadata = resources.metadata.clone();
         Arc::new(Self {
             traffic: Traffic::default(),
             wants_backup: Notify::new(),
+            node_id,
             backup: Mutex::new(None),
             resources,
             connector: BrokerConnector::new(PeerPurpose::ZooKeeperRelay, config, metadata),

@@ -2,11 +2,14 @@
 //! happen.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use milena_admin::health::{PartitionHealth, ReplicaLosses};
 use milena_cluster::quota::QuotaKind;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+
+use super::scrape::page::FeatureMetrics;
 
 /// How many dead letters of a group this broker has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,23 +22,8 @@ pub struct DeadLetterCounts {
     pub failed_requests: u64,
 }
 
-/// A node's part in the ZooKeeper service.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ZooKeeperState {
-    /// Whether it serves its clients, apart from brief failovers.
-    pub is_available: bool,
-    /// Its open client connections.
-    pub connections: u64,
-    /// The requests that it has received.
-    pub requests: u64,
-    /// Those without a response yet.
-    pub outstanding_requests: u64,
-    /// The server's counters, if this node leads.
-    pub leader: Option<milena_zookeeper::ServerCounters>,
-}
-
 /// The state of a node at one moment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct NodeState {
     pub node_id: NodeId,
     pub cluster_id: String,
@@ -64,8 +52,8 @@ pub struct NodeState {
     pub directory_moves: DirectoryMovesState,
     /// The records that its replicas have lost.
     pub replica_losses: ReplicaLosses,
-    /// `None` if the node has no part in the ZooKeeper service.
-    pub zookeeper: Option<ZooKeeperState>,
+    /// The features that write their own metrics.
+    pub features: Vec<Arc<dyn FeatureMetrics>>,
     /// The tiered partitions, ordered by name.
     pub tiered: Vec<super::tier_status::PartitionTierStatus>,
     pub certificates: Vec<CertificateState>,

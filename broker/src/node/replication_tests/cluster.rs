@@ -260,7 +260,7 @@ fn broker(node: NodeId, path: &Path) -> Arc<Broker> {
         replicas: replicas.clone(),
         controller: Arc::new(ActiveController::disconnected(node)),
     };
-    let zookeeper = ZooKeeperService::new(&config, ground.clone());
+    let zookeeper = ZooKeeperService::new(node, &config, ground.clone());
     let tiering = crate::tiering::Tiering::new(node, &config, replicas.clone()).unwrap();
     let share = ShareGroups::new(node, &config, &ground, tiering.clone());
     let change_states = state_changes::changer(share.states.clone());

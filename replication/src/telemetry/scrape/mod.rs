@@ -12,11 +12,10 @@ mod groups;
 mod losses;
 mod moves;
 mod otlp;
-mod page;
+pub mod page;
 mod partitions;
 mod redpanda;
 mod tiering;
-mod zookeeper;
 
 use std::fmt;
 use std::time::UNIX_EPOCH;
@@ -91,7 +90,6 @@ fn text_of(write: PageWriter, format: ExpositionFormat, filter: Option<LabelFilt
     format.of_open_metrics(text)
 }
 
-#[derive(Debug)]
 struct MetricsCollector {
     metrics: Metrics,
     state: NodeState,
@@ -113,7 +111,7 @@ impl MetricsCollector {
         self.directories(page)?;
         self.moves(page)?;
         self.losses(page)?;
-        self.zookeeper(page)?;
+        self.state.features.iter().try_for_each(|feature| feature.write(page))?;
         self.certificates(page)?;
         self.compaction(page)?;
         self.damage(page)?;

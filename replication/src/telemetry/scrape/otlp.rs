@@ -13,7 +13,7 @@ const CUMULATIVE: i32 = 2;
 
 /// The metrics so far. Data points go to the family that was started last.
 #[derive(Debug)]
-pub(super) struct OtlpMetrics {
+pub struct OtlpMetrics {
     families: Vec<OtlpFamily>,
     started_ns: String,
     now_ns: String,

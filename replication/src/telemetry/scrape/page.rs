@@ -10,8 +10,15 @@ use prometheus_client::metrics::MetricType;
 use super::otlp::OtlpMetrics;
 use crate::telemetry::metrics::{ApiCounts, DURATION_BOUNDS_US, MonotonicCounter};
 
+/// A feature with metrics of its own.
+pub trait FeatureMetrics: Send + Sync {
+    /// Writes them, on a blocking thread. A series about a topic, a group or a transactional id
+    /// must name it in a label that `Authorizer::sees_label` knows.
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result;
+}
+
 /// The labels of a series.
-pub(super) trait Labels {
+pub trait Labels {
     fn pairs(&self) -> Vec<(&str, Cow<'_, str>)>;
 }
 
@@ -28,11 +35,11 @@ impl Labels for Vec<(&str, &str)> {
 }
 
 /// A series without labels.
-pub(super) const NO_LABELS: &[(&str, &str); 0] = &[];
+pub const NO_LABELS: &[(&str, &str); 0] = &[];
 
 /// The value of a series. Integers stay exact in the text format.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Number {
+pub enum Number {
     Signed(i64),
     Unsigned(u64),
     Float(f64),
@@ -72,7 +79,7 @@ impl From<f64> for Number {
 pub type LabelFilter = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
 /// Decides which series are rendered, and counts the others.
-pub(super) struct SeriesFilter {
+pub struct SeriesFilter {
     /// `None` if everything is visible.
     is_visible: Option<LabelFilter>,
     hidden: usize,
@@ -89,13 +96,13 @@ impl SeriesFilter {
 
 /// The page while it is written. Every series of a text page passes its filter, including those
 /// that clients report.
-pub(super) enum MetricsPage<'a> {
+pub enum MetricsPage<'a> {
     Text(DescriptorEncoder<'a>, SeriesFilter),
     Otlp(&'a mut OtlpMetrics),
 }
 
 /// The series of one metric name while they are written.
-pub(super) enum Family<'a> {
+pub enum Family<'a> {
     Text { encoder: MetricEncoder<'a>, is_counter: bool, filter: &'a mut SeriesFilter },
     Otlp(&'a mut OtlpMetrics),
 }
@@ -112,7 +119,8 @@ impl<'a> MetricsPage<'a> {
         self.gauge("milena_hidden_series", help, hidden)
     }
 
-    pub(super) fn family<'s>(
+    /// Starts the series of one metric name.
+    pub fn family<'s>(
         &'s mut self,
         name: &'s str,
         help: &str,
@@ -132,7 +140,7 @@ impl<'a> MetricsPage<'a> {
     }
 
     /// Writes a family of gauges.
-    pub(super) fn rows(
+    pub fn rows(
         &mut self,
         name: &str,
         help: &str,
@@ -145,28 +153,20 @@ impl<'a> MetricsPage<'a> {
         Ok(())
     }
 
-    pub(super) fn gauge(
-        &mut self,
-        name: &str,
-        help: &str,
-        value: impl Into<Number>,
-    ) -> fmt::Result {
+    /// Writes a gauge without labels.
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Into<Number>) -> fmt::Result {
         self.family(name, help, MetricType::Gauge)?.add(NO_LABELS, value)
     }
 
-    pub(super) fn counter(
-        &mut self,
-        name: &str,
-        help: &str,
-        value: impl Into<Number>,
-    ) -> fmt::Result {
+    /// Writes a counter without labels.
+    pub fn counter(&mut self, name: &str, help: &str, value: impl Into<Number>) -> fmt::Result {
         self.family(name, help, MetricType::Counter)?.add(NO_LABELS, value)
     }
 }
 
 impl Family<'_> {
     /// Adds a series to a family of gauges or counters.
-    pub(super) fn add(&mut self, labels: &dyn Labels, value: impl Into<Number>) -> fmt::Result {
+    pub fn add(&mut self, labels: &dyn Labels, value: impl Into<Number>) -> fmt::Result {
         self.add_number(labels.pairs(), value.into())
     }
 

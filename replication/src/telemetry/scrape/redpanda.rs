@@ -32,7 +32,6 @@ impl Metrics {
 }
 
 /// Collects Redpanda's metrics.
-#[derive(Debug)]
 struct RedpandaCollector(MetricsCollector);
 
 impl RedpandaCollector {

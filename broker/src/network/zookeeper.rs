@@ -10,14 +10,14 @@ use milena_client::tcp::TcpStream;
 use milena_zookeeper::Client;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::super::admission::AdmissionError;
-use super::super::listener::BoundListener;
-use super::super::rejected_clients::RejectedClients;
-use super::connection::{self, NewConnection};
+use super::admission::AdmissionError;
+use super::listener::BoundListener;
+use super::rejected_clients::RejectedClients;
 use crate::broker::Broker;
 use crate::client_stream::{ClientStream, TlsServerStream};
 use crate::system::log_suppressor::LogSuppressor;
 use crate::system::{descriptors, tasks};
+use crate::zookeeper::connection::{self, NewConnection};
 
 /// The name of these listeners in logs and audit events.
 pub const LISTENER_NAME: &str = "ZOOKEEPER";
@@ -103,5 +103,6 @@ async fn serve(
     let session = broker.security.sessions.open(credential);
     let revocation = session.as_ref().map(|session| session.watch()).unwrap_or_default();
     let client = Client { address, subject };
-    connection::serve(broker, NewConnection { stream, client, revocation, deadline }).await
+    let new = NewConnection { stream, client, revocation, deadline };
+    connection::serve(&broker.zookeeper, &broker.config, broker.limits.requests(), new).await
 }

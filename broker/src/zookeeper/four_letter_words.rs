@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use milena_zookeeper::ServerCounters;
 
-use crate::broker::Broker;
+use super::service::ZooKeeperService;
+use crate::config::Config;
 
 /// Clients choose features by the leading number. Some require a build date, which Milena lacks.
 const VERSION: &str =
@@ -13,13 +14,13 @@ const VERSION: &str =
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the text with which the server responds to a word.
-pub async fn respond(broker: &Broker, word: [u8; 4]) -> String {
+pub async fn respond(service: &ZooKeeperService, config: &Config, word: [u8; 4]) -> String {
     let report = match &word {
         b"ruok" => return "imok".to_owned(),
         b"envi" => return format!("Environment:\nzookeeper.version={VERSION}\n"),
-        b"conf" => return configuration(broker),
+        b"conf" => return configuration(service, config),
         b"isro" => {
-            let is_serving = broker.zookeeper.leader_counters().await.is_some();
+            let is_serving = service.leader_counters().await.is_some();
             return if is_serving { "rw" } else { "null" }.to_owned();
         }
         b"srvr" | b"stat" => summary,
@@ -29,19 +30,19 @@ pub async fn respond(broker: &Broker, word: [u8; 4]) -> String {
             return format!("{word} is not executed because it is not in the whitelist.\n");
         }
     };
-    let Some((counters, is_leader)) = broker.zookeeper.leader_counters().await else {
+    let Some((counters, is_leader)) = service.leader_counters().await else {
         return NOT_SERVING.to_owned();
     };
     let mode = match is_leader {
-        true if broker.metadata.image().brokers().count() == 1 => "standalone",
+        true if service.resources.metadata.image().brokers().count() == 1 => "standalone",
         true => "leader",
         false => "follower",
     };
-    report(broker, &counters, mode)
+    report(service, &counters, mode)
 }
 
-fn summary(broker: &Broker, counters: &ServerCounters, mode: &str) -> String {
-    let traffic = &broker.zookeeper.traffic;
+fn summary(service: &ZooKeeperService, counters: &ServerCounters, mode: &str) -> String {
+    let traffic = &service.traffic;
     let [min, mean, max] = traffic.latencies();
     format!(
         "Zookeeper version: {VERSION}\nLatency min/avg/max: {}/{:.4}/{}\nReceived: {}\nSent: {}\n\
@@ -58,8 +59,8 @@ fn summary(broker: &Broker, counters: &ServerCounters, mode: &str) -> String {
     )
 }
 
-fn metrics(broker: &Broker, counters: &ServerCounters, mode: &str) -> String {
-    let traffic = &broker.zookeeper.traffic;
+fn metrics(service: &ZooKeeperService, counters: &ServerCounters, mode: &str) -> String {
+    let traffic = &service.traffic;
     let [min, mean, max] = traffic.latencies();
     let mean_ms = mean.as_secs_f64() * 1000.0;
     let mut text =
@@ -82,10 +83,10 @@ fn metrics(broker: &Broker, counters: &ServerCounters, mode: &str) -> String {
     text
 }
 
-fn configuration(broker: &Broker) -> String {
-    let settings = broker.config.zookeeper_settings();
+fn configuration(service: &ZooKeeperService, config: &Config) -> String {
+    let settings = config.zookeeper_settings();
     let port = |is_encrypted: bool| {
-        let mut listeners = broker.config.zookeeper_listeners.iter();
+        let mut listeners = config.zookeeper_listeners.iter();
         let found = listeners.find(|listener| listener.is_encrypted == is_encrypted);
         found.map_or(-1, |listener| i32::from(listener.endpoint.port))
     };
@@ -96,6 +97,6 @@ fn configuration(broker: &Broker) -> String {
         port(true),
         settings.min_session_timeout_ms,
         settings.max_session_timeout_ms,
-        broker.node_id,
+        service.node_id,
     )
 }

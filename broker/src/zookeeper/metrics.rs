@@ -1,20 +1,33 @@
 //! Metrics of the ZooKeeper service. Only its leader reports the tree and the sessions.
 
 use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::{MetricsCollector, MetricsPage};
+use milena_zookeeper::Server;
 
-impl MetricsCollector {
-    pub(super) fn zookeeper(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
-        let Some(state) = &self.state.zookeeper else { return Ok(()) };
+use super::service::ZooKeeperService;
+use crate::telemetry::scrape::page::{FeatureMetrics, MetricsPage};
+
+impl FeatureMetrics for ZooKeeperService {
+    fn write(&self, page: &mut MetricsPage<'_>) -> fmt::Result {
+        let leader = self.leader().and_then(|leader| leader.inspect(Server::counters));
+        if leader.is_none() && !self.has_listeners {
+            return Ok(());
+        }
+        let (traffic, is_available) = (&self.traffic, self.lasting_outage().is_none());
         let mut gauges = vec![
-            ("available", "Whether this node serves its clients", u64::from(state.is_available)),
-            ("leader", "Whether this node leads the service", u64::from(state.leader.is_some())),
-            ("connections", "Client connections to this node", state.connections),
-            ("outstanding_requests", "Requests without a response", state.outstanding_requests),
+            ("available", "Whether this node serves its clients", u64::from(is_available)),
+            ("leader", "Whether this node leads the service", u64::from(leader.is_some())),
+            ("connections", "Client connections to this node", traffic.connections.load(Relaxed)),
+            (
+                "outstanding_requests",
+                "Requests without a response",
+                traffic.outstanding.load(Relaxed),
+            ),
         ];
-        let mut counters = vec![("requests", "Requests that this node received", state.requests)];
-        if let Some(leader) = &state.leader {
+        let mut counters =
+            vec![("requests", "Requests that this node received", traffic.received.load(Relaxed))];
+        if let Some(leader) = &leader {
             gauges.extend([
                 ("nodes", "Nodes in the tree", leader.nodes),
                 ("ephemeral_nodes", "Nodes that belong to sessions", leader.ephemeral_nodes),

@@ -14,11 +14,12 @@ use milena_zookeeper::{Client, Output, SENT_REPORT_BYTES};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::four_letter_words;
-use crate::broker::Broker;
+use super::messages::ClientInput;
+use super::service::{ClientLink, ZooKeeperService};
 use crate::client_stream::{ClientStream, is_temporary};
-use crate::limits::memory_budget::MemoryReservation;
+use crate::config::Config;
+use crate::limits::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::security::SessionWatch;
-use crate::zookeeper::{ClientInput, ClientLink};
 
 /// The limit on the first frame, which has 45 bytes.
 const MAX_FIRST_FRAME_BYTES: usize = 1024;
@@ -59,7 +60,8 @@ struct PendingRequests {
 }
 
 struct ZooKeeperConnection<'a> {
-    broker: &'a Broker,
+    service: &'a ZooKeeperService,
+    config: &'a Config,
     stream: ClientStream,
     received: BytesMut,
     read_bytes: usize,
@@ -72,14 +74,20 @@ struct ZooKeeperConnection<'a> {
 }
 
 /// Serves a connection until it ends. An error is a cause that the operator should see.
-pub async fn serve(broker: &Broker, new: NewConnection) -> Result<(), String> {
+pub async fn serve(
+    service: &ZooKeeperService,
+    config: &Config,
+    budget: &MemoryBudget,
+    new: NewConnection,
+) -> Result<(), String> {
     let NewConnection { stream, client, mut revocation, deadline } = new;
     let mut connection = ZooKeeperConnection {
-        broker,
+        service,
+        config,
         stream,
         received: BytesMut::new(),
         read_bytes: MIN_READ_BYTES,
-        memory: MemoryReservation::new(broker.limits.requests()),
+        memory: MemoryReservation::new(budget),
         pending: VecDeque::new(),
         pending_bytes: 0,
         unsent: VecDeque::new(),
@@ -91,7 +99,7 @@ pub async fn serve(broker: &Broker, new: NewConnection) -> Result<(), String> {
         ended = connection.run(client, deadline) => ended,
     };
     let abandoned = connection.pending.iter().map(|requests| requests.count).sum();
-    broker.zookeeper.traffic.outstanding.fetch_sub(abandoned, Relaxed);
+    service.traffic.outstanding.fetch_sub(abandoned, Relaxed);
     match ended {
         Ok(()) | Err(Disconnect::Lost) => Ok(()),
         Err(Disconnect::Rejected(cause)) => Err(cause),
@@ -102,10 +110,11 @@ impl ZooKeeperConnection<'_> {
     async fn run(&mut self, client: Client, deadline: Instant) -> Result<(), Disconnect> {
         let first = timeout_at(deadline, self.read_first_frame()).await;
         if let Some(word) = first.map_err(|_| Disconnect::Lost)?? {
-            self.unsent.push_back(four_letter_words::respond(self.broker, word).await.into());
+            let text = four_letter_words::respond(self.service, self.config, word).await;
+            self.unsent.push_back(text.into());
         } else {
             // Without a response, the client keeps its session and tries another server.
-            let link = self.broker.zookeeper.connect(client).await;
+            let link = self.service.connect(client).await;
             self.exchange(link.ok_or(Disconnect::Lost)?).await?;
         }
         timeout(CLOSE_TIMEOUT, self.flush()).await.unwrap_or(Ok(()))
@@ -200,7 +209,7 @@ impl ZooKeeperConnection<'_> {
             // Otherwise the connection would keep the large buffer.
             self.received = BytesMut::from(&self.received[..]);
         }
-        let traffic = &self.broker.zookeeper.traffic;
+        let traffic = &self.service.traffic;
         traffic.received.fetch_add(count, Relaxed);
         traffic.outstanding.fetch_add(count, Relaxed);
         self.pending.push_back(PendingRequests { count, bytes, received_at: Instant::now() });
@@ -211,7 +220,7 @@ impl ZooKeeperConnection<'_> {
 
     /// Queues an output for writing, and returns whether it is the last.
     fn queue(&mut self, output: Output) -> bool {
-        let traffic = &self.broker.zookeeper.traffic;
+        let traffic = &self.service.traffic;
         let mut completed_bytes = output.completed_bytes.min(self.pending_bytes);
         self.pending_bytes -= completed_bytes;
         while let Some(requests) = self.pending.pop_front_if(|it| it.bytes <= completed_bytes) {
