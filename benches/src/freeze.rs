@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
 use milena_client::connection::{Connection, ConnectionOptions};
+use milena_programs::node::{NodeProcess, add_serve_arguments};
 use milena_protocol::api::create_topics::{
     CreateTopicsReplicaAssignment, CreateTopicsRequest, CreateTopicsTopic,
 };
@@ -50,18 +51,8 @@ struct Arguments {
 
 /// Three nodes, killed on drop.
 struct Cluster {
-    processes: Vec<Child>,
+    processes: Vec<NodeProcess>,
     port: u16,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            // It may have exited already.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
 }
 
 impl Cluster {
@@ -75,17 +66,18 @@ impl Cluster {
             let (clients, quorum) = (cluster.address(id), cluster.address(id + 3));
             let settings = [
                 format!("node.id={id}"),
-                format!("log.dirs={}", directory.join(id.to_string()).display()),
                 format!("listeners=PLAINTEXT://{clients},CONTROLLER://{quorum}"),
                 format!("controller.quorum.voters={voters}"),
                 "controller.listener.names=CONTROLLER".to_owned(),
-                "http.listeners=".to_owned(),
                 "min.insync.replicas=2".to_owned(),
             ];
             let mut command = Command::new(program);
-            command.arg("serve").args(settings.iter().flat_map(|it| ["--set", it.as_str()]));
+            let settings = settings.each_ref().map(String::as_str);
+            add_serve_arguments(&mut command, &directory.join(id.to_string()), &settings);
             let log = std::fs::File::create(directory.join(format!("{id}.log")))?;
-            cluster.processes.push(command.stdout(Stdio::null()).stderr(log).spawn()?);
+            cluster
+                .processes
+                .push(NodeProcess::spawn_with_output(command.stderr(log), Stdio::null())?);
         }
         Ok(cluster)
     }
@@ -96,7 +88,9 @@ impl Cluster {
 
     fn signal(&self, node: i32, signal: Signal) -> BenchResult {
         let process = self.processes.get(usize::try_from(node - 1)?).ok_or("no such node")?;
-        Ok(kill_process(Pid::from_child(process), signal)?)
+        // Running `kill` would add to the measured pause.
+        let id = Pid::from_raw(process.id().try_into()?).ok_or("no process id")?;
+        Ok(kill_process(id, signal)?)
     }
 
     async fn connect(&self, node: i32) -> BenchResult<Connection> {

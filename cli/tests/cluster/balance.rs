@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{Consumer, ConsumerOptions, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::command::outcome;
 use milena_harness::milena;
 use milena_harness::process::broker::{POLL_PAUSE, create_replicated, until};
 use milena_harness::process::cluster::{Cluster, topic};
@@ -38,9 +39,7 @@ fn command(cluster: &Cluster, line: &str) -> Command {
 
 /// Runs a command, and returns whether it succeeded and its output.
 fn attempt(cluster: &Cluster, line: &str) -> (bool, String) {
-    let output = command(cluster, line).output().expect("it runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.success(), text)
+    outcome(command(cluster, line).output().expect("it runs"))
 }
 
 fn run(cluster: &Cluster, line: &str) -> String {

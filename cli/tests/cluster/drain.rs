@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use milena_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigSource, Resource};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::command::outcome;
 use milena_harness::milena;
 use milena_harness::process::broker::{create, create_replicated, until};
 use milena_harness::process::cluster::{Cluster, topic};
@@ -126,9 +127,7 @@ fn run(line: &str, address: &str) -> (bool, String) {
 }
 
 fn end(child: Child) -> (bool, String) {
-    let output = child.wait_with_output().expect("it ends");
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+    outcome(child.wait_with_output().expect("it ends"))
 }
 
 /// The throttle applies during the drain, and the operator's own throttles are restored afterwards.

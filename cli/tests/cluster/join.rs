@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use milena_harness::command::{failed, outcome};
 use milena_harness::milena;
 use milena_harness::process;
 use milena_harness::process::broker::{
     batch, create, create_replicated, fetch_request, produce, records_of, until,
 };
 use milena_harness::process::cluster::{Cluster, describe, free_ports, quorum, topic, voters};
-use milena_harness::process::{Connection, Process};
+use milena_harness::process::{Connection, Process, serve};
 use milena_protocol::api::add_raft_voter::{AddRaftVoterListener, AddRaftVoterRequest};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::describe_cluster::DescribeClusterRequest;
@@ -218,18 +219,10 @@ fn controllers_are_described_with_their_level() {
 /// One cluster's directory must not be filled with another cluster's data.
 #[test]
 fn a_directory_of_another_cluster_is_rejected() {
-    let (first, other) = (Cluster::alone(&[]), Cluster::alone(&[]));
-    let mut other = other;
-    let place = other.nodes[0].directory().display().to_string();
+    let (first, mut other) = (Cluster::alone(&[]), Cluster::alone(&[]));
     other.node(1).kill();
-    let output = std::process::Command::new(milena())
-        .args(["serve", "--join", &first.nodes[0].address()])
-        .args(["--set", &format!("log.dirs={place}"), "--set", "http.listeners="])
-        .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0"])
-        .output()
-        .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success());
+    let mut command = serve(other.nodes[0].directory(), &[]);
+    let said = failed(command.args(["--join", &first.nodes[0].address()]).output().unwrap());
     assert!(said.contains("belongs to cluster") && said.contains("empty directory"), "{said}");
 }
 
@@ -237,15 +230,8 @@ fn a_directory_of_another_cluster_is_rejected() {
 #[test]
 fn an_unresponsive_server_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    let output = std::process::Command::new(milena())
-        .args(["serve", "--join", "127.0.0.1:1"])
-        .args(["--set", &format!("log.dirs={}", directory.path().display())])
-        .args(["--set", "http.listeners=", "--set", "listeners=PLAINTEXT://127.0.0.1:0"])
-        .args(["--set", "initial.broker.registration.timeout.ms=300"])
-        .output()
-        .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success());
+    let mut command = serve(directory.path(), &["initial.broker.registration.timeout.ms=300"]);
+    let said = failed(command.args(["--join", "127.0.0.1:1"]).output().unwrap());
     assert!(said.contains("no response from 127.0.0.1:1"), "{said}");
     assert!(std::fs::read_dir(directory.path()).unwrap().next().is_none(), "no file was created");
 }
@@ -531,9 +517,7 @@ fn new_nodes_that_share_an_id_get_an_error() {
 }
 
 fn run_milena(arguments: &[&str]) -> (bool, String) {
-    let output = std::process::Command::new(milena()).args(arguments).output().expect("it runs");
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+    outcome(std::process::Command::new(milena()).args(arguments).output().expect("it runs"))
 }
 
 /// A cluster that lost most of its voters can be recovered from one complete node.

@@ -1,11 +1,12 @@
 //! Nodes that are only controllers, nodes that are only brokers, and a cluster of five nodes.
 
+use milena_harness::command::failed;
 use milena_harness::milena;
-use milena_harness::process::Connection;
 use milena_harness::process::broker::{
     BROKER, batch, create_replicated, fetch_request, produce, records_of, until,
 };
 use milena_harness::process::cluster::{Cluster, FindBy, Node, quorum, topic};
+use milena_harness::process::{Connection, serve};
 use milena_harness::rest_client::{call, cluster_path};
 use milena_protocol::api::incremental_alter_configs::{
     IncrementalAlterConfigsConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
@@ -222,15 +223,9 @@ fn controllers_join_a_broker_and_vote() {
 fn a_controller_alone_is_not_given_an_id() {
     let cluster = Cluster::alone(&[]);
     let directory = tempfile::tempdir().expect("a directory");
-    let output = std::process::Command::new(milena())
-        .args(["serve", "--join", &cluster.nodes[0].address()])
-        .args(["--set", &format!("log.dirs={}", directory.path().display())])
-        .args(["--set", "http.listeners=", "--set", "listeners=PLAINTEXT://127.0.0.1:0"])
-        .args(["--set", "process.roles=controller"])
-        .output()
-        .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("--set node.id=2"), "{said}");
+    let mut command = serve(directory.path(), &["process.roles=controller"]);
+    let said = failed(command.args(["--join", &cluster.nodes[0].address()]).output().unwrap());
+    assert!(said.contains("--set node.id=2"), "{said}");
 }
 
 #[test]

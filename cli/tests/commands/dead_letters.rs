@@ -8,6 +8,7 @@ use milena_client::admin::{Admin, NewTopic};
 use milena_client::client::{Client, ClientOptions};
 use milena_client::consumer::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Start};
 use milena_client::producer::{NewRecord, Producer, ProducerOptions};
+use milena_harness::command::succeeded;
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_protocol::ids::PartitionIndex;
@@ -39,9 +40,7 @@ fn command(broker: &Process, arguments: &[&str]) -> Command {
 }
 
 fn run(broker: &Process, arguments: &[&str]) -> String {
-    let output = command(broker, arguments).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    succeeded(command(broker, arguments).output().unwrap())
 }
 
 /// Returns the committed records of `orders`.

@@ -2,35 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
-use milena_harness::milena;
 use milena_harness::process::broker::until;
+use milena_harness::process::{NodeProcess, serve};
 use serde_json::Value;
-
-/// A node that is killed when the test ends.
-struct RunningNode(Child);
-
-impl Drop for RunningNode {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Runs a node with a log filter until it has logged a line for `awaited`. Returns the targets of
 /// all its lines.
 fn logged_targets(filter: &str, awaited: &str) -> BTreeSet<String> {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("log.json");
-    let mut command = Command::new(milena());
-    command
-        .args(["serve", "--log-format", "json", "--log-level", filter])
-        .args(["--set", &format!("log.dirs={}", directory.path().join("data").display())])
-        .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="])
-        .stdout(Stdio::null())
-        .stderr(File::create(&log).unwrap());
-    let _node = RunningNode(command.spawn().unwrap());
+    let mut command = serve(&directory.path().join("data"), &[]);
+    command.args(["--log-format", "json", "--log-level", filter]);
+    command.stderr(File::create(&log).unwrap());
+    let _node = NodeProcess::spawn_with_output(&mut command, Stdio::null()).unwrap();
     let targets = || -> BTreeSet<String> {
         let text = fs::read_to_string(&log).unwrap();
         let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+pub use milena_harness::command::succeeded;
 use milena_harness::milena;
 use milena_harness::process::Process;
 
@@ -80,13 +81,6 @@ impl Shell {
     pub fn out(&self, line: &str) -> String {
         succeeded(self.run(line))
     }
-}
-
-/// Returns the standard output of a command that must have succeeded.
-#[track_caller]
-pub fn succeeded(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Asserts that a command has failed with this exit code and all of these messages.

@@ -6,20 +6,14 @@ use std::path::Path;
 use std::process::Command;
 
 use milena_harness::milena;
-use milena_harness::process::Process;
 use milena_harness::process::broker::{Broker, batch};
+use milena_harness::process::{NodeProcess, Process, add_serve_arguments, serve};
 use milena_harness::untested::report_untested;
 
 /// Tries to start a broker. Returns its one line of output.
 fn rejection_reason(mut command: Command, directory: &Path, settings: &[&str]) -> String {
-    command
-        .args(["serve", "--log-level", "error"])
-        .args(["--set", &format!("log.dirs={}", directory.display())])
-        .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listeners="]);
-    for setting in settings {
-        command.args(["--set", setting]);
-    }
-    let output = command.output().unwrap();
+    add_serve_arguments(&mut command, directory, settings);
+    let output = command.args(["--log-level", "error"]).output().unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success(), "it started; {said}");
     assert!(output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stdout));
@@ -185,20 +179,15 @@ fn the_screen_names_a_listener_for_clients_first() {
     let names = ["CONTROLLER", "INTERNAL", "OUTSIDE"];
     let listeners = names.map(|name| format!("{name}://127.0.0.1:0")).join(",");
     let map = names.map(|name| format!("{name}:PLAINTEXT")).join(",");
-    let mut node = Command::new(milena())
-        .args(["serve", "--log-level", "error", "--set", "http.listeners="])
-        .args(["--set", &format!("log.dirs={}", directory.path().display())])
-        .args(["--set", &format!("listeners={listeners}")])
-        .args(["--set", &format!("listener.security.protocol.map={map}")])
-        .args(["--set", "controller.listener.names=CONTROLLER"])
-        .args(["--set", "inter.broker.listener.name=INTERNAL"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    let screen = std::io::BufReader::new(node.stdout.take().unwrap());
-    let lines = std::io::BufRead::lines(screen).map_while(Result::ok);
-    let kafka = { lines }.find(|line| line.contains("  kafka ")).unwrap();
-    node.kill().unwrap();
-    node.wait().unwrap();
+    let (listeners, map) =
+        (format!("listeners={listeners}"), format!("listener.security.protocol.map={map}"));
+    let roles = ["controller.listener.names=CONTROLLER", "inter.broker.listener.name=INTERNAL"];
+    let mut command = serve(directory.path(), &[&listeners, &map, roles[0], roles[1]]);
+    let (screen, output) = std::io::pipe().unwrap();
+    let _node = NodeProcess::spawn_with_output(command.arg("--log-level=error"), output).unwrap();
+    // It holds the pipe open.
+    drop(command);
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(screen)).map_while(Result::ok);
+    let kafka = lines.find(|line| line.contains("  kafka ")).unwrap();
     assert!(kafka.contains("OUTSIDE://"), "{kafka}");
 }

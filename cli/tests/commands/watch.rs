@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use milena_harness::milena;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
+use milena_harness::process::{Process, add_serve_arguments};
 
 /// A watchdog with a broker, and its output.
 struct Watched {
@@ -21,15 +21,12 @@ struct Watched {
 impl Watched {
     fn start(directory: &Path, port: u16) -> Self {
         let address = format!("127.0.0.1:{port}");
-        let mut watchdog = Command::new(milena())
-            .args(["watch", "--patience", "2", "--bootstrap", &address, "--"])
-            .args([milena(), "serve", "--log-level", "off", "--set", "http.listeners="])
-            .args(["--set", &format!("listeners=PLAINTEXT://{address}")])
-            .args(["--set", &format!("log.dirs={}", directory.display())])
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut command = Command::new(milena());
+        command.args(["watch", "--patience", "2", "--bootstrap", &address, "--", milena()]);
+        let listeners = format!("listeners=PLAINTEXT://{address}");
+        add_serve_arguments(&mut command, directory, &[&listeners]);
+        command.args(["--log-level", "off"]).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut watchdog = command.spawn().unwrap();
         let said = BufReader::new(watchdog.stderr.take().unwrap());
         Self { watchdog, said }
     }

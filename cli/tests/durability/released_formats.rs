@@ -5,7 +5,6 @@
 
 use std::process::Command;
 
-use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
 use serde_json::{Value, json};
@@ -49,9 +48,9 @@ fn format_3_opens_whole() {
         }
         for _ in 0..2 {
             let broker = Process::start(directory.path(), &[]);
-            assert!(ask(&broker, "topic consume busy -e") == lines(150, 50_000));
-            assert_eq!(ask(&broker, "topic consume durable -e"), lines(600, 20));
-            ask(&broker, "cluster health");
+            assert!(broker.run("topic consume busy -e") == lines(150, 50_000));
+            assert_eq!(broker.run("topic consume durable -e"), lines(600, 20));
+            broker.run("cluster health");
             broker.kill();
         }
     }
@@ -77,12 +76,12 @@ fn check_topics(broker: &Process) {
         .collect();
     for partition in 0..2 {
         let line = format!("topic consume orders -e -p {partition} -f %o,%k,%s,%h\\n");
-        assert_eq!(ask(broker, &line), expected);
+        assert_eq!(broker.run(&line), expected);
     }
-    assert_eq!(ask(broker, "topic consume trimmed -e -f %o,%s\\n"), "7,7\n8,8\n9,9\n");
-    let prices = ask(broker, "topic consume prices -e -f %o,%k,%s\\n");
+    assert_eq!(broker.run("topic consume trimmed -e -f %o,%s\\n"), "7,7\n8,8\n9,9\n");
+    let prices = broker.run("topic consume prices -e -f %o,%k,%s\\n");
     assert_eq!(prices, "2,tea,3\n3,cake,4\n4,milk,5\n");
-    assert!(ask(broker, "topic describe prices").contains("cleanup.policy = compact"));
+    assert!(broker.run("topic describe prices").contains("cleanup.policy = compact"));
 }
 
 fn check_groups(broker: &Process) {
@@ -94,20 +93,11 @@ fn check_groups(broker: &Process) {
 
 /// The transaction that was open has timed out, and is aborted by its coordinator.
 fn check_transactions(broker: &Process) {
-    let read = || ask(broker, "topic consume payments -e --committed");
+    let read = || broker.run("topic consume payments -e --committed");
     until("the open transaction has ended", || read() != "committed\n");
     assert_eq!(read(), "committed\nbehind\n");
 }
 
-/// Runs a command that must succeed, and returns its output.
-fn ask(broker: &Process, line: &str) -> String {
-    let mut command = Command::new(milena());
-    command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &broker.address);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
 fn ask_json(broker: &Process, line: &str) -> Value {
-    serde_json::from_str(&ask(broker, &format!("{line} --json"))).unwrap()
+    serde_json::from_str(&broker.run(&format!("{line} --json"))).unwrap()
 }

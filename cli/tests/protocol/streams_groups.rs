@@ -1,10 +1,7 @@
 //! A Kafka Streams application with the new protocol, as users see it: on the command line, over
 //! HTTP and in the console.
 
-use std::process::Command;
-
 use milena_harness::group_client::{NO_DELAY, commit, find};
-use milena_harness::milena;
 use milena_harness::process::Connection;
 use milena_harness::rest_client::Rest;
 use milena_protocol::api::streams_group_heartbeat::{
@@ -77,14 +74,6 @@ fn describe(connection: &mut Connection, epoch: i32) -> ErrorCode {
     connection.ask(&request, 0).error_code
 }
 
-fn run_milena(rest: &Rest, line: &str) -> String {
-    let words = line.split_whitespace();
-    let mut command = Command::new(milena());
-    let ran = command.args(words).env("MILENA_BOOTSTRAP", &rest.process.address).output().unwrap();
-    assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
-    String::from_utf8(ran.stdout).unwrap()
-}
-
 #[test]
 fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     let rest = Rest::start_with(&[NO_DELAY]);
@@ -106,9 +95,9 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     assert_eq!(describe(&mut connection, 0), ErrorCode::NONE);
     commit(&mut connection, APPLICATION, ("orders", 1, 0), ("member", epoch));
 
-    let listed: Value = serde_json::from_str(&run_milena(&rest, "group list --json")).unwrap();
+    let listed: Value = serde_json::from_str(&rest.process.run("group list --json")).unwrap();
     assert_eq!(listed[0]["kind"], "streams", "{listed}");
-    let output = run_milena(&rest, "group describe counter --json");
+    let output = rest.process.run("group describe counter --json");
     let output: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(output["kind"], "streams");
     assert_eq!(output["subtopologies"][0]["sources"], json!(["orders", "rare"]));
@@ -122,7 +111,7 @@ fn an_application_is_displayed_with_its_tasks_and_its_lag() {
     );
     let node = &output["subtopologies"][0]["nodes"][0];
     assert_eq!((&node["name"], &node["successors"]), (&json!("source"), &json!(["sink"])));
-    let table = run_milena(&rest, "group describe counter");
+    let table = rest.process.run("group describe counter");
     assert!(table.contains("SUBTOPOLOGY") && table.contains("orders, rare"), "{table}");
 
     let (status, group) = rest.get(&rest.at("/consumer-groups/counter"));

@@ -5,7 +5,7 @@ use milena_harness::group_client::{
     NO_DELAY, commit_without_membership, write_in_open_transaction,
 };
 use milena_harness::process::broker::{batch, now_ms, produce, until};
-use milena_harness::rest_client::{Reply, Rest};
+use milena_harness::rest_client::Rest;
 use serde_json::json;
 
 /// User-supplied text that would become markup if it were not escaped.
@@ -20,19 +20,8 @@ fn page(rest: &Rest, path: &str) -> String {
     response.body
 }
 
-/// Submits a form as a browser does from a page of `site`.
-fn send(rest: &Rest, site: &str, path: &str, fields: &str) -> Reply {
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: {site}\r\n\
-         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        fields.len()
-    );
-    rest.raw(request.as_bytes())
-}
-
 fn submit(rest: &Rest, path: &str, fields: &str) {
-    let response = send(rest, "same-origin", path, fields);
+    let response = rest.submit_from("same-origin", path, fields);
     assert_eq!(response.status, 303, "{path}: {}", response.body);
 }
 
@@ -108,7 +97,7 @@ fn dead_letters_are_sent_back() {
     let path = "/console/topics/dlq/dead-letters";
     assert!(page(&rest, "/console/topics/dlq/records").contains(path));
     assert!(page(&rest, path).contains("tea"));
-    let sent = send(&rest, "same-origin", path, "origin=&search=");
+    let sent = rest.submit_from("same-origin", path, "origin=&search=");
     assert!(sent.body.contains("1 record sent back"), "{}", sent.body);
     let (_, records) = rest.get(&rest.at("/topics/orders/partitions/0/records"));
     assert_eq!(records["data"][0]["value"]["data"], "tea");
@@ -118,7 +107,7 @@ fn dead_letters_are_sent_back() {
 #[test]
 fn forms_change_topics_and_only_own_pages_send_them() {
     let rest = Rest::start();
-    let foreign = send(&rest, "cross-site", "/console/topics", "name=x&partitions=&replicas=");
+    let foreign = rest.submit_from("cross-site", "/console/topics", "name=x&partitions=&replicas=");
     assert_eq!(foreign.status, 403, "{}", foreign.body);
     assert_eq!(rest.get(&rest.at("/topics/x")).0, 404);
 
@@ -136,7 +125,7 @@ fn forms_change_topics_and_only_own_pages_send_them() {
     let (_, setting) = rest.get(&rest.at("/topics/orders/configs/retention.ms"));
     assert_eq!(setting["is_default"], true);
 
-    let wrong = send(&rest, "same-origin", "/console/topics/orders/delete", "name=order");
+    let wrong = rest.submit_from("same-origin", "/console/topics/orders/delete", "name=order");
     assert_eq!(wrong.status, 400, "{}", wrong.body);
     assert_eq!(rest.get(&rest.at("/topics/orders")).0, 200);
     submit(&rest, "/console/topics/orders/delete", "name=orders");
@@ -156,7 +145,7 @@ fn an_open_transaction_is_aborted() {
     let after = page(&rest, path);
     assert!(!after.contains("Ongoing") && !after.contains("Prepare"), "it did not wait: {after}");
     // As `milena txn abort` does, it rejects an unknown id, which fencing would create.
-    assert_eq!(send(&rest, "same-origin", path, "id=misspelt").status, 404);
+    assert_eq!(rest.submit_from("same-origin", path, "id=misspelt").status, 404);
     assert!(!page(&rest, path).contains("misspelt"));
 }
 
@@ -169,7 +158,7 @@ fn offsets_are_reset_after_a_preview() {
     produce(&mut connection, "orders", batch(&[now_ms(); 10]), -1);
     commit_without_membership(&mut connection, "readers", ("orders", 0, 8));
     let path = "/console/groups/readers/offsets";
-    let preview = send(&rest, "same-origin", path, "topic=orders&to=OFFSET&at=3");
+    let preview = rest.submit_from("same-origin", path, "topic=orders&to=OFFSET&at=3");
     assert_eq!(preview.status, 200, "{}", preview.body);
     assert!(preview.body.contains("Reprocesses 5"), "{}", preview.body);
     let committed = || {
@@ -193,11 +182,12 @@ fn a_reset_uses_or_rejects_a_typed_offset_and_changes_only_its_partition() {
         let path = rest.at("/consumer-groups/readers/lags/orders/partitions/0");
         rest.get(&path).1["current_offset"].clone()
     };
-    let rejected = send(&rest, "same-origin", path, "topic=orders&to=EARLIEST&at=3&confirmed=yes");
+    let rejected =
+        rest.submit_from("same-origin", path, "topic=orders&to=EARLIEST&at=3&confirmed=yes");
     assert_eq!(rejected.status, 400, "{}", rejected.body);
     assert!(rejected.body.contains(r#"name="at" value="3""#), "{}", rejected.body);
     let edited = "topic=orders&at=3&previewed=other&confirmed=yes";
-    assert_eq!(send(&rest, "same-origin", path, edited).status, 200);
+    assert_eq!(rest.submit_from("same-origin", path, edited).status, 200);
     submit(&rest, path, "topic=orders&partition=1&to=EARLIEST&confirmed=yes");
     assert_eq!(committed(), 8);
     submit(&rest, path, "topic=orders&partition=0&to=&at=3&confirmed=yes");

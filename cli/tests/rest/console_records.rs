@@ -22,19 +22,11 @@ fn start(partitions: i32) -> Rest {
 }
 
 fn page(rest: &Rest, suffix: &str) -> String {
-    let response = rest.call("GET", &format!("{RECORDS}{suffix}"), "");
-    assert_eq!(response.status, 200, "{suffix}: {}", response.body);
-    response.body
+    rest.page(&format!("{RECORDS}{suffix}"))
 }
 
 fn submit(rest: &Rest, suffix: &str, fields: &str) -> Reply {
-    let request = format!(
-        "POST {RECORDS}{suffix} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{FORM}\
-         Content-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        fields.len()
-    );
-    rest.raw(request.as_bytes())
+    rest.submit(&format!("{RECORDS}{suffix}"), fields)
 }
 
 fn produce(rest: &Rest, record: &Value) {

@@ -5,23 +5,6 @@ use milena_harness::process::broker::{batch, now_ms, produce, until};
 use milena_harness::rest_client::{Reply, Rest};
 use serde_json::Value;
 
-fn page(rest: &Rest, path: &str) -> String {
-    let response = rest.call("GET", path, "");
-    assert_eq!(response.status, 200, "{path}: {}", response.body);
-    response.body
-}
-
-/// Submits a form as a browser does.
-fn submit(rest: &Rest, path: &str, fields: &str) -> Reply {
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nSec-Fetch-Site: same-origin\r\n\
-         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        fields.len()
-    );
-    rest.raw(request.as_bytes())
-}
-
 #[track_caller]
 fn assert_response(response: &Reply, status: u16, text: &str) {
     assert!(response.status == status && response.body.contains(text), "{response:?}");
@@ -41,7 +24,7 @@ fn between<'a>(page: &'a str, start: &str, end: &str) -> &'a str {
 fn a_topic_is_created_with_settings_that_have_units() {
     let rest = Rest::start();
     let fields = "name=orders&retention.ms=7d&settings=segment.bytes%3D512MiB%0D%0Aflush.ms%3D2s";
-    assert_response(&submit(&rest, "/console/topics", fields), 303, "");
+    assert_response(&rest.submit("/console/topics", fields), 303, "");
     assert_eq!(setting(&rest, "orders", "retention.ms"), "604800000");
     assert_eq!(setting(&rest, "orders", "segment.bytes"), "536870912");
     assert_eq!(setting(&rest, "orders", "flush.ms"), "2000");
@@ -52,9 +35,9 @@ fn a_retention_of_seven_milliseconds_must_be_confirmed() {
     let rest = Rest::start();
     rest.create("orders", 1);
     let (path, fields) = ("/console/topics/orders/settings", "name=retention.ms&value=7");
-    assert_response(&submit(&rest, path, fields), 400, "means 7 milliseconds");
+    assert_response(&rest.submit(path, fields), 400, "means 7 milliseconds");
     assert_ne!(setting(&rest, "orders", "retention.ms"), "7");
-    assert_response(&submit(&rest, path, &format!("{fields}&confirm.value=7")), 303, "");
+    assert_response(&rest.submit(path, &format!("{fields}&confirm.value=7")), 303, "");
     assert_eq!(setting(&rest, "orders", "retention.ms"), "7");
 }
 
@@ -68,15 +51,15 @@ fn a_setting_that_can_delete_records_must_be_confirmed() {
     {
         let (before, fields) =
             (setting(&rest, "orders", name), format!("name={name}&value={value}"));
-        assert_response(&submit(&rest, path, &fields), 400, "can delete records");
+        assert_response(&rest.submit(path, &fields), 400, "can delete records");
         assert_eq!(setting(&rest, "orders", name), before);
-        assert_response(&submit(&rest, path, &format!("{fields}&confirm.value={value}")), 303, "");
+        assert_response(&rest.submit(path, &format!("{fields}&confirm.value={value}")), 303, "");
         assert_ne!(setting(&rest, "orders", name), before);
     }
     for fields in ["name=retention.ms&value=-1", "name=segment.ms&value=1d"] {
-        assert_response(&submit(&rest, path, fields), 303, "");
+        assert_response(&rest.submit(path, fields), 303, "");
     }
-    let settings = page(&rest, path);
+    let settings = rest.page(path);
     for (name, can_delete) in [("retention.ms", true), ("segment.ms", false)] {
         let dialog = between(&settings, &format!(r#" id="reset-{name}""#), "</form>");
         assert_eq!(dialog.contains("can delete records"), can_delete, "{dialog}");
@@ -94,7 +77,7 @@ fn a_rejected_form_keeps_its_input_and_marks_the_field() {
         ("name=orders&settings=no.such.setting%3D1", "settings"),
         ("name=taken", "name"),
     ] {
-        let response = submit(&rest, "/console/topics", &format!("{fields}&retention.bytes=5GB"));
+        let response = rest.submit("/console/topics", &format!("{fields}&retention.bytes=5GB"));
         assert_response(&response, 400, r#"value="5GB""#);
         let control = between(&response.body, &format!(r#" id="create-topic-{field}""#), ">");
         assert!(control.contains("aria-invalid"), "{fields}: {}", response.body);
@@ -109,13 +92,13 @@ fn a_trim_deletes_only_what_was_previewed() {
     let offsets = rest.at("/topics/orders/partitions/0/offset");
     let start = || rest.get(&offsets).1["earliest_offset"].clone();
     let path = "/console/topics/orders/trim";
-    let preview = submit(&rest, path, "offset=4");
+    let preview = rest.submit(path, "offset=4");
     assert_response(&preview, 200, "4 records in 1 partition will be deleted");
     let token = between(&preview.body, r#"name="previewed" value=""#, "\"").replace('=', "%3D");
-    let changed = submit(&rest, path, &format!("offset=9&previewed={token}"));
+    let changed = rest.submit(path, &format!("offset=9&previewed={token}"));
     assert_response(&changed, 200, "9 records in 1 partition will be deleted");
     assert_eq!(start(), 0);
-    assert_response(&submit(&rest, path, &format!("offset=4&previewed={token}")), 303, "");
+    assert_response(&rest.submit(path, &format!("offset=4&previewed={token}")), 303, "");
     assert_eq!(start(), 4);
 }
 
@@ -128,11 +111,11 @@ fn the_preview_of_a_trim_does_not_apply_to_a_recreated_topic() {
     };
     create(2);
     let path = "/console/topics/orders/trim";
-    let preview = submit(&rest, path, "all=yes");
+    let preview = rest.submit(path, "all=yes");
     let token = between(&preview.body, r#"name="previewed" value=""#, "\"");
     assert_eq!(rest.call("DELETE", &rest.at("/topics/orders"), "").status, 204);
     create(9);
-    let again = submit(&rest, path, &format!("all=yes&previewed={token}"));
+    let again = rest.submit(path, &format!("all=yes&previewed={token}"));
     assert_response(&again, 200, "9 records in 1 partition will be deleted");
     assert_response(&again, 200, "records that arrive until you confirm");
 }
@@ -141,7 +124,7 @@ fn the_preview_of_a_trim_does_not_apply_to_a_recreated_topic() {
 fn a_trim_rejects_an_offset_together_with_all_records() {
     let rest = Rest::start();
     rest.create("orders", 1);
-    let response = submit(&rest, "/console/topics/orders/trim", "offset=4&all=yes");
+    let response = rest.submit("/console/topics/orders/trim", "offset=4&all=yes");
     assert_response(&response, 400, "exactly one");
 }
 
@@ -156,7 +139,7 @@ fn a_topic_lists_only_its_own_groups_with_their_lag() {
     commit_without_membership(&mut connection, "unrelated", ("other", 0, 0));
     let mut groups = String::new();
     until("all coordinators respond in time", || {
-        groups = page(&rest, "/console/topics/orders/groups");
+        groups = rest.page("/console/topics/orders/groups");
         groups.contains("billing") && !groups.contains("may be incomplete")
     });
     assert_eq!(between(&groups, r#"data-label="Lag">"#, "<"), "7");
@@ -170,7 +153,7 @@ fn a_direction_override_in_a_name_is_spelled_out() {
     commit_without_membership(&mut rest.process.connect(), "a\u{202e}b", ("orders", 0, 0));
     let mut groups = String::new();
     until("the group is listed", || {
-        groups = page(&rest, "/console/topics/orders/groups");
+        groups = rest.page("/console/topics/orders/groups");
         groups.contains(r"a\u{202e}b")
     });
     assert!(!groups.contains('\u{202e}'), "{groups}");
@@ -181,10 +164,10 @@ fn tables_are_sorted_filtered_and_paged_on_the_server() {
     let rest = Rest::start();
     rest.create("small", 1);
     rest.create("wide", 60);
-    let sorted = page(&rest, "/console/topics?sort=partitions");
+    let sorted = rest.page("/console/topics?sort=partitions");
     assert!(between(&sorted, "<tbody>", "</tr>").contains("wide"), "{sorted}");
-    assert!(!page(&rest, "/console/topics?search=SMA").contains("topics/wide"));
-    let second = page(&rest, "/console/topics/wide/partitions?page=1");
+    assert!(!rest.page("/console/topics?search=SMA").contains("topics/wide"));
+    let second = rest.page("/console/topics/wide/partitions?page=1");
     assert_eq!(between(&second, "<tbody>", "</tbody>").matches("<tr>").count(), 10);
 }
 
@@ -192,15 +175,15 @@ fn tables_are_sorted_filtered_and_paged_on_the_server() {
 fn the_node_page_offers_no_command_that_changes_the_cluster() {
     let rest = Rest::start();
     rest.create("orders", 1);
-    let link = between(&page(&rest, "/console/nodes"), r#"href="/console/nodes/"#, "\"").to_owned();
-    let node = page(&rest, &format!("/console/nodes/{link}"));
+    let link = between(&rest.page("/console/nodes"), r#"href="/console/nodes/"#, "\"").to_owned();
+    let node = rest.page(&format!("/console/nodes/{link}"));
     assert!(!node.contains("milena cluster drain") && !node.contains("cluster remove"), "{node}");
 }
 
 #[test]
 fn pages_load_only_files_from_the_binary() {
     let rest = Rest::start();
-    let overview = page(&rest, "/console");
+    let overview = rest.page("/console");
     let head = between(&overview, "<head>", "</head>");
     let urls = head.split(['"']).filter(|part| part.contains('/') && !part.contains('<'));
     let urls: Vec<&str> = urls.collect();

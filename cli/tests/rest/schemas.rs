@@ -72,18 +72,7 @@ fn a_running_command_forgets_the_schemas_of_a_recreated_topic() {
 }
 
 fn submit(rest: &Rest, fields: &str) -> Reply {
-    post(rest, RECORDS, fields)
-}
-
-fn post(rest: &Rest, path: &str, fields: &str) -> Reply {
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
-         Sec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-         Content-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        fields.len()
-    );
-    rest.raw(request.as_bytes())
+    rest.submit(RECORDS, fields)
 }
 
 #[test]
@@ -113,7 +102,7 @@ fn start_with_truncated_record() -> Rest {
 #[test]
 fn a_filtered_live_tail_reports_a_record_that_cannot_be_decoded() {
     let rest = start_with_truncated_record();
-    let tail = post(&rest, &format!("{RECORDS}/tail"), "cursor=&where=price%3D7").body;
+    let tail = rest.submit(&format!("{RECORDS}/tail"), "cursor=&where=price%3D7").body;
     assert!(tail.contains("offset 1 of partition 0") && tail.contains("truncated"), "{tail}");
 }
 

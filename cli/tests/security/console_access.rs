@@ -30,15 +30,7 @@ fn start_as(user: &str) -> Rest {
 
 /// Submits a form as a browser does from a page of `site`.
 fn submit_from(rest: &Rest, site: &str, path: &str, fields: &str) -> Reply {
-    let request = format!(
-        "POST /console/access{path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}\
-         Sec-Fetch-Site: {site}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
-         Content-Length: {}\r\n\r\n{fields}",
-        rest.address,
-        rest.login,
-        fields.len()
-    );
-    rest.raw(request.as_bytes())
+    rest.submit_from(site, &format!("/console/access{path}"), fields)
 }
 
 #[track_caller]

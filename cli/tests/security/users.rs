@@ -4,24 +4,23 @@ use std::fs::{File, Permissions};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use milena_auth::sasl::scram::{ScramClient, ScramMechanism};
+use milena_harness::command::{failed, milena_at};
 use milena_harness::milena;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use milena_harness::process::{Process, serve};
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 use milena_protocol::api::sasl_handshake::SaslHandshakeRequest;
 use serde_json::{Value, json};
 
 /// Runs a command with this standard input.
 fn run(broker: &Process, line: &str, input: &str) -> Output {
-    let mut command = Command::new(milena());
-    command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &broker.address);
+    let mut command = milena_at(&broker.address, line);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary runs");
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
@@ -144,7 +143,7 @@ fn a_new_cluster_has_the_users_of_its_file() {
     let setting = format!("initial.users.file={}", users.display());
     let allow = |mode| std::fs::set_permissions(&users, Permissions::from_mode(mode)).unwrap();
     allow(0o644);
-    let rejected = serve(&data, &setting);
+    let rejected = failed(serve(&data, &[&setting]).output().unwrap());
     assert!(rejected.contains("chmod 600"), "{rejected}");
     allow(0o600);
     let broker = Process::start(&data, &[&setting]);
@@ -340,18 +339,6 @@ fn passwords_and_tokens_are_displayed_nowhere() {
             assert!(!text.contains(secret), "{secret} is in the {place}");
         }
     }
-}
-
-/// Returns the output of a node that fails to start.
-fn serve(data: &Path, setting: &str) -> String {
-    let log_dirs = format!("log.dirs={}", data.display());
-    let output = Command::new(milena())
-        .args(["serve", "--set", &log_dirs, "--set", "http.listeners=", "--set", setting])
-        .args(["--set", "listeners=PLAINTEXT://127.0.0.1:0"])
-        .output()
-        .expect("the binary runs");
-    assert!(!output.status.success(), "it started");
-    String::from_utf8(output.stderr).unwrap()
 }
 
 /// A log dump must not show the keys derived from passwords.

@@ -3,6 +3,7 @@
 //! Every function panics on failure, with a message for the test's output.
 
 mod binary;
+pub mod command;
 pub mod group_client;
 mod poll;
 pub mod process;

@@ -34,7 +34,12 @@ impl NodeProcess {
     /// # Errors
     /// When the binary cannot be run.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
-        command.stdout(Stdio::piped()).spawn().map(Self)
+        Self::spawn_with_output(command, Stdio::piped())
+    }
+
+    /// As [`Self::spawn`], for a caller that reads the standard output itself, or not at all.
+    pub fn spawn_with_output(command: &mut Command, output: impl Into<Stdio>) -> io::Result<Self> {
+        command.stdout(output).spawn().map(Self)
     }
 
     /// Waits until the node prints that it has started. Returns `None` if it exits first, and on

@@ -41,7 +41,7 @@ fn a_listed_node_whose_own_name_resolves_late_becomes_a_voter() {
 /// The first process of a container does not get a signal for which it has no handler.
 #[test]
 fn a_node_that_waits_for_a_majority_handles_signals() {
-    for signal in ["-TERM", "-INT"] {
+    for signal in ["TERM", "INT"] {
         let (mut node, _absent) = waiting_node();
         until("the node waits", || node.data().join("formation").exists());
         assert_eq!(node.end_by(signal).code(), Some(0), "{signal}");

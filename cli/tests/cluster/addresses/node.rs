@@ -4,16 +4,19 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output};
+use std::process::{Command, ExitStatus, Output};
 use std::time::Duration;
 
 use milena_client::connection::{Connection, ConnectionOptions};
 use milena_harness::milena;
 use milena_harness::process::broker::until;
 use milena_harness::process::cluster::free_ports;
+use milena_harness::process::{NodeProcess, serve};
 use milena_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsTopic};
 
 pub struct Node {
+    /// The first field, so that it is killed before its directory is removed.
+    child: Option<NodeProcess>,
     root: tempfile::TempDir,
     /// The port of the listener for clients.
     pub port: u16,
@@ -22,7 +25,6 @@ pub struct Node {
     http_port: u16,
     /// Ports that it no longer uses. Like the address of a stopped container, they never respond.
     abandoned: Vec<TcpListener>,
-    child: Option<Child>,
 }
 
 impl Node {
@@ -59,12 +61,11 @@ impl Node {
     /// settings.
     pub fn spawn(&mut self, words: &[String]) {
         let defaults = [
-            format!("log.dirs={}", self.data().display()),
             format!("listeners=PLAINTEXT://{}", self.address()),
             format!("http.listeners=http://127.0.0.1:{}", self.http_port),
         ];
-        let mut command = Command::new(milena());
-        command.args(["serve", "--log-level", "error"]);
+        let mut command = serve(&self.data(), &[]);
+        command.args(["--log-level", "error"]);
         for word in defaults.iter().chain(words) {
             if !word.starts_with("--") {
                 command.arg("--set");
@@ -72,7 +73,7 @@ impl Node {
             command.arg(word);
         }
         let output = File::create(self.root.path().join("output")).unwrap();
-        self.child = Some(command.stdout(output).spawn().unwrap());
+        self.child = Some(NodeProcess::spawn_with_output(&mut command, output).unwrap());
     }
 
     /// Starts the node and waits until it serves clients.
@@ -90,19 +91,15 @@ impl Node {
     }
 
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Sends the node a signal and waits until it exits.
     pub fn end_by(&mut self, signal: &str) -> ExitStatus {
-        let child = self.child.as_mut().unwrap();
-        let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
-        assert!(sent.unwrap().success());
-        until("the node ends", || child.try_wait().unwrap().is_some());
-        self.child.take().unwrap().wait().unwrap()
+        let mut child = self.child.take().unwrap();
+        child.signal(signal).unwrap();
+        until("the node ends", || child.exit_status().unwrap().is_some());
+        child.exit_status().unwrap().unwrap()
     }
 
     /// Kills the node and gives it what a new container has: different ports, and its files in a
@@ -186,12 +183,6 @@ impl Node {
 
     pub fn until_success(&self, line: &str) {
         self.until_output(line, |_| true);
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 

@@ -1,17 +1,14 @@
 //! SCRAM does not reveal which users exist, and `admin` can use both mechanisms.
 
 use std::fs;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use milena_harness::milena;
 use milena_harness::process::broker::until;
-use milena_harness::process::cluster::free_ports;
 use milena_protocol::api::sasl_authenticate::SaslAuthenticateRequest;
 
 use super::caller_fixture::AuditedNode;
+use crate::nodes::secure_nodes::SecureNode;
 
 /// The salt and the iteration count in a user's challenge.
 fn challenge(node: &AuditedNode, mechanism: &str, user: &str) -> (Vec<u8>, String) {
@@ -60,53 +57,26 @@ fn clusters_with_the_same_id_have_different_decoys() {
     assert_ne!(decoys[0], decoys[1]);
 }
 
-/// `milena serve --secure`, killed on drop.
-struct SecureProcess(Child);
-
-impl SecureProcess {
-    fn start(directory: &Path, ports: &[u16]) -> Self {
-        let listeners = format!("SASL_SSL://127.0.0.1:{},NODES://127.0.0.1:{}", ports[0], ports[1]);
-        let mut command = Command::new(milena());
-        command.args(["serve", "--secure", "--log-level", "error", "--set", "http.listeners="]);
-        command.args(["--set", &format!("log.dirs={}", directory.display())]);
-        command.args(["--set", &format!("listeners={listeners}")]);
-        Self(command.stdout(Stdio::null()).spawn().unwrap())
-    }
-}
-
-impl Drop for SecureProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Whether a command succeeds with `admin.properties` and this mechanism.
-fn works_as_admin(directory: &Path, mechanism: &str, line: &str) -> bool {
-    let Ok(properties) = fs::read_to_string(directory.join("admin.properties")) else {
-        return false;
-    };
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), properties.replace("SCRAM-SHA-256", mechanism)).unwrap();
-    let mut command = Command::new(milena());
-    command.args(line.split(' ')).arg("--command-config").arg(file.path());
-    command.stdin(Stdio::null()).output().unwrap().status.success()
+fn works_as_admin(node: &SecureNode, mechanism: &str, line: &str) -> bool {
+    let Ok(properties) = fs::read_to_string(node.file("admin.properties")) else { return false };
+    fs::write(node.file("other.properties"), properties.replace("SCRAM-SHA-256", mechanism))
+        .unwrap();
+    node.succeeds("other.properties", line)
 }
 
 #[test]
 fn admin_has_scram_sha_512_also_in_a_cluster_that_began_without() {
-    let (directory, ports) = (tempfile::tempdir().unwrap(), free_ports(2));
-    let directory = directory.path();
-    let node = SecureProcess::start(directory, &ports);
-    until("SCRAM-SHA-512", || works_as_admin(directory, "SCRAM-SHA-512", "topic list"));
+    let mut node = SecureNode::founder(&[]);
+    until("SCRAM-SHA-512", || works_as_admin(&node, "SCRAM-SHA-512", "topic list"));
 
-    let marker = directory.join("administrator-has-sha-512");
+    let marker = node.file("administrator-has-sha-512");
     until("the marker", || marker.exists());
     let remove = "user remove admin --mechanism SCRAM-SHA-512";
-    assert!(works_as_admin(directory, "SCRAM-SHA-256", remove));
-    assert!(!works_as_admin(directory, "SCRAM-SHA-512", "topic list"));
-    drop(node);
+    assert!(works_as_admin(&node, "SCRAM-SHA-256", remove));
+    assert!(!works_as_admin(&node, "SCRAM-SHA-512", "topic list"));
+    node.kill();
     fs::remove_file(marker).unwrap();
-    let _node = SecureProcess::start(directory, &ports);
-    until("SCRAM-SHA-512 again", || works_as_admin(directory, "SCRAM-SHA-512", "topic list"));
+    node.start(&["--secure"]);
+    until("SCRAM-SHA-512 again", || works_as_admin(&node, "SCRAM-SHA-512", "topic list"));
 }

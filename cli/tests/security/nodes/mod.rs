@@ -7,4 +7,4 @@ mod join_tokens;
 mod lost_files;
 mod node_removal;
 mod permissions;
-mod secure_nodes;
+pub mod secure_nodes;

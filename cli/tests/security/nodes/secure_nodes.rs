@@ -14,6 +14,7 @@ use milena_client::settings::{ClientSettings, PropertiesFile};
 use milena_harness::milena;
 use milena_harness::process::broker::{POLL_PAUSE, until};
 use milena_harness::process::cluster::free_ports;
+use milena_harness::process::{NodeProcess, serve};
 
 /// A node whose ports stay the same when it restarts.
 pub struct SecureNode {
@@ -21,7 +22,7 @@ pub struct SecureNode {
     pub client_port: u16,
     pub node_port: u16,
     pub http_port: u16,
-    process: Option<Child>,
+    process: Option<NodeProcess>,
 }
 
 impl SecureNode {
@@ -78,18 +79,21 @@ impl SecureNode {
         format!("127.0.0.1:{}", self.node_port)
     }
 
-    pub fn spawn(&mut self, arguments: &[&str]) {
+    /// The command that runs it.
+    pub fn serve(&self, arguments: &[&str]) -> Command {
         let (clients, nodes) = (self.client_port, self.node_address());
+        let listeners = format!("listeners=SASL_SSL://127.0.0.1:{clients},NODES://{nodes}");
+        let http = format!("http.listeners=https://127.0.0.1:{}", self.http_port);
+        let mut command = serve(&self.file(""), &[&listeners, &http]);
+        command.env("XDG_STATE_HOME", self.root.path()).args(arguments);
+        command
+    }
+
+    pub fn spawn(&mut self, arguments: &[&str]) {
         let log = File::create(self.root.path().join("log")).unwrap();
-        let settings = [
-            format!("log.dirs={}", self.file("").display()),
-            format!("listeners=SASL_SSL://127.0.0.1:{clients},NODES://{nodes}"),
-            format!("http.listeners=https://127.0.0.1:{}", self.http_port),
-        ];
-        let mut command = Command::new(milena());
-        command.arg("serve").env("XDG_STATE_HOME", self.root.path());
-        command.args(settings.iter().flat_map(|setting| ["--set", setting])).args(arguments);
-        self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        let mut command = self.serve(arguments);
+        command.stderr(log.try_clone().unwrap());
+        self.process = Some(NodeProcess::spawn_with_output(&mut command, log).unwrap());
     }
 
     pub fn await_start(&mut self) {
@@ -111,15 +115,11 @@ impl SecureNode {
     }
 
     fn has_exited(&mut self) -> bool {
-        self.process.as_mut().unwrap().try_wait().unwrap().is_some()
+        self.process.as_mut().unwrap().exit_status().unwrap().is_some()
     }
 
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // It may have ended by itself.
-            let _ = process.kill();
-            process.wait().unwrap();
-        }
+        self.process = None;
     }
 
     pub fn try_token(&self, arguments: &[&str]) -> Output {
@@ -139,13 +139,17 @@ impl SecureNode {
         command
     }
 
+    pub fn output(&self, properties: &str, line: &str) -> Output {
+        self.command(properties, line).output().unwrap()
+    }
+
     pub fn succeeds(&self, properties: &str, line: &str) -> bool {
-        self.command(properties, line).output().unwrap().status.success()
+        self.output(properties, line).status.success()
     }
 
     /// Runs a command with this node's certificate. Returns its standard output.
     pub fn run(&self, line: &str) -> String {
-        stdout(&self.command("local.properties", line).output().unwrap())
+        stdout(&self.output("local.properties", line))
     }
 
     pub fn await_healthy(&self, brokers: usize, voters: usize) {

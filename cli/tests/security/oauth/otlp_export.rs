@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::io::Read as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
 use milena_auth::tls::ClientAuth;
-use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use milena_harness::process::{NodeProcess, Process, add_serve_arguments};
 use milena_protocol::api::metadata::MetadataRequest;
 use milena_protocol::otlp::read_points;
 
@@ -17,21 +17,17 @@ use super::mock_server::{Certificates, MockServer, milena, response};
 
 /// A broker whose log is kept, with warnings. It is killed on drop.
 struct LoggingBroker {
-    child: Child,
+    _node: NodeProcess,
     directory: tempfile::TempDir,
 }
 
 impl LoggingBroker {
     fn start(mut command: Command, settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let log_dirs = format!("log.dirs={}", directory.path().join("data").display());
-        let common = [log_dirs.as_str(), "listeners=PLAINTEXT://127.0.0.1:0", "http.listeners="];
-        command.arg("serve");
-        for setting in common.iter().chain(settings) {
-            command.args(["--set", setting]);
-        }
+        add_serve_arguments(&mut command, &directory.path().join("data"), settings);
         let log = fs::File::create(directory.path().join("log")).unwrap();
-        Self { child: command.stdout(Stdio::null()).stderr(log).spawn().unwrap(), directory }
+        let node = NodeProcess::spawn_with_output(command.stderr(log), Stdio::null()).unwrap();
+        Self { _node: node, directory }
     }
 
     /// Waits until the log contains `text`, and returns the log.
@@ -39,13 +35,6 @@ impl LoggingBroker {
         let log = || fs::read_to_string(self.directory.path().join("log")).unwrap();
         until(text, || log().contains(text));
         log()
-    }
-}
-
-impl Drop for LoggingBroker {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -3,10 +3,11 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use milena_harness::command::succeeded;
 use milena_harness::milena;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
@@ -113,7 +114,7 @@ impl TestCluster {
     pub fn run(&self, line: &str) -> String {
         let mut command = Command::new(milena());
         command.args(line.split_whitespace()).env("MILENA_BOOTSTRAP", &self.nodes[0].address);
-        stdout_of(command.output().unwrap(), line)
+        succeeded(command.output().unwrap())
     }
 
     /// As [`Self::run`], authenticated with a password, through the second node.
@@ -163,9 +164,4 @@ pub fn password_in(user: &str, output: &str) -> Login {
     let output: Value = serde_json::from_str(output).unwrap();
     let password = output["password"].as_str().unwrap().to_owned();
     Login::Password { user: user.to_owned(), password }
-}
-
-pub fn stdout_of(output: Output, line: &str) -> String {
-    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
 }

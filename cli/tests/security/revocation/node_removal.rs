@@ -1,74 +1,24 @@
 //! The matrix's row for the identity of a node, in a cluster that runs with `--secure`.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
 use std::thread;
 
-use milena_harness::milena;
 use milena_harness::process::broker::{now_ms, until};
-use milena_harness::process::cluster::free_ports;
 
-use super::cluster::stdout_of;
 use super::ways::Way;
 use super::wire::{Kafka, Login};
-
-struct SecureNode {
-    directory: tempfile::TempDir,
-    /// The address of its listener for nodes.
-    address: String,
-    process: Child,
-}
-
-impl SecureNode {
-    fn start(arguments: &[&str]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let ports = free_ports(2);
-        let address = format!("127.0.0.1:{}", ports[0]);
-        let listeners = format!("listeners=SASL_SSL://127.0.0.1:{},NODES://{address}", ports[1]);
-        let mut command = Command::new(milena());
-        command.args(["serve", "--log-level", "error", "--set", "http.listeners="]).args(arguments);
-        command.args(["--set", &format!("log.dirs={}", directory.path().display())]);
-        let mut process =
-            command.args(["--set", &listeners]).stdout(Stdio::piped()).spawn().unwrap();
-        let mut banner = BufReader::new(process.stdout.take().unwrap()).lines();
-        let node = Self { directory, address, process };
-        assert!(banner.any(|line| line.unwrap().contains("  started  ")));
-        node
-    }
-
-    fn join(&self) -> Self {
-        Self::start(&["--join", self.run("cluster token", "--log-dir", "").trim()])
-    }
-
-    /// Runs a command with an option that names a file of this node.
-    fn run(&self, line: &str, option: &str, file: &str) -> String {
-        let mut command = Command::new(milena());
-        command.args(line.split(' ')).arg(option).arg(self.directory.path().join(file));
-        stdout_of(command.output().unwrap(), line)
-    }
-
-    fn identity(&self) -> Login {
-        Login::Certificate(std::fs::read_to_string(self.directory.path().join("node.pem")).unwrap())
-    }
-}
-
-impl Drop for SecureNode {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
+use crate::nodes::secure_nodes::{SecureNode, stdout};
 
 #[test]
 fn node_sessions_end_when_the_node_is_removed() {
-    let first = SecureNode::start(&["--secure"]);
-    let second = first.join();
-    let administer = |line| first.run(line, "--command-config", "admin.properties");
+    let first = SecureNode::founder(&[]);
+    let second = first.invite(&[]);
+    let administer = |line| stdout(&first.output("admin.properties", line));
+    let identity = |node: &SecureNode| Login::Certificate(node.read("node.pem"));
     administer("topic create app --partitions 1 --replicas 2");
-    let third = first.join();
-    let removed = third.identity();
+    let third = first.invite(&[]);
+    let removed = identity(&third);
     let open = |way: Way, node: &SecureNode, login: &Login| {
-        way.open_on(Kafka::open_with_tls(&node.address, login)?)
+        way.open_on(Kafka::open_with_tls(&node.node_address(), login)?)
     };
     let mut watchers = Vec::new();
     for (id, node) in [(1, &first), (2, &second)] {
@@ -97,6 +47,6 @@ fn node_sessions_end_when_the_node_is_removed() {
     }
     for node in [&first, &second] {
         assert!(open(Way::FetchSession, node, &removed).is_none());
-        assert!(open(Way::FetchSession, node, &second.identity()).is_some());
+        assert!(open(Way::FetchSession, node, &identity(&second)).is_some());
     }
 }

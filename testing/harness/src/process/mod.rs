@@ -13,7 +13,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_programs::node::{NodeAddresses, NodeProcess, add_serve_arguments};
+use milena_programs::node::NodeAddresses;
+pub use milena_programs::node::{NodeProcess, add_serve_arguments};
 use milena_protocol::api::api_versions::ApiVersionsRequest;
 use milena_protocol::api::header::{RequestHeader, ResponseHeader};
 use milena_protocol::api::{Request, request_header_version, response_header_version};
@@ -21,6 +22,7 @@ use milena_protocol::codec::{Reader, Writer};
 use milena_protocol::message::Message;
 
 use crate::binary::milena;
+use crate::command::{milena_at, succeeded};
 use crate::poll::until;
 
 /// How long to wait for a response.
@@ -28,6 +30,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker that reads nothing for this long is assumed to have stopped reading.
 const FULL_AFTER: Duration = Duration::from_millis(300);
+
+/// Builds `milena serve` with the defaults of a test node, for a test that adds options or expects
+/// the start to fail.
+pub fn serve(directory: &Path, settings: &[&str]) -> Command {
+    let mut command = Command::new(milena());
+    add_serve_arguments(&mut command, directory, settings);
+    command
+}
 
 /// A broker process, killed on drop.
 pub struct Process {
@@ -120,6 +130,12 @@ impl Process {
     /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.node.exit_status().expect("the process is ours")
+    }
+
+    /// Runs a command against this broker, which must succeed. Returns its standard output.
+    #[track_caller]
+    pub fn run(&self, line: &str) -> String {
+        succeeded(milena_at(&self.address, line).output().expect("the binary runs"))
     }
 
     /// Opens a connection.

@@ -192,6 +192,29 @@ impl Rest {
         self.json("GET", path, "")
     }
 
+    /// Returns the body of a page that must exist.
+    pub fn page(&self, path: &str) -> String {
+        let response = self.call("GET", path, "");
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
+        response.body
+    }
+
+    /// Submits a form as a page of the console does.
+    pub fn submit(&self, path: &str, fields: &str) -> Reply {
+        self.submit_from("same-origin", path, fields)
+    }
+
+    /// Submits a form with this `Sec-Fetch-Site`.
+    pub fn submit_from(&self, site: &str, path: &str, fields: &str) -> Reply {
+        let (address, login, length) = (&self.address, &self.login, fields.len());
+        let request = format!(
+            "POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{login}\
+             Sec-Fetch-Site: {site}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+             Content-Length: {length}\r\n\r\n{fields}"
+        );
+        self.raw(request.as_bytes())
+    }
+
     /// Prefixes a path with the cluster's path.
     pub fn at(&self, path: &str) -> String {
         format!("/v3/clusters/{}{path}", self.cluster)
