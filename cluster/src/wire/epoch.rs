@@ -12,6 +12,7 @@ use milena_protocol::api::end_quorum_epoch::{
 };
 use milena_protocol::error_code::ErrorCode;
 
+use super::election_response::election_response;
 use super::{
     BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
     is_metadata_log, leader_endpoint, only, other_topic, rejected,
@@ -64,54 +65,12 @@ impl WireMessage for BeginQuorumEpochRequest {
         })
     }
 
-    fn to_api_response(response: &QuorumResponse, link: &WireContext) -> BeginQuorumEpochResponse {
-        let partition = BeginQuorumEpochPartitionResponse {
-            partition_index: PARTITION,
-            error_code: response.error,
-            leader_id: response.leader,
-            leader_epoch: response.epoch,
-        };
-        let node = leader_endpoint(response, link).map(|at| BeginQuorumEpochNodeEndpoint {
-            node_id: response.leader,
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        BeginQuorumEpochResponse {
-            error_code: ErrorCode::NONE,
-            topics: vec![BeginQuorumEpochTopicResponse {
-                topic_name: TOPIC.into(),
-                partitions: vec![partition],
-            }],
-            node_endpoints: node.into_iter().collect(),
-        }
-    }
-
-    fn error_response(error_code: ErrorCode) -> BeginQuorumEpochResponse {
-        BeginQuorumEpochResponse { error_code, ..Default::default() }
-    }
-
-    fn from_api_response(
+    election_response! {
         response: BeginQuorumEpochResponse,
-        link: &WireContext,
-    ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !response.error_code.is_none() {
-            return Ok(rejected(response.error_code, ResponseBody::BeginQuorumEpoch));
-        }
-        let topic = only(response.topics).ok_or_else(other_topic)?;
-        let partition = only(topic.partitions)
-            .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
-            .ok_or_else(other_topic)?;
-        let nodes = response.node_endpoints.iter();
-        Ok(QuorumResponse {
-            error: partition.error_code,
-            epoch: partition.leader_epoch,
-            leader: partition.leader_id,
-            leader_endpoints: nodes
-                .filter(|node| node.node_id == partition.leader_id)
-                .map(|node| endpoint(link, &node.host, node.port))
-                .collect(),
-            body: ResponseBody::BeginQuorumEpoch,
-        })
+        topic: BeginQuorumEpochTopicResponse,
+        partition: BeginQuorumEpochPartitionResponse,
+        endpoint: BeginQuorumEpochNodeEndpoint,
+        body: BeginQuorumEpoch,
     }
 }
 
@@ -155,53 +114,11 @@ impl WireMessage for EndQuorumEpochRequest {
         })
     }
 
-    fn to_api_response(response: &QuorumResponse, link: &WireContext) -> EndQuorumEpochResponse {
-        let partition = EndQuorumEpochPartitionResponse {
-            partition_index: PARTITION,
-            error_code: response.error,
-            leader_id: response.leader,
-            leader_epoch: response.epoch,
-        };
-        let node = leader_endpoint(response, link).map(|at| EndQuorumEpochNodeEndpoint {
-            node_id: response.leader,
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        EndQuorumEpochResponse {
-            error_code: ErrorCode::NONE,
-            topics: vec![EndQuorumEpochTopicResponse {
-                topic_name: TOPIC.into(),
-                partitions: vec![partition],
-            }],
-            node_endpoints: node.into_iter().collect(),
-        }
-    }
-
-    fn error_response(error_code: ErrorCode) -> EndQuorumEpochResponse {
-        EndQuorumEpochResponse { error_code, ..Default::default() }
-    }
-
-    fn from_api_response(
+    election_response! {
         response: EndQuorumEpochResponse,
-        link: &WireContext,
-    ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !response.error_code.is_none() {
-            return Ok(rejected(response.error_code, ResponseBody::EndQuorumEpoch));
-        }
-        let topic = only(response.topics).ok_or_else(other_topic)?;
-        let partition = only(topic.partitions)
-            .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
-            .ok_or_else(other_topic)?;
-        let nodes = response.node_endpoints.iter();
-        Ok(QuorumResponse {
-            error: partition.error_code,
-            epoch: partition.leader_epoch,
-            leader: partition.leader_id,
-            leader_endpoints: nodes
-                .filter(|node| node.node_id == partition.leader_id)
-                .map(|node| endpoint(link, &node.host, node.port))
-                .collect(),
-            body: ResponseBody::EndQuorumEpoch,
-        })
+        topic: EndQuorumEpochTopicResponse,
+        partition: EndQuorumEpochPartitionResponse,
+        endpoint: EndQuorumEpochNodeEndpoint,
+        body: EndQuorumEpoch,
     }
 }

@@ -6,6 +6,7 @@ use milena_protocol::api::vote::{
 };
 use milena_protocol::error_code::ErrorCode;
 
+use super::election_response::election_response;
 use super::{
     BadQuorumResponse, PARTITION, TOPIC, WireContext, WireMessage, check_cluster, endpoint,
     is_metadata_log, leader_endpoint, only, other_topic, received_epoch, rejected, sent_epoch,
@@ -51,54 +52,11 @@ impl WireMessage for VoteRequest {
         })
     }
 
-    fn to_api_response(response: &QuorumResponse, link: &WireContext) -> VoteResponse {
-        let partition = VotePartitionResponse {
-            partition_index: PARTITION,
-            error_code: response.error,
-            leader_id: response.leader,
-            leader_epoch: response.epoch,
-            vote_granted: matches!(response.body, ResponseBody::Vote { granted: true }),
-        };
-        let node = leader_endpoint(response, link).map(|at| VoteNodeEndpoint {
-            node_id: response.leader,
-            host: at.host.as_str().into(),
-            port: at.port,
-        });
-        VoteResponse {
-            error_code: ErrorCode::NONE,
-            topics: vec![VoteTopicResponse {
-                topic_name: TOPIC.into(),
-                partitions: vec![partition],
-            }],
-            node_endpoints: node.into_iter().collect(),
-        }
-    }
-
-    fn error_response(error_code: ErrorCode) -> VoteResponse {
-        VoteResponse { error_code, ..Default::default() }
-    }
-
-    fn from_api_response(
+    election_response! {
         response: VoteResponse,
-        link: &WireContext,
-    ) -> Result<QuorumResponse, BadQuorumResponse> {
-        if !response.error_code.is_none() {
-            return Ok(rejected(response.error_code, ResponseBody::Vote { granted: false }));
-        }
-        let topic = only(response.topics).ok_or_else(other_topic)?;
-        let partition = only(topic.partitions)
-            .filter(|partition| is_metadata_log(&topic.topic_name, partition.partition_index))
-            .ok_or_else(other_topic)?;
-        let nodes = response.node_endpoints.iter();
-        Ok(QuorumResponse {
-            error: partition.error_code,
-            epoch: partition.leader_epoch,
-            leader: partition.leader_id,
-            leader_endpoints: nodes
-                .filter(|node| node.node_id == partition.leader_id)
-                .map(|node| endpoint(link, &node.host, node.port))
-                .collect(),
-            body: ResponseBody::Vote { granted: partition.vote_granted },
-        })
+        topic: VoteTopicResponse,
+        partition: VotePartitionResponse,
+        endpoint: VoteNodeEndpoint,
+        body: Vote { granted: vote_granted },
     }
 }
