@@ -256,46 +256,21 @@ impl GroupCoordinator {
     }
 
     fn replay_consumer(&mut self, content: &consumer::ConsumerGroupRecord, is_tombstone: bool) {
-        let id = content.group_id();
-        let is_consumer = matches!(self.groups.get(id), Some(HostedGroup::Consumer(_)));
-        if !is_consumer {
-            if is_tombstone {
-                return;
-            }
-            let id = id.detach();
-            self.groups.insert(id.clone(), HostedGroup::Consumer(consumer::ConsumerGroup::new(id)));
-        }
-        let is_left = self.groups.change(id, |group| match group {
-            HostedGroup::Consumer(group) => {
-                group.replay(content);
-                group.is_recorded()
-            }
-            _ => true,
+        let new = |id| HostedGroup::Consumer(consumer::ConsumerGroup::new(id));
+        self.groups.replay(content.group_id(), is_tombstone, new, |group| {
+            let HostedGroup::Consumer(group) = group else { return None };
+            group.replay(content);
+            Some(group.is_recorded())
         });
-        if is_left == Some(false) {
-            self.groups.remove(id);
-        }
     }
 
     fn replay_share(&mut self, content: &share::ShareGroupRecord, is_tombstone: bool) {
-        let id = content.group_id();
-        if !matches!(self.groups.get(id), Some(HostedGroup::Share(_))) {
-            if is_tombstone {
-                return;
-            }
-            let id = id.detach();
-            self.groups.insert(id.clone(), HostedGroup::Share(share::ShareGroup::new(id)));
-        }
-        let is_left = self.groups.change(id, |group| match group {
-            HostedGroup::Share(group) => {
-                group.replay(content);
-                group.is_recorded()
-            }
-            _ => true,
+        let new = |id| HostedGroup::Share(share::ShareGroup::new(id));
+        self.groups.replay(content.group_id(), is_tombstone, new, |group| {
+            let HostedGroup::Share(group) = group else { return None };
+            group.replay(content);
+            Some(group.is_recorded())
         });
-        if is_left == Some(false) {
-            self.groups.remove(id);
-        }
     }
 }
 

@@ -123,6 +123,26 @@ impl GroupRegistry {
         }
     }
 
+    /// Replays a record. `apply` returns whether the group still has records, or none if it is of
+    /// another protocol. Unless the record is a tombstone, a `new` group then takes its place.
+    pub(super) fn replay(
+        &mut self,
+        id: &Text,
+        is_tombstone: bool,
+        new: fn(Text) -> HostedGroup,
+        apply: impl Fn(&mut HostedGroup) -> Option<bool>,
+    ) {
+        let mut is_recorded = self.change(id, &apply).flatten();
+        if is_recorded.is_none() && !is_tombstone {
+            let key = id.detach();
+            self.insert(key.clone(), new(key));
+            is_recorded = self.change(id, &apply).flatten();
+        }
+        if is_recorded == Some(false) {
+            self.remove(id);
+        }
+    }
+
     /// Applies a function to a group and updates its deadline.
     pub(super) fn change<T>(
         &mut self,

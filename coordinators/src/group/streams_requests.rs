@@ -131,22 +131,12 @@ impl GroupCoordinator {
         content: &streams::StreamsGroupRecord,
         is_tombstone: bool,
     ) {
-        let id = content.group_id();
-        if !matches!(self.groups.get(id), Some(HostedGroup::Streams(_))) {
-            if is_tombstone {
-                return;
-            }
-            let id = id.detach();
-            let group = HostedGroup::Streams(Box::new(StreamsGroup::new(id.clone())));
-            self.groups.insert(id, group);
-        }
-        let is_left = self.with_streams(id, |group| {
+        let new = |id| HostedGroup::Streams(Box::new(StreamsGroup::new(id)));
+        self.groups.replay(content.group_id(), is_tombstone, new, |group| {
+            let HostedGroup::Streams(group) = group else { return None };
             group.replay(content);
-            group.is_recorded()
+            Some(group.is_recorded())
         });
-        if is_left == Some(false) {
-            self.groups.remove(id);
-        }
     }
 
     /// Applies a function to a streams group; none if there is no such group.
