@@ -13,6 +13,7 @@ mod locks;
 mod overview;
 mod records;
 mod series;
+mod setting_forms;
 mod topics;
 mod transactions;
 mod ui;

@@ -4,15 +4,16 @@ use maud::{Markup, html};
 use milena_admin::format::setting::{missing_unit_warning, remove_unit};
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
-use milena_cluster::configs::{self, ConfigEffect};
+use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
 
 use super::header::{GroupTab, group_page, settings_path};
 use crate::console::fields::NameInPath;
+use crate::console::setting_forms::SettingForms;
 use crate::console::topics::setting_field::{display_value, editable_value};
-use crate::console::ui::command::{self, quoted};
+use crate::console::ui::command;
 use crate::console::ui::{
-    ButtonStyle, Field, Form, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge,
+    ButtonStyle, Field, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge,
     long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
@@ -21,15 +22,6 @@ use crate::rest::configs::owner::ConfigTarget;
 
 fn is_override(setting: &ConfigEntry) -> bool {
     setting.source == ConfigSource::GROUP
-}
-
-fn description(setting: &str) -> String {
-    let Some(declaration) = configs::group(setting) else { return String::new() };
-    let doc = declaration.doc.split_whitespace().collect::<Vec<_>>().join(" ");
-    match declaration.effect {
-        ConfigEffect::None(reason) => format!("{doc} Has no effect: {reason}"),
-        _ => doc,
-    }
 }
 
 /// Shows the settings, overrides first. The group need not exist yet.
@@ -54,10 +46,10 @@ pub async fn show(
 
 fn row(context: &HttpRequestContext, id: &str, setting: &ConfigEntry) -> Vec<Markup> {
     let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
-    let input = FormInput::default();
-    let edit = edit_form(context, id, name, value, &input).dialog("Edit", ButtonStyle::Small);
+    let (forms, input) = (forms(context, id, name), FormInput::default());
+    let edit = forms.edit(value_field(name, value), &input).dialog("Edit", ButtonStyle::Small);
     vec![
-        html! { code { (name) } span.sub { (description(name)) } },
+        html! { code { (name) } span.sub { (forms.description()) } },
         long_text(&display_value(name, value)),
         if is_override(setting) {
             badge(Tone::Info, "Override")
@@ -66,45 +58,21 @@ fn row(context: &HttpRequestContext, id: &str, setting: &ConfigEntry) -> Vec<Mar
         },
         html! {
             @if is_override(setting) {
-                (reset_form(context, id, name, &input).dialog("Reset", ButtonStyle::Small))
+                (forms.reset(false, &input).dialog("Reset", ButtonStyle::Small))
             }
             (edit)
         },
     ]
 }
 
-fn edit_form<'a>(
-    context: &HttpRequestContext,
-    id: &str,
-    setting: &str,
-    value: &str,
-    input: &'a FormInput,
-) -> Form<'a> {
-    let option = format!("--set={}={{value}}", quoted(setting));
-    Form::new(&format!("edit-{setting}"), setting, &settings_path(id), input)
-        .text(&description(setting))
-        .hidden("name", setting)
-        .field(Field::text("value", "Value").value(&editable_value(setting, value)))
-        .submit("Save")
-        .command(&[&command::line(&format!("milena group config {option}"), id, &[])])
-        .done("Setting saved.")
-        .requires(context, (AclOperation::AlterConfigs, AclResource::Group(id)))
+fn forms<'a>(context: &'a HttpRequestContext, id: &'a str, setting: &'a str) -> SettingForms<'a> {
+    let (resource, declaration) = (AclResource::Group(id), configs::group(setting));
+    let (path, command) = (settings_path(id), "milena group config");
+    SettingForms { context, resource, setting, declaration, path, command }
 }
 
-fn reset_form<'a>(
-    context: &HttpRequestContext,
-    id: &str,
-    setting: &str,
-    input: &'a FormInput,
-) -> Form<'a> {
-    Form::new(&format!("reset-{setting}"), setting, &settings_path(id), input)
-        .text("The group will use the cluster's default for this setting.")
-        .hidden("name", setting)
-        .hidden("reset", "yes")
-        .submit("Reset to default")
-        .command(&[&command::line("milena group config", id, &[("--unset", setting)])])
-        .done("Setting reset.")
-        .requires(context, (AclOperation::AlterConfigs, AclResource::Group(id)))
+fn value_field(setting: &str, value: &str) -> Field {
+    Field::text("value", "Value").value(&editable_value(setting, value))
 }
 
 /// Sets or removes an override.
@@ -117,10 +85,12 @@ pub async fn submit(
         return Ok(redirect(&settings_path(&id)));
     };
     let input = input.rejected(error);
+    let name = input.text("name");
+    let forms = forms(&context, &id, name);
     let form = if input.has("reset") {
-        reset_form(&context, &id, input.text("name"), &input)
+        forms.reset(false, &input)
     } else {
-        edit_form(&context, &id, input.text("name"), "", &input)
+        forms.edit(value_field(name, ""), &input)
     };
     Ok(form.respond(&context, group_page(&id, GroupTab::Settings)))
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use milena_admin::record_loss::can_delete_records;
 use milena_broker::access::{AclOperation, AclResource};
 use milena_client::admin::{ConfigEntry, ConfigSource};
-use milena_cluster::configs::{self, ConfigEffect};
+use milena_cluster::configs;
 use milena_protocol::api::ApiKey;
 
 use super::actions::page_with_actions;
@@ -12,10 +12,11 @@ use super::header::{TopicTab, topic_page, topic_path};
 use super::lookup::find_topic;
 use super::setting_field::{display_value, editable_value, read_setting, setting_field};
 use crate::console::fields::NameInPath;
-use crate::console::ui::command::{self, quoted};
+use crate::console::setting_forms::SettingForms;
+use crate::console::ui::command;
 use crate::console::ui::{
-    ButtonStyle, Form, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge, long_text,
-    redirect,
+    ButtonStyle, Field, FormError, FormInput, PageResult, Table, TableQuery, Tone, badge,
+    long_text, redirect,
 };
 use crate::context::request_context::HttpRequestContext;
 use crate::rest::configs::alter::{Alteration, NewValue};
@@ -23,15 +24,6 @@ use crate::rest::configs::owner::ConfigTarget;
 
 fn is_override(setting: &ConfigEntry) -> bool {
     setting.source == ConfigSource::Topic
-}
-
-fn description(setting: &str) -> String {
-    let Some(declaration) = configs::topic(setting) else { return String::new() };
-    let doc = declaration.doc.split_whitespace().collect::<Vec<_>>().join(" ");
-    match declaration.effect {
-        ConfigEffect::None(reason) => format!("{doc} Has no effect: {reason}"),
-        _ => doc,
-    }
 }
 
 /// Shows the settings, overrides first.
@@ -61,10 +53,10 @@ pub async fn show(
 fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<Markup> {
     let (name, value) = (setting.name.as_str(), setting.value.as_deref().unwrap_or_default());
     let displayed = display_value(name, value);
-    let input = FormInput::default();
+    let (forms, input) = (forms(context, topic, name), FormInput::default());
     let can_delete = can_delete_records(std::slice::from_ref(setting), name, None);
     vec![
-        html! { code { (name) } span.sub { (description(name)) } },
+        html! { code { (name) } span.sub { (forms.description()) } },
         html! {
             (long_text(&displayed))
             @if displayed != value && value != i64::MAX.to_string() { span.sub.nowrap { (value) } }
@@ -78,10 +70,9 @@ fn row(context: &HttpRequestContext, topic: &str, setting: &ConfigEntry) -> Vec<
         },
         html! {
             @if is_override(setting) {
-                (reset_form(context, topic, name, can_delete, &input)
-                    .dialog("Reset", ButtonStyle::Small))
+                (forms.reset(can_delete, &input).dialog("Reset", ButtonStyle::Small))
             }
-            (edit_form(context, topic, name, value, &input).dialog("Edit", ButtonStyle::Small))
+            (forms.edit(value_field(name, value), &input).dialog("Edit", ButtonStyle::Small))
         },
     ]
 }
@@ -90,48 +81,23 @@ fn settings_path(topic: &str) -> String {
     format!("{}/settings", topic_path(topic))
 }
 
-fn edit_form<'a>(
-    context: &HttpRequestContext,
-    topic: &str,
-    setting: &str,
-    value: &str,
-    input: &'a FormInput,
-) -> Form<'a> {
+fn forms<'a>(
+    context: &'a HttpRequestContext,
+    topic: &'a str,
+    setting: &'a str,
+) -> SettingForms<'a> {
+    let (resource, declaration) = (AclResource::Topic(topic), configs::topic(setting));
+    let (path, command) = (settings_path(topic), "milena topic alter");
+    SettingForms { context, resource, setting, declaration, path, command }
+}
+
+fn value_field(setting: &str, value: &str) -> Field {
     let help = match setting.rsplit('.').next() {
         Some("ms") => "A duration such as `30s`, `12h` or `7d`, or a number of milliseconds.",
         Some("bytes") => "A size such as `500MB` or `1GiB`, or a number of bytes.",
         _ => "",
     };
-    let field = setting_field("value", "Value", setting).value(&editable_value(setting, value));
-    let option = format!("--set={}={{value}}", quoted(setting));
-    Form::new(&format!("edit-{setting}"), setting, &settings_path(topic), input)
-        .text(&description(setting))
-        .hidden("name", setting)
-        .field(field.help(help))
-        .submit("Save")
-        .command(&[&command::line(&format!("milena topic alter {option}"), topic, &[])])
-        .done("Setting saved.")
-        .requires(context, (AclOperation::AlterConfigs, AclResource::Topic(topic)))
-}
-
-fn reset_form<'a>(
-    context: &HttpRequestContext,
-    topic: &str,
-    setting: &str,
-    can_delete: bool,
-    input: &'a FormInput,
-) -> Form<'a> {
-    let mut form = Form::new(&format!("reset-{setting}"), setting, &settings_path(topic), input)
-        .text("The topic will use the cluster's default for this setting.");
-    if can_delete {
-        form = form.text("That can delete records, which cannot be undone.").danger();
-    }
-    form.hidden("name", setting)
-        .hidden("reset", "yes")
-        .submit("Reset to default")
-        .command(&[&command::line("milena topic alter", topic, &[("--unset", setting)])])
-        .done("Setting reset.")
-        .requires(context, (AclOperation::AlterConfigs, AclResource::Topic(topic)))
+    setting_field("value", "Value", setting).value(&editable_value(setting, value)).help(help)
 }
 
 /// Sets or removes an override.
@@ -144,11 +110,12 @@ pub async fn submit(
         return Ok(redirect(&settings_path(&topic)));
     };
     let input = input.rejected(error);
+    let name = input.text("name");
+    let forms = forms(&context, &topic, name);
     let form = if input.has("reset") {
-        let name = input.text("name");
-        reset_form(&context, &topic, name, can_delete_records(&[], name, None), &input)
+        forms.reset(can_delete_records(&[], name, None), &input)
     } else {
-        edit_form(&context, &topic, input.text("name"), "", &input)
+        forms.edit(value_field(name, ""), &input)
     };
     Ok(form.respond(&context, topic_page(&topic, TopicTab::Settings)))
 }
