@@ -72,12 +72,10 @@ impl ModuleGraph {
 fn cycles(imports: &Imports) -> Vec<Vec<String>> {
     let mut cycles = Vec::new();
     let mut reported: BTreeSet<&ModulePath> = BTreeSet::new();
-    for path in imports.keys() {
-        let ahead = reachable(imports, path);
-        let ring: Vec<&ModulePath> = imports
-            .keys()
-            .filter(|other| ahead.contains(other) && reachable(imports, other).contains(path))
-            .collect();
+    let reached: BTreeMap<_, _> = imports.keys().map(|it| (it, reachable(imports, it))).collect();
+    for (path, ahead) in &reached {
+        let ring: Vec<&ModulePath> =
+            ahead.iter().copied().filter(|other| reached[other].contains(path)).collect();
         if !ring.is_empty() && reported.insert(path) {
             reported.extend(&ring);
             cycles.push(ring.into_iter().map(display_module).collect());
